@@ -10,7 +10,6 @@ import shutil
 import ssl
 import subprocess
 import sys
-import textwrap
 from pathlib import Path
 from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
@@ -177,11 +176,10 @@ def run_chart(containers):
     key = meridian("key", "create", "shop/live").strip()
 
     edge = host_of("meridian-us-east-edge-0")
-    meridian("cert", "dev", "--dir=cluster", "--cluster-id=acme", "--renew", f"--node=4={host_of(pods[4])}", f"--node=99={edge}")
-    (head,) = re.findall(r"```toml\n(.*?)```", RUNBOOK, re.DOTALL)
-    (tables,) = re.findall(r"\[listen].*?(?=\[\[founders)", (work / "cluster/node-1/node.toml").read_text(), re.DOTALL)
-    config = textwrap.dedent(head).replace(".config.svc", f".{NAMESPACE}.svc") + tables + f'seeds = ["{host_of(pods[1])}:7401"]'
-    release.create("meridian-node-4", read_files(work / "cluster/node-4") | {"node.toml": config})
+    meridian("cert", "dev", "--dir=cluster", "--cluster-id=acme", "--renew", f"--node=99={edge}")
+    (add,) = re.findall(r"`meridian (init \S+ --add \S+)`", RUNBOOK)
+    meridian(*add.replace(".config.svc", f".{NAMESPACE}.svc").split())
+    release.create("meridian-node-4", read_files(work / "cluster/node-4"))
     public = {name: text for name, text in read_files(work / "cluster/node-99").items() if not name.startswith("peer")}
     release.create("meridian-edge", public | {"token": meridian("operator", "create", "edges", "--role=edge")})
     regions[0] |= {"learners": [4], "edges": 1}

@@ -45,11 +45,13 @@ pub(crate) enum Command {
     ///
     /// Writes one directory per founder: copy it to its machine and start the node. The tokens are printed
     /// once, and the configurations hold only their hashes. Likely mistakes are reported as warnings.
+    /// With --add, writes the directory of one more node or edge.
     #[command(after_help = "Examples:\n  \
         meridian init ./cluster --cluster-id prod --node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@10.1.0.1 \
         --node 3=ap-south/a@10.2.0.1\n  \
         meridian init ./try --cluster-id try --node 1=a/a@127.0.0.1:7400 --node 2=b/a@127.0.0.1:7410 \
-        --node 3=c/a@127.0.0.1:7420")]
+        --node 3=c/a@127.0.0.1:7420\n  \
+        meridian init ./cluster --add 4=sa-east/a@10.3.0.1")]
     Init(meridian::commands::init::Init),
 
     /// Run a node

@@ -37,6 +37,7 @@ pub use edge::Edge;
 pub use error::{ConfigError, Problem};
 pub use explain::explain;
 use joining::Identity;
+pub(crate) use joining::token_in;
 pub use joining::{Advertise, Join, Role};
 pub use limits::Limits;
 pub use meridian_client::Secret;
@@ -187,7 +188,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         let mut table = root.table("advertise");
         [table.find("grpc"), table.find("peer")]
     };
-    let join = Join::read(&mut root);
+    let join = Join::read(&mut root, directory);
     let operator_token_hashes = read_auth(&mut root);
     let console_is_open = root.table("console").or("open", false);
     let timing = read_timing(&mut root);
@@ -354,6 +355,7 @@ impl Config {
             },
             data_dir: self.data_dir.clone(),
             timing: self.timing,
+            operator_token_sha256: self.operator_token_hashes.clone(),
             max_state_version: self.max_state_version,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,

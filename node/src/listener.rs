@@ -35,12 +35,14 @@ use crate::config::IpFilter;
 use crate::lifecycle::ServingState;
 use crate::tls::ServerTls;
 
+mod bind;
 mod connection;
 mod connection_limits;
 mod metrics;
 mod request;
 mod socket;
 
+pub(crate) use bind::bind;
 pub use connection_limits::ConnectionLimits;
 pub use metrics::{Counts, Metrics, Reason};
 

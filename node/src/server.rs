@@ -112,7 +112,7 @@ impl Listeners {
 #[cfg(not(feature = "simulation"))]
 fn bind(key: &'static str, address: SocketAddr) -> anyhow::Result<platform::Bound> {
     let failed = |error| cannot_listen(key, address, error);
-    let listener = platform::Bound::bind(address).map_err(failed)?;
+    let listener = crate::listener::bind(address).map_err(failed)?;
     // A second `listen` only changes the backlog.
     rustix::net::listen(&listener, LISTEN_BACKLOG).map_err(|error| failed(error.into()))?;
     // Logs the actual port in case of port 0.

@@ -17,7 +17,8 @@ use crate::error::signal::FatalSignal;
 use crate::error::{FatalError, ReadError, StartError};
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
-    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, ticks, undrain,
+    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, shared_settings, ticks,
+    undrain,
 };
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
@@ -337,6 +338,7 @@ async fn prove_freshness(state: Arc<MemberState>) {
 
 /// Restores the state from the data directory, and starts Raft on it unless the disk is failing.
 async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), StartError> {
+    let settings = shared_settings::of(&options);
     let Options { cluster_id, node_id, own, join, data_dir, timing, software_version, tls, .. } = options;
     let config = supervisor::config(&cluster_id, timing)?;
     let region = own
@@ -375,6 +377,7 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         usage,
         join,
         options.max_state_version,
+        settings,
     ));
     let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_proto::raft::SharedSettings;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::network::peer::Peers;
@@ -23,6 +24,7 @@ mod region_drain;
 pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
+pub(crate) mod shared_settings;
 pub(crate) mod state_version;
 #[cfg(test)]
 mod testing;
@@ -40,6 +42,7 @@ pub(crate) struct Coordinator {
     log: LogUsage,
     join: Join,
     pub(crate) max_state_version: u32,
+    pub(crate) settings: SharedSettings,
     /// Serializes membership changes, see [`execute`].
     changing: Arc<Mutex<()>>,
     join_slots: Semaphore,
@@ -53,9 +56,20 @@ impl Coordinator {
         log: LogUsage,
         join: Join,
         max_state_version: u32,
+        settings: SharedSettings,
     ) -> Self {
         let join_slots = Semaphore::new(MAX_CONCURRENT_JOINS);
-        Self { raft, peers, catalog, log, join, max_state_version, changing: Arc::default(), join_slots }
+        Self {
+            raft,
+            peers,
+            catalog,
+            log,
+            join,
+            max_state_version,
+            settings,
+            changing: Arc::default(),
+            join_slots,
+        }
     }
 
     fn state_version(&self) -> u32 {

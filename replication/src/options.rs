@@ -22,6 +22,8 @@ pub struct Options {
     pub join: Join,
     pub data_dir: PathBuf,
     pub timing: Timing,
+    /// Hashes of the operator tokens in this node's configuration. A learner needs the leader's to get a vote.
+    pub operator_token_sha256: Vec<[u8; 32]>,
     /// Reported in the status.
     pub software_version: String,
     /// This node prevents the cluster from raising its state version above this.
@@ -156,6 +158,7 @@ impl Options {
             join: Join::default(),
             data_dir: data_dir.to_owned(),
             timing: Timing::default(),
+            operator_token_sha256: Vec::new(),
             software_version: "test".to_owned(),
             max_state_version: meridian_proto::formats::STATE,
             tls: None,

@@ -64,14 +64,14 @@ pub(crate) fn configure(plan: &Plan, node: usize) -> anyhow::Result<PathBuf> {
         hex::encode(Sha256::digest(TOKEN)),
         plan.profile,
     );
+    write!(text, "\n[join]\ntoken_sha256 = [\"{}\"]\n", hex::encode(Sha256::digest(JOIN_TOKEN)))?;
     if node >= plan.founders {
-        write!(text, "\n[advertise]\npeer = \"{0}:{PEER}\"\ngrpc = \"{0}:{GRPC}\"\n", address(node))?;
         let seeds: Vec<String> =
             (0..plan.founders).map(|seed| format!("\"{}:{PEER}\"", address(seed))).collect();
-        write!(text, "\n[join]\ntoken = \"{JOIN_TOKEN}\"\nseeds = [{}]\n", seeds.join(", "))?;
+        write!(text, "token = \"{JOIN_TOKEN}\"\nseeds = [{}]\n", seeds.join(", "))?;
+        write!(text, "\n[advertise]\npeer = \"{0}:{PEER}\"\ngrpc = \"{0}:{GRPC}\"\n", address(node))?;
         return save(directory, node, &text);
     }
-    write!(text, "\n[join]\ntoken_sha256 = [\"{}\"]\n", hex::encode(Sha256::digest(JOIN_TOKEN)))?;
     for founder in 0..plan.founders {
         let (region, address) = (plan.region_of(founder), address(founder));
         write!(

@@ -2,8 +2,6 @@
 //!
 //! A running cluster diagnoses itself, and `meridian doctor` without `--config` only fetches the result.
 
-use std::net::TcpListener;
-
 use meridian_proto::admin::Diagnosis;
 
 use crate::config::{self, Config, Loaded, Sources};
@@ -43,7 +41,7 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
 /// Binds and releases each listen address.
 fn listeners(config: &Config) -> Diagnosis {
     let taken = config.listen.by_key().into_iter().filter_map(|(key, address)| {
-        let error = TcpListener::bind(address).err()?;
+        let error = crate::listener::bind(address).err()?;
         Some(format!("{:#}", server::cannot_listen(key, address, error)))
     });
     let taken: Vec<String> = taken.collect();

@@ -1,4 +1,4 @@
-//! `meridian init`: writes the files of a new cluster.
+//! `meridian init`: writes the files of a new cluster, or with `--add` those of one more node.
 //!
 //! Each founder gets a directory with its configuration and certificates. Each configuration is loaded again
 //! as a node would load it. The directory appears atomically, and existing files are never touched.
@@ -13,6 +13,7 @@ use meridian_model::Name;
 use rustls::pki_types::ServerName;
 use tempfile::TempDir;
 
+mod add;
 mod node_config;
 mod site;
 #[cfg(test)]
@@ -32,22 +33,41 @@ const DATA_DIR: &str = "/var/lib/meridian";
 
 const NODE_FILE: &str = "node.toml";
 
+/// Keeps the values of `--public-name` for the certificates of added nodes.
+const PUBLIC_NAMES_FILE: &str = "public-names.txt";
+
 #[derive(Debug, Args)]
 pub struct Init {
-    /// Output directory; must be empty or not exist
+    /// Output directory; must be empty or not exist. With --add, the directory of the cluster
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 
     /// Permanent name of the cluster
-    #[arg(long, value_name = "ID")]
-    cluster_id: Name,
+    #[arg(long, value_name = "ID", required_unless_present = "add")]
+    cluster_id: Option<Name>,
 
     /// A founder: its id, region, zone, and the host at which peers and clients reach it; repeat for each
     ///
     /// The node listens on ports 7400 to 7403, or with HOST:PORT on that port and the next three. With a
     /// loopback host it listens only there, otherwise on all addresses.
-    #[arg(long = "node", value_name = "ID=REGION/ZONE@HOST", required = true)]
+    #[arg(long = "node", value_name = "ID=REGION/ZONE@HOST", required_unless_present = "add")]
     nodes: Vec<Site>,
+
+    /// Write the directory of one more node or edge, with the settings of the node with the lowest id in DIR
+    #[arg(
+        long,
+        value_name = "ID=REGION/ZONE@HOST",
+        conflicts_with_all = ["cluster_id", "nodes", "client_certificates", "no_tls", "profile", "join_token"]
+    )]
+    add: Option<Site>,
+
+    /// What --add adds [default: learner]
+    #[arg(long, value_enum, conflicts_with = "nodes")]
+    role: Option<add::Role>,
+
+    /// A file with the join token, so that the added node needs no `meridian member add`
+    #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
+    join_token_file: Option<PathBuf>,
 
     /// Additional name in every node's public certificate, such as a load balancer's
     #[arg(long = "public-name", value_name = "NAME", value_parser = public_name, conflicts_with = "no_tls")]
@@ -84,6 +104,7 @@ pub struct Init {
 }
 
 struct Cluster {
+    id: Name,
     directory: PathBuf,
     args: Init,
     operator_token: String,
@@ -93,6 +114,10 @@ struct Cluster {
 
 /// Returns the text to print, which is the only copy of the tokens.
 pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
+    if let Some(site) = &args.add {
+        return add::run(&args, site, as_json);
+    }
+    let id = args.cluster_id.clone().context("a new cluster needs --cluster-id")?;
     check_sites(&args.nodes)?;
     let directory = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
     if fs::symlink_metadata(&directory).is_ok() && !is_empty_directory(&directory) {
@@ -103,7 +128,7 @@ pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
     }
     let join_token = args.join_token.then(|| token::generate(Kind::JoinToken)).transpose()?;
     let operator_token = token::generate(Kind::ConfiguredToken)?;
-    let mut cluster = Cluster { directory, args, operator_token, join_token, warnings: Vec::new() };
+    let mut cluster = Cluster { id, directory, args, operator_token, join_token, warnings: Vec::new() };
 
     let parent = cluster.directory.parent().unwrap_or(Path::new("/"));
     fs::create_dir_all(parent).with_context(|| cannot_use(parent))?;
@@ -149,6 +174,12 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
     if !cluster.args.no_tls {
         folder.make(&cluster.order(), Ca::New)?;
     }
+    if !cluster.args.public_names.is_empty() {
+        let path = directory.join(PUBLIC_NAMES_FILE);
+        let names =
+            String::from_iter(cluster.args.public_names.iter().map(|name| format!("{}\n", name.to_str())));
+        fs::write(&path, names).with_context(|| cannot_use(&path))?;
+    }
     let mut warnings = Vec::new();
     for site in &cluster.args.nodes {
         let own = folder.node_directory(site.id);
@@ -156,7 +187,7 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
         let text = format!(
             "# Node {} of cluster {}, written by `meridian init`. Certificate paths are relative to this file.\n\n{}",
             site.id,
-            cluster.args.cluster_id,
+            cluster.id,
             cluster.node_config(site).to_toml()?
         );
         fs::create_dir_all(&own).and_then(|()| fs::write(&path, text)).with_context(|| cannot_use(&path))?;
@@ -178,15 +209,15 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
 
 impl Cluster {
     fn order(&self) -> CertificateRequest {
-        let Init { cluster_id, nodes, public_names, days, .. } = &self.args;
+        let Init { nodes, public_names, days, .. } = &self.args;
         let nodes = nodes.iter().map(|site| site.certificate_names(public_names)).collect();
-        CertificateRequest { cluster_id: cluster_id.clone(), nodes, days: *days }
+        CertificateRequest { cluster_id: self.id.clone(), nodes, days: *days }
     }
 
     fn node_config<'a>(&'a self, site: &'a Site) -> NodeConfig<'a> {
-        let Init { cluster_id, nodes, client_certificates, no_tls, profile, .. } = &self.args;
+        let Init { nodes, client_certificates, no_tls, profile, .. } = &self.args;
         NodeConfig {
-            cluster_id: cluster_id.as_str(),
+            cluster_id: self.id.as_str(),
             site,
             founders: nodes,
             data_dir: self.data_dir(site),

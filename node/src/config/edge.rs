@@ -120,7 +120,7 @@ fn read_listen(root: &mut Table<'_>) -> Listen {
 fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
     let mut table = root.table("upstream");
     let endpoints = table.required::<Vec<Endpoint>>("endpoints");
-    let token = joining::read_token(&mut table);
+    let token = joining::read_token(&mut table, directory);
     let files = ["ca_file", "certificate_file", "key_file"].map(|key| (key, table.find::<PathBuf>(key)));
     let server_name = table.find("server_name");
     let [ca_pem, certificate_pem, key_pem] = files.map(|(key, path)| {

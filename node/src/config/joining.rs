@@ -44,10 +44,10 @@ pub struct Join {
 const FORGET_AFTER_MS: RangeInclusive<u64> = 60_000..=2_592_000_000;
 
 impl Join {
-    pub(super) fn read(root: &mut Table<'_>) -> Self {
+    pub(super) fn read(root: &mut Table<'_>, directory: &Path) -> Self {
         let mut table = root.table("join");
         let seeds = table.or("seeds", Vec::new());
-        let token = read_token(&mut table);
+        let token = read_token(&mut table, directory);
         let hashes = table.or("token_sha256", Vec::<TokenHash>::new());
         let forget_after_ms = table.find("forget_after_ms");
         let looked_at = forget_after_ms.unwrap_or(*FORGET_AFTER_MS.start());
@@ -57,9 +57,11 @@ impl Join {
 }
 
 /// Reads the table's `token`, or the file that its `token_file` names.
-pub(super) fn read_token(table: &mut Table<'_>) -> Option<Secret> {
+pub(super) fn read_token(table: &mut Table<'_>, directory: &Path) -> Option<Secret> {
     let (token, file) = (table.find::<Secret>("token"), table.find::<PathBuf>("token_file"));
     let Some(path) = file else { return token };
+    // The working directory comes first, because released configurations rely on it.
+    let path = if path.exists() { path } else { directory.join(path) };
     let problem = match token {
         Some(_) => format!("is set beside {}: keep one of them", table.path_of("token")),
         None => match token_in(&path) {
@@ -71,13 +73,13 @@ pub(super) fn read_token(table: &mut Table<'_>) -> Option<Secret> {
     None
 }
 
-fn token_in(path: &Path) -> Result<Secret, String> {
+pub(crate) fn token_in(path: &Path) -> Result<Secret, String> {
     /// Bounds the read in case the path names a device or a log.
     const MAX_FILE_BYTES: u64 = 4 << 10;
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
     read.map_err(|error| format!("cannot be read: {error}"))?;
-    parse_token(text.trim())
+    parse_token(text.trim_start_matches('\u{feff}').trim())
 }
 
 pub(super) struct Identity<'a> {

@@ -26,6 +26,7 @@ mod gitops;
 mod gitops_pins;
 mod gitops_rollouts;
 mod gitops_wait;
+mod growing;
 mod health;
 mod hostile;
 mod id_lists;

@@ -145,6 +145,7 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
             admin.amend(bearing(amend(amend_request::Amendment::ResumeQueue(true)), &token)).await.map(drop),
             admin.amend(bearing(amend(amend_request::Amendment::SetPinMode(1)), &token)).await.map(drop),
             admin.finish_upgrade(bearing(FinishUpgradeRequest::default(), &token)).await.map(drop),
+            admin.force_placement(bearing(Default::default(), &token)).await.map(drop),
         ];
         for (nth, answer) in answers.into_iter().enumerate() {
             let expected = if nth < allowed { Ok(()) } else { Err(Code::PermissionDenied) };

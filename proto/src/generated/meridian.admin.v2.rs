@@ -450,6 +450,20 @@ pub struct FinishUpgradeResponse {
     #[prost(uint32, tag = "2")]
     pub state_version: u32,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForcePlacementRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::SetPlacementRequest>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForcePlacementResponse {
+    #[prost(message, optional, tag = "1")]
+    pub placement: ::core::option::Option<super::v1::Placement>,
+}
 /// The parts of a policy that `meridian.admin.v1.RolloutPolicy` lacks. They need state version 4. So does the stage of the canary
 /// keys, which is a first stage with the one region `@canary`, in policies and rollouts of both versions of this API.
 #[non_exhaustive]
@@ -1103,6 +1117,33 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.SetPlacement` that also takes a region without members, so that its first node can join.
+        pub async fn force_placement(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForcePlacementRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForcePlacementResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ForcePlacement",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ForcePlacement"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
         pub async fn set_policy(
             &mut self,
@@ -1290,6 +1331,16 @@ pub mod admin_service_server {
             request: tonic::Request<super::FinishUpgradeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FinishUpgradeResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.SetPlacement` that also takes a region without members, so that its first node can join.
+        async fn force_placement(
+            &self,
+            request: tonic::Request<super::ForcePlacementRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForcePlacementResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1630,6 +1681,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishUpgradeSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ForcePlacement" => {
+                    #[allow(non_camel_case_types)]
+                    struct ForcePlacementSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ForcePlacementRequest>
+                    for ForcePlacementSvc<T> {
+                        type Response = super::ForcePlacementResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForcePlacementRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::force_placement(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ForcePlacementSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

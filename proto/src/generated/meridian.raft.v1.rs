@@ -1272,6 +1272,22 @@ pub struct IdentifyResponse {
     /// Absent unless one of its edges knows only an older state version than its own program.
     #[prost(message, optional, tag = "10")]
     pub oldest_edge: ::core::option::Option<EdgeVersion>,
+    /// Absent before release 0.2.0.
+    #[prost(message, optional, tag = "11")]
+    pub settings: ::core::option::Option<SharedSettings>,
+}
+/// The settings that all voters must share.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedSettings {
+    #[prost(uint64, tag = "1")]
+    pub heartbeat_interval_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub election_timeout_max_ms: u64,
+    /// The first four bytes of each token's SHA-256, as big-endian numbers in ascending order.
+    #[prost(fixed32, repeated, tag = "3")]
+    pub operator_tokens: ::prost::alloc::vec::Vec<u32>,
+    #[prost(fixed32, repeated, tag = "4")]
+    pub join_tokens: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EdgeVersion {

@@ -176,6 +176,7 @@ impl PeerService for Service {
             state_version: self.state.coordinator.max_state_version,
             oldest_edge: oldest_edge
                 .map(|(state_version, address)| proto::EdgeVersion { state_version, address }),
+            settings: Some(self.state.coordinator.settings.clone()),
         }))
     }
 

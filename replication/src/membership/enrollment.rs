@@ -247,9 +247,11 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
     if !regions.is_empty() && !regions.iter().any(|region| region.as_str() == member.region) {
         let known: Vec<&str> = regions.iter().map(Name::as_str).collect();
         return Err(JoinError::Final(format!(
-            "region {} is not in the placement, which has {}: add it there, or correct `region`",
-            member.region,
-            known.join(", ")
+            "region {region} is not in the placement, which has {}: correct `region`, or run `meridian placement set \
+             {},{region} --force` and let the node join again",
+            known.join(", "),
+            known.join(","),
+            region = member.region,
         )));
     }
     check_room(roster, node_id, member)?;

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::roster::Roster;
 use super::rules::{self, Goal, RuleError};
+use super::shared_settings::{self, Comparison};
 use super::{Coordinator, enrollment, leadership, list_ids};
 use crate::network::certificate::cannot_vote;
 use crate::network::identify::may_vote;
@@ -95,8 +96,9 @@ pub(crate) async fn change(
     let lock = begin(cluster, deadline).await?;
     let retired = |node| cluster.retired_at_ms(node).is_some();
     let goal = rules::goal(&lock.roster, retired, &change).map_err(refused)?;
-    let overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
+    let mut overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
     check_certificates(cluster, &lock.roster, &goal).await?;
+    overridden.extend(check_settings(cluster, &lock.roster, &goal, force).await?);
     let changes = changes(&lock.roster, &goal);
     if changes.is_empty() || validate_only {
         return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });
@@ -128,6 +130,28 @@ async fn check_certificates(cluster: &Coordinator, roster: &Roster, goal: &Goal)
         return Err(ChangeError::Refused(vec![why]));
     }
     Ok(())
+}
+
+/// Refuses to promote a node whose settings differ from this leader's. Returns the differences that `force` overrides.
+async fn check_settings(
+    cluster: &Coordinator,
+    roster: &Roster,
+    goal: &Goal,
+    force: bool,
+) -> Result<Vec<String>, ChangeError> {
+    let mut overridden = Vec::new();
+    let mut refusals = Vec::new();
+    for (node, progress) in roster.members.iter().filter(|(node, it)| !it.voter && goal.voters.contains(node))
+    {
+        match shared_settings::compare(cluster, *node, &progress.member.peer_address).await {
+            Comparison::Equal => {}
+            Comparison::Untold => tracing::warn!(node, "the learner is too old to tell its settings"),
+            Comparison::Different(why) if force => overridden.push(why),
+            Comparison::Different(why) => refusals.push(format!("{why} (can be forced)")),
+            Comparison::Unfit(why) => refusals.push(why),
+        }
+    }
+    if refusals.is_empty() { Ok(overridden) } else { Err(ChangeError::Refused(refusals)) }
 }
 
 fn refused(violations: Vec<RuleError>) -> ChangeError {

@@ -1,15 +1,19 @@
 //! Promotes learners that want a vote as soon as the rules allow it.
 //!
-//! Learners are promoted in pairs where one would make the number of voters even.
+//! Learners are promoted in pairs where one would make the number of voters even. A learner whose settings differ
+//! from the leader's is passed over, and the journal says why.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::Fleet;
+use tokio::time::Instant;
 
 use super::change::{ChangeError, MembershipChange};
-use super::execute::{self, CLUSTER, ChangeRequest};
+use super::execute::{self, Actor, CLUSTER, ChangeRequest};
 use super::roster::Roster;
+use super::shared_settings::{self, Comparison};
 use super::{Coordinator, rules};
 use crate::time::ticker;
 
@@ -21,22 +25,58 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds the quadratic search for a pair.
 const MAX_CANDIDATES: usize = 16;
 
+/// A learner with other settings is asked again after this time, which is about a restart.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Why a learner was passed over.
+struct Obstacle {
+    why: String,
+    seen_at: Instant,
+}
+
 pub(crate) async fn run(cluster: Arc<Coordinator>) {
+    let mut obstacles = BTreeMap::<u64, Obstacle>::new();
     let mut interval = ticker(CHECK_INTERVAL);
     loop {
         interval.tick().await;
         if !cluster.raft.is_leader() {
             continue;
         }
-        let roster = cluster.roster();
+        let mut roster = cluster.roster();
+        obstacles.retain(|node, _| roster.members.get(node).is_some_and(|progress| !progress.voter));
+        for (node, _) in
+            obstacles.iter().filter(|(_, obstacle)| obstacle.seen_at.elapsed() < RECHECK_INTERVAL)
+        {
+            roster.members.entry(*node).and_modify(|progress| progress.member.wants_vote = false);
+        }
         let nodes = next(&roster, cluster.catalog.view().directory.fleet());
         // Promoting no node finishes the joint configuration that an earlier leader left.
         let Some(nodes) = nodes.or(roster.joint.then(Vec::new)) else { continue };
-        let request = ChangeRequest::automatic(MembershipChange::Promote(nodes), CLUSTER);
+        let request = ChangeRequest::automatic(MembershipChange::Promote(nodes.clone()), CLUSTER);
         match execute::change(&cluster, request, CHANGE_TIMEOUT).await {
             Ok(_) | Err(ChangeError::NotLeader { .. } | ChangeError::Stopping) => {}
-            Err(error) => tracing::info!(%error, "learners wait for their vote"),
+            Err(error) => {
+                tracing::info!(%error, "learners wait for their vote");
+                for node in nodes {
+                    note_obstacle(&cluster, node, &mut obstacles).await;
+                }
+            }
         }
+    }
+}
+
+/// Remembers that a learner's settings stand in the way, and writes a new reason to the journal.
+async fn note_obstacle(cluster: &Coordinator, node: u64, obstacles: &mut BTreeMap<u64, Obstacle>) {
+    let Some(member) = cluster.raft.member(node) else { return };
+    let (Comparison::Different(why) | Comparison::Unfit(why)) =
+        shared_settings::compare(cluster, node, &member.peer_address).await
+    else {
+        return;
+    };
+    let before = obstacles.insert(node, Obstacle { why: why.clone(), seen_at: Instant::now() });
+    if before.is_none_or(|before| before.why != why) {
+        execute::write_note(cluster, Actor::internal(CLUSTER), format!("members: no vote, because {why}"))
+            .await;
     }
 }
 

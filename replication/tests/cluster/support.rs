@@ -69,7 +69,7 @@ impl Cluster {
             grpc_address: format!("grpc-of-{id}:1"),
         };
         let seeds = self.founders.values().map(|founder| founder.peer_address.clone()).collect();
-        let join = Join { seeds, token: token.map(str::to_owned), wants_vote, ..Join::default() };
+        let join = Join { seeds, token: token.map(str::to_owned), wants_vote, ..members_join() };
         let disk = TempDir::new().unwrap();
         self.guests.insert(id, Joiner { disk, own, join, cluster_id: "test".to_owned() });
     }
@@ -97,6 +97,7 @@ impl Cluster {
                 election_timeout_min_ms: 600,
                 election_timeout_max_ms: 900,
             },
+            operator_token_sha256: Vec::new(),
             software_version: "test".to_owned(),
             max_state_version: meridian_proto::formats::STATE,
             tls: self.tls.get(&id).cloned(),

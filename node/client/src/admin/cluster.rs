@@ -6,8 +6,10 @@ use meridian_proto::admin::{
     GetServiceLevelsResponse, HoldDrillRequest, ListEventsRequest, Placement, SetPlacementRequest,
     TransferLeaderRequest,
 };
+use meridian_proto::admin_v2::ForcePlacementRequest;
 
 use crate::admin::catalog::request_id;
+use crate::admin::writes::{NEEDS, if_old};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
@@ -127,6 +129,22 @@ impl Client {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let send = |stubs: Stubs, request| async move { stubs.admin().set_placement(request).await };
+            required(self.caller.change(Effect::Change(&id), message, send).await?.placement)
+        })
+    }
+
+    /// Like [`Client::set_placement`], but also takes a region without members. An older leader refuses it as
+    /// `upgrade-needed`.
+    pub fn force_placement(&self, mut base: SetPlacementRequest) -> Answer<'_, Placement> {
+        Box::pin(async move {
+            let id = request_id(&mut base.request_id);
+            let mut message = ForcePlacementRequest::default();
+            message.needs = NEEDS;
+            message.base = Some(base);
+            let send = |stubs: Stubs, request| async move {
+                let response = stubs.admin_v2().force_placement(request).await;
+                response.map_err(|status| if_old(status, "a region without members"))
+            };
             required(self.caller.change(Effect::Change(&id), message, send).await?.placement)
         })
     }

@@ -178,6 +178,7 @@ async fn old_node_gets_nothing_that_it_would_misread() {
         client.environments(Default::default()).await.unwrap_err(),
         client.amend(Default::default()).await.unwrap_err(),
         client.finish_upgrade().await.unwrap_err(),
+        client.force_placement(Default::default()).await.unwrap_err(),
     ] {
         assert!(matches!(&error, Error::Refused { reason, .. } if reason == "upgrade-needed"), "{error:?}");
     }

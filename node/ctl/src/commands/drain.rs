@@ -22,7 +22,7 @@ pub struct DrainArgs {
     /// Node ids, from `member list`
     #[arg(value_name = "NODE", required_unless_present = "region", value_parser = node_id())]
     pub nodes: Vec<u64>,
-    /// All nodes of one region; nodes that join a drained region are drained too
+    /// All nodes of one region, and those that join it later. A drain does not wait for a region that is down
     #[arg(long, conflicts_with = "nodes")]
     pub region: Option<Name>,
     /// How long to wait for the nodes
@@ -49,6 +49,7 @@ pub(crate) async fn run(
     output: Output,
 ) -> Result<(), Exit> {
     let DrainArgs { nodes, region, timeout, no_wait, retry } = change;
+    let drains_region = region.is_some() && goal == Goal::Drained;
     let request = DrainRequest {
         nodes,
         region: or_empty(region),
@@ -58,12 +59,32 @@ pub(crate) async fn run(
     };
     let targets = client.drain(request).await?.nodes;
     if !no_wait {
+        if drains_region && stays_silent(client, &targets).await {
+            return output.show(&silent_region(targets));
+        }
         let missing = goal.wait(client, &targets, timeout, |progress| output.note(progress)).await?;
         if !missing.is_empty() {
             return Err(goal.not_in_time(&missing).into());
         }
     }
     output.show(&progress(goal, targets, !no_wait))
+}
+
+/// Whether none of these nodes answers, twice in a row, because one probe may get lost.
+async fn stays_silent(client: &Client, targets: &[u64]) -> bool {
+    for pause in [Duration::ZERO, POLL_INTERVAL] {
+        sleep(pause).await;
+        if !client.cluster_status().await.is_ok_and(|status| are_silent(targets, &status.nodes)) {
+            return false;
+        }
+    }
+    true
+}
+
+/// A status without a leader proves nothing, because the node that gave it may itself be cut off.
+fn are_silent(targets: &[u64], nodes: &[admin::Node]) -> bool {
+    let mut targets = nodes.iter().filter(|node| targets.contains(&node.id));
+    nodes.iter().any(|node| node.is_leader) && targets.all(|node| node.service() == Service::Unspecified)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -147,8 +168,22 @@ impl Goal {
 struct Progress {
     goal: Goal,
     nodes: Vec<u64>,
-    /// Always false with `--no-wait`.
+    /// Always false with `--no-wait`, and for a silent region.
     reached: bool,
+    /// The nodes of a region of which none answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    silent: Vec<u64>,
+}
+
+fn silent_region(nodes: Vec<u64>) -> impl View {
+    line(Progress { goal: Goal::Drained, silent: nodes.clone(), nodes, reached: false }, |progress, _| {
+        format!(
+            "{} marked as drained; the region does not answer, and may still serve clients if it is only cut off. If it \
+             is gone for good, run `meridian member remove {}`",
+            node_list(&progress.nodes),
+            Vec::from_iter(progress.nodes.iter().map(u64::to_string)).join(" ")
+        )
+    })
 }
 
 fn progress(goal: Goal, nodes: Vec<u64>, reached: bool) -> impl View {
@@ -158,7 +193,7 @@ fn progress(goal: Goal, nodes: Vec<u64>, reached: bool) -> impl View {
         (Goal::Serving, true) => "back in service",
         (Goal::Serving, false) => "told to come back into service",
     };
-    line(Progress { goal, nodes, reached }, move |progress, _| {
+    line(Progress { goal, nodes, reached, silent: Vec::new() }, move |progress, _| {
         format!("{} {state}", node_list(&progress.nodes))
     })
 }
@@ -206,6 +241,7 @@ mod tests {
                 "node 5 is not a member any more",
             ]
         );
+        assert!(are_silent(&[3], &nodes) && !are_silent(&[3, 4], &nodes) && !are_silent(&[3], &nodes[2..]));
         assert_eq!(Goal::Serving.missing(&[4], &nodes), [""; 0]);
         assert_eq!(
             Goal::Serving.missing(&[1, 3], &nodes),

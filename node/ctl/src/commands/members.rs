@@ -6,10 +6,11 @@ use clap::{Args, Subcommand};
 use meridian_client::Client;
 use meridian_client::proto::admin::change_members_request::Change;
 use meridian_client::proto::admin::{
-    AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
+    self, AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
 };
 use serde::Serialize;
 
+use super::placement::find_leader;
 use super::status::{MEMBER_COLUMNS, Node};
 use crate::exit::examples;
 use crate::flags::node_id;
@@ -40,7 +41,8 @@ pub enum MemberCommand {
 
     /// Promote learners to voters. They must have caught up
     ///
-    /// Promote two at once to keep the number of voters odd.
+    /// Promote two at once to keep the number of voters odd. A learner needs the leader's Raft timers and token
+    /// hashes.
     #[command(after_help = examples!("meridian member promote 4 5"))]
     Promote(NodeArgs),
 
@@ -80,8 +82,8 @@ pub struct NodeArgs {
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Checks {
-    /// Allow an even number of voters, a majority in one region, or an unreachable majority. The output lists
-    /// each overridden rule
+    /// Allow an even number of voters, a majority in one region, an unreachable majority, or a voter with
+    /// other settings. The output lists each overridden rule
     #[arg(long)]
     pub force: bool,
     /// Check only, and change nothing
@@ -127,9 +129,36 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
             checks,
         ),
     };
+    let promoted = match &change {
+        Change::Promote(NodeSet { nodes }) => nodes.clone(),
+        Change::Replace(ReplaceMember { new, .. }) => vec![*new],
+        Change::Add(_) | Change::Demote(_) | Change::Remove(_) => Vec::new(),
+    };
+    let warnings = match promoted.is_empty() {
+        true => Vec::new(),
+        false => uncompared(&client.cluster_status().await?.nodes, &promoted),
+    };
     let request = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
     let response = client.change_members(request).await?;
-    output.show(&ChangedMembers::new(if dry_run { can } else { done }, dry_run, response))
+    output.show(&ChangedMembers {
+        warnings,
+        ..ChangedMembers::new(if dry_run { can } else { done }, dry_run, response)
+    })
+}
+
+/// Warns of the promotions that no leader checks, because releases before 0.2.0 neither tell nor compare settings.
+fn uncompared(nodes: &[admin::Node], promoted: &[u64]) -> Vec<String> {
+    let is_old = |node: &admin::Node| node.software_version.starts_with("0.1.");
+    let is_leader_old = find_leader(nodes).is_some_and(is_old);
+    let promoted = nodes.iter().filter(|node| promoted.contains(&node.id) && (is_leader_old || is_old(node)));
+    let warning = |node: &admin::Node| {
+        format!(
+            "the settings of node {} are not compared, because it or the leader is older than 0.2.0: make sure that \
+             [raft], auth.operator_token_sha256 and join.token_sha256 are the leader's",
+            node.id
+        )
+    };
+    promoted.map(warning).collect()
 }
 
 #[derive(Serialize)]
@@ -140,13 +169,21 @@ pub(crate) struct ChangedMembers {
     validate_only: bool,
     /// The rules that `--force` overrode.
     overridden: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     members: Vec<Node>,
 }
 
 impl ChangedMembers {
     pub(crate) fn new(done: String, validate_only: bool, response: ChangeMembersResponse) -> Self {
         let ChangeMembersResponse { members, overridden } = response;
-        Self { done, validate_only, overridden, members: members.into_iter().map(Node::from).collect() }
+        Self {
+            done,
+            validate_only,
+            overridden,
+            warnings: Vec::new(),
+            members: members.into_iter().map(Node::from).collect(),
+        }
     }
 }
 
@@ -159,16 +196,31 @@ impl View for ChangedMembers {
         for rule in &self.overridden {
             writeln!(to, "warning: overridden by --force: {}", clean(rule))?;
         }
+        self.warnings.iter().try_for_each(|warning| writeln!(to, "warning: {warning}"))?;
         write_table(MEMBER_COLUMNS, &self.members, now_ms, to)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_client::proto::admin;
-
     use super::*;
     use crate::view::golden::check;
+
+    #[test]
+    fn promotion_warns_if_node_or_leader_is_too_old_to_compare() {
+        for (leader, learner, warnings) in
+            [("0.2.0", "0.2.0", 0), ("0.2.0", "0.1.0", 1), ("0.1.0", "0.2.0", 1)]
+        {
+            let node = |id, version: &str| admin::Node {
+                id,
+                is_leader: id == 1,
+                software_version: version.to_owned(),
+                ..Default::default()
+            };
+            let nodes = [node(1, leader), node(2, "0.1.0"), node(3, learner)];
+            assert_eq!(uncompared(&nodes, &[3]).len(), warnings, "{leader} {learner}");
+        }
+    }
 
     #[test]
     fn member_change_forced_lists_overrides() {

@@ -46,6 +46,7 @@ pub enum PlacementCommand {
     /// the same time.
     #[command(after_help = examples!(
         "meridian placement set us-east,eu-west,ap-south",
+        "meridian placement set us-east,eu-west,ap-south,sa-east --force",
         "meridian placement set --repair-after 5m",
         "meridian placement set --anywhere --no-repair"
     ))]
@@ -73,6 +74,9 @@ pub struct SetPlacement {
     /// Do not replace lost voters, as in a new cluster
     #[arg(long)]
     pub no_repair: bool,
+    /// Accept a region that has no member yet, so that its first node can join
+    #[arg(long)]
+    pub force: bool,
     /// Require this placement version; 0 means never set [default: the current version]
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
@@ -109,21 +113,30 @@ pub(crate) async fn placement(
 
 /// Fills omitted settings from the current placement. The version check catches concurrent changes.
 async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Placement, CommandError> {
-    let SetPlacement { regions, anywhere, repair_after, no_repair, expect_version } = set;
+    let SetPlacement { regions, anywhere, repair_after, no_repair, force, expect_version } = set;
     let current = client.placement().await?;
-    let regions = match (regions.is_empty(), anywhere) {
+    let regions: Vec<String> = match (regions.is_empty(), anywhere) {
         (false, _) => regions.iter().map(ToString::to_string).collect(),
         (true, true) => Vec::new(),
         (true, false) => current.regions,
     };
     let repair_after_ms = repair_after.map(millis).or(current.repair_after_ms.filter(|_| !no_repair));
+    let mut forced = format!("meridian placement set {} --force", regions.join(","));
+    forced.extend(repair_after.map(|after| format!(" --repair-after {}ms", millis(after))));
+    forced.extend(no_repair.then_some(" --no-repair"));
     let request = SetPlacementRequest {
         regions,
         repair_after_ms,
         expect_version: Some(expect_version.unwrap_or(current.version)),
         request_id: String::new(),
     };
-    client.set_placement(request).await.map_err(|error| match &error {
+    let placed = if force { client.force_placement(request) } else { client.set_placement(request) };
+    placed.await.map_err(|error| match &error {
+        Error::Refused { reason, .. } if reason == "unknown-region" => {
+            CommandError::from(error).hint(format!("check the spelling; for a new region, run `{forced}`"))
+        }
+        Error::Refused { reason, .. } if reason == "upgrade-needed" => CommandError::from(error)
+            .hint("or run `meridian placement set --anywhere`, let the node join, and set the placement again"),
         Error::Unknown { request_id, .. } => {
             let hint = format!(
                 "it may have been set: `meridian placement show` tells what is in force, `meridian outcome {request_id}` \

@@ -40,6 +40,15 @@ pub(crate) struct NodeFiles {
     pub(crate) authority: PathBuf,
 }
 
+impl Pair {
+    /// Writes a new key and its certificate.
+    pub(crate) fn issue(&self, authority: &Authority, purpose: Purpose<'_>, days: u32) -> Result<()> {
+        let signed = authority.sign(purpose, days)?;
+        write_atomically(&self.key, &signed.key_pem, PRIVATE_MODE)?;
+        write_atomically(&self.certificate, &signed.certificate_pem, PUBLIC_MODE)
+    }
+}
+
 impl NodeFiles {
     pub(crate) fn within(directory: &Path) -> Self {
         let authority = pair(directory, "ca").certificate;
@@ -110,11 +119,7 @@ impl CertificateDir {
             Ca::New => self.create_authority(order)?,
             Ca::Existing => self.open(&order.cluster_id)?,
         };
-        let sign = |pair: &Pair, purpose| {
-            let signed = authority.sign(purpose, order.days)?;
-            write_atomically(&pair.key, &signed.key_pem, PRIVATE_MODE)?;
-            write_atomically(&pair.certificate, &signed.certificate_pem, PUBLIC_MODE)
-        };
+        let sign = |pair: &Pair, purpose| pair.issue(&authority, purpose, order.days);
         for node in &order.nodes {
             let files = self.node(node.id);
             make_directory(&self.node_directory(node.id))?;
@@ -157,7 +162,7 @@ impl CertificateDir {
         Ok(authority)
     }
 
-    fn open(&self, cluster_id: &Name) -> Result<Authority> {
+    pub(crate) fn open(&self, cluster_id: &Name) -> Result<Authority> {
         let Pair { certificate, key } = self.authority();
         let (certificate_pem, key_pem) = (read(&certificate)?, read(&key)?);
         Authority::open(cluster_id, certificate_pem, &key_pem)

@@ -11,7 +11,7 @@ use rustls::pki_types::ServerName;
 use crate::commands::cert;
 use crate::config::Listen;
 
-const PORTS_PER_NODE: u16 = 4;
+pub(super) const PORTS_PER_NODE: u16 = 4;
 
 pub(crate) const DEFAULT_BASE_PORT: u16 = 7400;
 
@@ -66,7 +66,7 @@ impl FromStr for Site {
 }
 
 /// Colons within brackets are part of the host.
-fn host_and_port(text: &str) -> (&str, Option<&str>) {
+pub(super) fn host_and_port(text: &str) -> (&str, Option<&str>) {
     match text.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => (host, Some(port)),
         _ => (text, None),
@@ -123,13 +123,15 @@ impl Host {
         }
     }
 
-    /// The address to bind: the host itself on loopback, otherwise all addresses.
+    /// The address to bind: the host itself on loopback, otherwise all addresses. A name may stand for IPv6
+    /// addresses, and `[::]` takes IPv4 too.
     fn listen(&self) -> IpAddr {
         match self {
             Self::Address(address) if address.is_loopback() => *address,
             Self::Address(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
             Self::Name(_) if self.is_loopback() => Ipv4Addr::LOCALHOST.into(),
-            _ => Ipv4Addr::UNSPECIFIED.into(),
+            Self::Name(_) => Ipv6Addr::UNSPECIFIED.into(),
+            Self::Address(IpAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
         }
     }
 }

@@ -6,12 +6,15 @@ use serde_json::Value;
 use super::*;
 use crate::config::Config;
 
-const THREE: &str =
+pub(super) const THREE: &str =
     "--node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@two.example --node 3=ap-south/a@[2001:db8::3]:7500";
 
 /// Runs `meridian init` for cluster `shop` with these arguments.
-fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
-    let line = format!("init {} --cluster-id shop {words}", directory.display());
+pub(super) fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
+    run_line(&format!("init {} --cluster-id shop {words}", directory.display()))
+}
+
+pub(super) fn run_line(line: &str) -> anyhow::Result<Value> {
     let command = Init::augment_args(clap::Command::new("init"));
     let matches = command.try_get_matches_from(line.split(' ')).unwrap();
     let output = run(Init::from_arg_matches(&matches).unwrap(), true)?;
@@ -51,6 +54,7 @@ fn init_with_three_regions_has_no_warnings() {
         ["10.0.0.1:7401", "two.example:7401", "[2001:db8::3]:7501"]
     );
     assert_eq!(config(&output, 0).listen.grpc.to_string(), "0.0.0.0:7400");
+    assert_eq!(config(&output, 1).listen.grpc.to_string(), "[::]:7400");
     let token = output["operator_token"].as_str().unwrap();
     assert_eq!(hex::encode(third.operator_token_hashes[0]), token::hash(token));
     assert!((0..3).all(|index| !text_of(&output, index).contains(token)));

@@ -21,7 +21,7 @@ pub(super) fn json(cluster: &Cluster) -> String {
     let made = cluster.made_certificates();
     let shown = |path: std::path::PathBuf| made.then(|| path.display().to_string());
     json!({
-        "cluster_id": cluster.args.cluster_id.as_str(),
+        "cluster_id": cluster.id.as_str(),
         "operator_token": cluster.operator_token,
         "join_token": cluster.join_token,
         "endpoints": cluster.endpoints(),
@@ -55,7 +55,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
   peer.pem, peer-key.pem       certificate and key for its peers, with the name node-ID.{}.meridian
   ca.pem                       the certificate authority that it trusts
 ",
-            cluster.args.cluster_id
+            cluster.id
         );
     }
     let on_one_machine = cluster.args.nodes.iter().any(|site| site.host.is_loopback());
@@ -93,7 +93,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", client.key.display());
         }
     }
-    text.push_str("  meridian status");
+    text.push_str("  meridian status\n\nKeep this directory, because `meridian init --add` writes further nodes from it.");
     if cluster.made_certificates() {
         let order = cluster.order();
         let _ = write!(

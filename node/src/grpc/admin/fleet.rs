@@ -10,6 +10,7 @@ use meridian_proto::admin::{
     self, DrainRequest, DrainResponse, GetPlacementResponse, ListEventsRequest, ListEventsResponse,
     SetPlacementRequest, SetPlacementResponse,
 };
+use meridian_proto::admin_v2::{ForcePlacementRequest, ForcePlacementResponse};
 use meridian_replication::ListedMember;
 use tonic::{Code, Status};
 
@@ -44,6 +45,20 @@ impl Caller {
         &self,
         request: SetPlacementRequest,
     ) -> Result<SetPlacementResponse, Status> {
+        Ok(SetPlacementResponse { placement: Some(self.place(request, false).await?) })
+    }
+
+    pub(super) async fn force_placement(
+        &self,
+        request: ForcePlacementRequest,
+    ) -> Result<ForcePlacementResponse, Status> {
+        let base = request.base.ok_or_else(|| Status::invalid_argument("the request lacks `base`"))?;
+        let mut response = ForcePlacementResponse::default();
+        response.placement = Some(self.place(base, true).await?);
+        Ok(response)
+    }
+
+    async fn place(&self, request: SetPlacementRequest, force: bool) -> Result<admin::Placement, Status> {
         let change = self.change(&request.request_id)?;
         let SetPlacementRequest { regions, repair_after_ms, expect_version, .. } = request;
         let regions = order(&regions)?;
@@ -56,13 +71,14 @@ impl Caller {
         }
         self.check_leader()?;
         let members = self.handle().members();
-        for region in &regions {
+        let before = self.handle().catalog().view().directory.fleet().placement().regions.clone();
+        for region in regions.iter().filter(|region| !force && !before.contains(region)) {
             must_be_populated(&members, region.as_str())?;
         }
         let mutation = Mutation::SetPlacement { regions, repair_after_ms, expect_version };
         change.commit(mutation).await?;
         let view = self.handle().catalog().view();
-        Ok(SetPlacementResponse { placement: Some(placement(view.directory.fleet().placement())) })
+        Ok(placement(view.directory.fleet().placement()))
     }
 
     pub(super) fn list_events(&self, request: &ListEventsRequest) -> Result<ListEventsResponse, Status> {

@@ -7,8 +7,9 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest, IssueKeyRequest,
-    ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, SetPolicyRequest, WriteRequest,
+    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest, HistoryRequest,
+    IssueKeyRequest, ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, SetPolicyRequest,
+    WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -156,6 +157,7 @@ table! {
     TransferLeaderRequest => |_| Cluster(Admin);
     DrainRequest => |_| Cluster(Admin);
     SetPlacementRequest => |_| Cluster(Admin);
+    ForcePlacementRequest => |_| Cluster(Admin);
     ListEventsRequest => |_| Cluster(Admin);
     HoldDrillRequest => |_| Cluster(Admin);
     TailEventsRequest => |request| Project(Reader, &request.project);

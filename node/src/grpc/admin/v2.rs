@@ -33,6 +33,7 @@ calls! {
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
+    force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
     set_policy(SetPolicyRequest) -> SetPolicyResponse;
     describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
     pass_check(PassCheckRequest) -> PassCheckResponse;

@@ -1,0 +1,264 @@
+//! `meridian init --add`: writes the directory of one more node or edge beside those of the founders.
+//!
+//! The settings are copied from a node's file, so that the cluster-wide ones agree. The command needs no running
+//! cluster. The directory appears atomically, and existing files are never touched.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use clap::ValueEnum;
+use tempfile::TempDir;
+use toml::{Table, Value};
+
+use super::{DATA_DIR, Init, NODE_FILE, PUBLIC_NAMES_FILE, Site, listed, public_name};
+use crate::commands::cert::authority::Purpose;
+use crate::commands::cert::folder::{CertificateDir, NodeFiles, PRIVATE_MODE, cannot_use, write_atomically};
+use crate::commands::token;
+use crate::config::{self, Sources};
+
+mod known;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use known::KnownNode;
+
+const EDGE_FILE: &str = "edge.toml";
+
+const EDGE_TOKEN_FILE: &str = "edge-token";
+
+const JOIN_TOKEN_FILE: &str = "join-token";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Role {
+    /// Serves reads, and has no vote until an operator promotes it
+    #[default]
+    Learner,
+    /// Gets a vote as soon as the rules allow it
+    Voter,
+    /// Serves reads, and is not a member; its id only names the directory
+    Edge,
+}
+
+struct Addition<'a> {
+    args: &'a Init,
+    site: &'a Site,
+    role: Role,
+    cluster: CertificateDir,
+    /// The finished directory.
+    directory: PathBuf,
+    /// Ordered by id, and never empty.
+    nodes: Vec<KnownNode>,
+}
+
+/// Returns the text to print.
+pub(super) fn run(args: &Init, site: &Site, as_json: bool) -> anyhow::Result<String> {
+    let root = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
+    let role = args.role.unwrap_or_default();
+    let kind = if role == Role::Edge { "edge" } else { "node" };
+    let addition = Addition {
+        args,
+        site,
+        role,
+        nodes: known::nodes(&root)?,
+        directory: root.join(format!("{kind}-{}", site.id)),
+        cluster: CertificateDir::at(&root),
+    };
+    let mut warnings = addition.check()?;
+    let unfinished = TempDir::with_prefix_in(".meridian-init-", &root).with_context(|| cannot_use(&root))?;
+    warnings.extend(addition.write(unfinished.path())?);
+    fs::rename(unfinished.path(), &addition.directory).with_context(|| cannot_use(&addition.directory))?;
+    // Only after the rename, because a failure must not leave private keys behind.
+    let _ = unfinished.keep();
+    Ok(if as_json { view::json(&addition, &warnings) } else { view::text(&addition, &warnings) })
+}
+
+impl Addition<'_> {
+    /// The node whose settings are copied.
+    fn model(&self) -> &KnownNode {
+        &self.nodes[0]
+    }
+
+    fn config_file(&self) -> &'static str {
+        if self.role == Role::Edge { EDGE_FILE } else { NODE_FILE }
+    }
+
+    /// Checks the site against the known nodes, and returns warnings.
+    fn check(&self) -> anyhow::Result<Vec<String>> {
+        let Self { site, role, directory, nodes, .. } = self;
+        let is_edge = *role == Role::Edge;
+        ensure!(
+            is_edge || nodes.iter().all(|node| node.id != site.id),
+            "node id {} is taken, and an id is never used again: choose {}",
+            site.id,
+            nodes.iter().map(|node| node.id.saturating_add(1)).max().unwrap_or(1)
+        );
+        ensure!(
+            fs::symlink_metadata(directory).is_err(),
+            "{} exists: choose another id, nothing is overwritten",
+            directory.display()
+        );
+        ensure!(
+            !is_edge || self.args.join_token_file.is_none(),
+            "an edge does not join: leave --join-token-file out"
+        );
+        let model = self.model();
+        ensure!(
+            model.host.is_loopback() == site.host.is_loopback() || is_edge && site.host.is_loopback(),
+            "only one of {} and node {} at {} is on loopback, so they cannot reach each other: give the host as the \
+             other nodes reach it",
+            site.host,
+            model.id,
+            model.host
+        );
+        let mut warnings = Vec::new();
+        for node in nodes.iter().filter(|node| node.collides_with(site)) {
+            warnings.push(format!(
+                "node {} has the same ports at {}: remove that node first",
+                node.id, node.grpc
+            ));
+        }
+        if !is_edge && model.value("network", "peer").and_then(|peer| peer.get("allow")).is_some() {
+            warnings.push(format!(
+                "network.peer.allow is set: make sure that it admits {} on every member",
+                site.host
+            ));
+        }
+        Ok(warnings)
+    }
+
+    /// Fills `directory`, loads the configuration, and returns the warnings.
+    fn write(&self, directory: &Path) -> anyhow::Result<Vec<String>> {
+        let mut settings = match self.role {
+            Role::Edge => settings::of_edge(self)?,
+            Role::Learner | Role::Voter => settings::of_node(self)?,
+        };
+        if self.model().has_tls() && !self.args.own_certificates {
+            self.sign(directory, &settings)?;
+        }
+        self.copy_named_files(directory, &settings)?;
+        if self.role == Role::Edge {
+            // A redirection into this file keeps its mode.
+            write_atomically(&directory.join(EDGE_TOKEN_FILE), "", PRIVATE_MODE)?;
+        } else if let Some(path) = &self.args.join_token_file {
+            write_atomically(&directory.join(JOIN_TOKEN_FILE), &self.join_token(path)?, PRIVATE_MODE)?;
+            settings::table(&mut settings, "join").insert("token_file".to_owned(), JOIN_TOKEN_FILE.into());
+        }
+        let path = directory.join(self.config_file());
+        let text = format!(
+            "# Written by `meridian init --add` with the settings of node {}. Paths of certificates and tokens are \
+             relative to this file.\n\n{settings}",
+            self.model().id
+        );
+        // The copied settings may hold a secret, such as `events.sink_token`.
+        let permissions =
+            fs::metadata(&self.model().file).with_context(|| cannot_use(&self.model().file))?.permissions();
+        write_atomically(&path, &text, permissions.mode())?;
+        self.load(path)
+    }
+
+    fn sign(&self, directory: &Path, settings: &Table) -> anyhow::Result<()> {
+        let key = self.cluster.authority().key;
+        ensure!(
+            key.exists(),
+            "there is no {} to sign certificates: put it back, or pass --own-certificates",
+            key.display()
+        );
+        let authority = self.cluster.open(&self.model().cluster_id)?;
+        let mut names = self.args.public_names.clone();
+        let path = self.directory.with_file_name(PUBLIC_NAMES_FILE);
+        if path.exists() {
+            for name in fs::read_to_string(&path).with_context(|| cannot_use(&path))?.split_whitespace() {
+                let parsed = public_name(name).ok();
+                names.push(
+                    parsed.with_context(|| format!("{}: {name:?} is not a host name", path.display()))?,
+                );
+            }
+        }
+        let files = NodeFiles::within(directory);
+        let days = self.args.days;
+        files.public.issue(&authority, Purpose::Public(&self.site.certificate_names(&names).names), days)?;
+        if self.role != Role::Edge {
+            files.peer.issue(&authority, Purpose::Peer(self.site.id), days)?;
+        } else if settings.get("upstream").is_some_and(|upstream| upstream.get("key_file").is_some()) {
+            CertificateDir::at(directory).client().issue(&authority, Purpose::Client, days)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the files beside the model's that the settings name and that all nodes share, such as the authorities.
+    fn copy_named_files(&self, directory: &Path, settings: &Table) -> anyhow::Result<()> {
+        for (table, key) in [
+            ("tls", "client_ca_file"),
+            ("peer_tls", "ca_file"),
+            ("peer_tls", "learner_ca_file"),
+            ("upstream", "ca_file"),
+            ("bundle", "key_file"),
+        ] {
+            let Some(name) = settings.get(table).and_then(|table| table.get(key)?.as_str()) else { continue };
+            let from = self.model().file.with_file_name(name);
+            if !name.contains('/') && from.exists() {
+                fs::copy(&from, directory.join(name)).with_context(|| cannot_use(&from))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn join_token(&self, path: &Path) -> anyhow::Result<String> {
+        let token = config::token_in(path).map_err(|why| anyhow!("{} {why}", path.display()))?;
+        let hash = token::hash(token.expose());
+        let known = self.model().value("join", "token_sha256").and_then(Value::as_array);
+        ensure!(
+            known
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .any(|known| known.eq_ignore_ascii_case(&hash)),
+            "{} does not hold a token that join.token_sha256 of {} lists: give the join token that `meridian init` \
+             printed, or leave --join-token-file out",
+            path.display(),
+            self.model().file.display()
+        );
+        Ok(format!("{}\n", token.expose()))
+    }
+
+    /// Loads the file as the node would. A file that it names may exist only on the node's machine.
+    fn load(&self, path: PathBuf) -> anyhow::Result<Vec<String>> {
+        let loaded = match self.role {
+            Role::Edge => config::edge::load(Sources::of_file(path)).map(|loaded| loaded.warnings),
+            Role::Learner | Role::Voter => config::load(Sources::of_file(path)).map(|loaded| loaded.warnings),
+        };
+        let invalid = match loaded {
+            // The next steps say how a node without a token gets in.
+            Ok(warnings) => {
+                return Ok(warnings.into_iter().filter(|it| !it.starts_with("join.token ")).collect());
+            }
+            Err(invalid) => invalid,
+        };
+        let keys = invalid.problems.iter().map(|problem| problem.key.as_deref().unwrap_or_default());
+        if !keys.clone().all(|key| key.ends_with("_file")) {
+            bail!("the settings of {} do not fit: {}", self.model().file.display(), listed(&invalid));
+        }
+        let missing = keys.filter(|key| *key != "upstream.token_file");
+        Ok(missing
+            .map(|key| {
+                format!("{key} names a file that is missing or unusable here: provide it before the start")
+            })
+            .collect())
+    }
+
+    /// Loopback nodes share a machine, so each gets its own directory.
+    fn data_dir(&self) -> PathBuf {
+        let of_model = || self.model().settings.get("data_dir")?.as_str();
+        match (&self.args.data_dir, self.role) {
+            (Some(given), _) => given.clone(),
+            (None, _) if self.model().host.is_loopback() => self.directory.join("data"),
+            (None, Role::Edge) => format!("{DATA_DIR}-edge").into(),
+            (None, Role::Learner | Role::Voter) => of_model().unwrap_or(DATA_DIR).into(),
+        }
+    }
+}

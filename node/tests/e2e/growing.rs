@@ -1,0 +1,211 @@
+//! Growing and shrinking a cluster by the commands of the manual, and by the advice of refusals.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use meridian::commands::dev::Ports;
+use serde_json::Value;
+
+use crate::support::{CommandOutput, Process, SOON, eventually, meridian_with, until};
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations");
+
+/// The manual's machines are `10.1.0.5` to `10.7.0.5`.
+const MACHINES: usize = 7;
+
+/// Added to the founders' `[raft]`, so that a busy machine causes no elections.
+const SLOW_TIMERS: &str =
+    "[raft]\nheartbeat_interval_ms = 400\nelection_timeout_min_ms = 2000\nelection_timeout_max_ms = 2500";
+
+/// An operator's shell, in which each of the manual's machines is a block of ports on loopback.
+struct Shell {
+    ports: Ports,
+    variables: Vec<(&'static str, String)>,
+    daemons: Vec<Process>,
+    directory: tempfile::TempDir,
+}
+
+impl Shell {
+    /// Founds and starts the cluster of `running-a-node.md`.
+    fn founded() -> Self {
+        let (ports, directory) = (Ports::free(MACHINES).unwrap(), tempfile::tempdir().unwrap());
+        let mut shell = Self { ports, variables: Vec::new(), daemons: Vec::new(), directory };
+        let made = shell.run(&format!("{} --output json", commands("running-a-node.md")[0])).json();
+        let text = |key: &str| made[key].as_str().unwrap().to_owned();
+        let endpoints = made["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+        shell.variables = vec![
+            ("MERIDIAN_ENDPOINTS", Vec::from_iter(endpoints).join(",")),
+            ("MERIDIAN_TOKEN", text("operator_token")),
+            ("MERIDIAN_CA", text("ca_file")),
+        ];
+        fs::write(shell.local("./join-token"), text("join_token")).unwrap();
+        for node in 1..=3 {
+            let file = shell.local(&format!("./cluster/node-{node}/node.toml"));
+            fs::write(&file, fs::read_to_string(&file).unwrap().replace("[raft]", SLOW_TIMERS)).unwrap();
+            shell.follow(&format!("meridian serve --config ./cluster/node-{node}/node.toml"));
+        }
+        shell.wait_healthy();
+        shell
+    }
+
+    /// Moves a path or an address of the manual to this test.
+    fn local(&self, word: &str) -> String {
+        if let Some(path) = word.strip_prefix("./") {
+            return self.directory.path().join(path).display().to_string();
+        }
+        (0..MACHINES).fold(word.to_owned(), |word, machine| {
+            let (host, listen) = (Ipv4Addr::new(10, machine as u8 + 1, 0, 5), self.ports.of_region(machine));
+            let word = word.replace(&format!("{host}:7401"), &listen.peer.to_string());
+            word.replace(&host.to_string(), &listen.grpc.to_string())
+        })
+    }
+
+    fn words(&self, line: &str) -> Vec<String> {
+        line.strip_prefix("meridian ").unwrap().split_whitespace().map(|word| self.local(word)).collect()
+    }
+
+    fn run(&self, line: &str) -> CommandOutput {
+        let variables = Vec::from_iter(self.variables.iter().map(|(name, value)| (*name, value.as_str())));
+        meridian_with(&variables, &Vec::from_iter(self.words(line).iter().map(String::as_str)))
+    }
+
+    fn start(&self, line: &str) -> Process {
+        Process::start(self.words(line).iter().map(String::as_str).chain(["--until-stdin-closes"]))
+    }
+
+    /// Types a line. Repeats a command that fails, because an operator waits until a node has caught up.
+    fn follow(&mut self, line: &str) -> String {
+        if line.starts_with("meridian serve ") || line.starts_with("meridian edge ") {
+            self.daemons.push(self.start(line));
+            return String::new();
+        }
+        let (line, file) = line.split_once(" > ").map_or((line, None), |(line, file)| (line, Some(file)));
+        let said = eventually(line, SOON, || {
+            let ran = self.run(line);
+            (ran.code == 0).then_some(ran.stdout).or_else(|| {
+                println!("{line}: {}", ran.stderr);
+                None
+            })
+        });
+        file.into_iter().for_each(|file| fs::write(self.local(file), &said).unwrap());
+        said
+    }
+
+    /// Types the commands that a command has printed as the next steps.
+    fn follow_steps(&mut self, said: &str) {
+        for step in said.lines().filter(|line| line.starts_with("  meridian ")) {
+            self.follow(step.trim());
+        }
+    }
+
+    fn wait_healthy(&self) {
+        self.run("meridian status --wait healthy --timeout 60s").ok();
+    }
+
+    fn members(&self, role: &str) -> Vec<u64> {
+        let list = self.run("meridian member list --output json").json();
+        let members = list["members"].as_array().unwrap().iter().filter(|member| member["role"] == role);
+        members.map(|member| member["id"].as_u64().unwrap()).collect()
+    }
+}
+
+/// The lines of a page that begin with a prompt, without their comments.
+fn commands(page: &str) -> Vec<String> {
+    let text = fs::read_to_string(format!("{DOCS}/{page}")).unwrap().replace("\\\n", "");
+    let lines = text.lines().filter_map(|line| line.strip_prefix("$ "));
+    lines.map(|line| line.split(" #").next().unwrap().trim().to_owned()).collect()
+}
+
+/// The command that a message gives in backticks.
+fn advice(message: &str, beginning: &str) -> String {
+    let advice = message.split('`').find(|part| part.starts_with(beginning));
+    advice.unwrap_or_else(|| panic!("{beginning:?} is not advised: {message}")).to_owned()
+}
+
+#[test]
+fn procedures_of_the_manual_work_as_written() {
+    let mut shell = Shell::founded();
+    for line in commands("members-and-placement.md") {
+        shell.follow(&line);
+    }
+    shell.wait_healthy();
+    assert_eq!((shell.members("voter"), shell.members("learner")), (vec![1, 3, 5], vec![]));
+    shell.follow("meridian leader transfer --to 5");
+    shell.follow("meridian project create shop");
+
+    shell.follow("meridian env create shop/live");
+    fs::write(shell.local("./config.json"), "7").unwrap();
+    shell.follow("meridian publish shop/live ./config.json --format json");
+    for line in &commands("edge.md")[..3] {
+        shell.follow(line);
+    }
+    let key = shell.follow("meridian key create shop/live");
+    assert_eq!(shell.follow(&format!("meridian get shop/live --endpoints 10.7.0.5 --token {key}")), "7");
+}
+
+#[test]
+fn advice_leads_a_new_region_into_a_placement_and_out_of_it() {
+    let mut shell = Shell::founded();
+    shell.follow("meridian placement set us-east,eu-west,ap-south");
+    let steps =
+        shell.follow("meridian init ./cluster --add 4=sa-east/a@10.4.0.5 --join-token-file ./join-token");
+    let (code, refusal) = shell.start("meridian serve --config ./cluster/node-4/node.toml").finish();
+    assert_eq!(code, 2, "{refusal}");
+    let forced = advice(&refusal, "meridian placement set");
+    let refusal = shell.run(forced.strip_suffix(" --force").unwrap()).fails(1, &["no member is in region"]);
+    assert_eq!(advice(&refusal, "meridian placement set"), forced);
+    shell.follow(&forced);
+    // A region that is in the placement needs no `--force` again.
+    shell.follow("meridian placement set --repair-after 10m");
+    shell.follow_steps(&steps);
+    until("the node has joined", || shell.members("learner") == [4]);
+
+    shell.daemons.pop();
+    let drained = shell.run("meridian drain --region sa-east --timeout 5m --output json").json();
+    assert_eq!((&drained["reached"], &drained["silent"]), (&Value::Bool(false), &serde_json::json!([4])));
+    shell.run("meridian drain 4 --timeout 1s").fails(11, &["node 4 does not answer"]);
+    let said = shell.follow("meridian drain --region sa-east");
+    shell.follow(&advice(&said, "meridian member remove"));
+    shell.wait_healthy();
+}
+
+#[test]
+fn node_with_other_settings_gets_no_vote_until_they_agree() {
+    let mut shell = Shell::founded();
+    let file = shell.local("./cluster/node-4/node.toml");
+    let steps = shell.follow("meridian init ./cluster --add 4=us-east/b@10.4.0.5 --role voter");
+    let right = fs::read_to_string(&file).unwrap();
+    let other_lease = right.replace("max_ms = 2500", "max_ms = 2600");
+    let mut wrong: toml::Table = other_lease.parse().unwrap();
+    wrong.remove("auth");
+    fs::write(&file, wrong.to_string()).unwrap();
+    shell.follow_steps(&steps);
+    until("the promotion is refused for the settings", || {
+        let refusal = shell.run("meridian member promote 4 --force").fails(1, &[]);
+        ["`auth.operator_token_sha256` lacks", "`raft.profile`", "2600 ms and not 2500"]
+            .iter()
+            .all(|part| refusal.contains(part))
+    });
+    let unfit = shell.daemons.pop();
+
+    // The waiting node does not hold up two others.
+    for site in ["5=eu-west/b@10.5.0.5", "6=ap-south/b@10.6.0.5"] {
+        let steps = shell.follow(&format!("meridian init ./cluster --add {site} --role voter"));
+        shell.follow_steps(&steps);
+    }
+    until("the two others vote", || shell.members("voter") == [1, 2, 3, 5, 6]);
+    shell.run("meridian journal").says(&["node 4 differs from the leader"]);
+
+    drop(unfit);
+    fs::write(&file, other_lease).unwrap();
+    shell.follow("meridian serve --config ./cluster/node-4/node.toml");
+    let forced = shell.follow("meridian member replace 6 4 --force --dry-run");
+    assert!(
+        forced.contains("overridden by --force: node 4 differs from the leader (`raft.profile`"),
+        "{forced}"
+    );
+    shell.daemons.pop();
+    fs::write(&file, right).unwrap();
+    shell.follow("meridian serve --config ./cluster/node-4/node.toml");
+    shell.follow("meridian member replace 6 4");
+}

@@ -89,8 +89,8 @@ step "its nodes have what they missed" reached_everybody
 
 step "the machine of a voter is replaced" apply -var learners=3 -replace='module.cluster.terraform_data.voter["eu-west-1"]'
 step "a voter has lost its disk, and gets another id" apply -var learners=3 -var 'lost_disks={"us-east-2"=1}'
-voters() { for _ in $(seq 100); do [ "$(meridian member list --output json | jq '[.members[] | select(.role != "learner")] | length')" = 5 ] && return 0; sleep 0.2; done; meridian member list; return 1; }
-step "it has its vote" voters
+voters() { for _ in $(seq 100); do [ "$(meridian member list --output json | jq '[.members[] | select(.role != "learner")] | length')" = "$1" ] && return 0; sleep 0.2; done; meridian member list; return 1; }
+step "it has its vote" voters 5
 keep=(-var 'lost_disks={"us-east-2"=1}')
 step "learners: from three to one" apply "${keep[@]}"
 members() { [ "$(meridian member list --output json | jq '.members | length')" = "$1" ]; }
@@ -111,8 +111,8 @@ step "a version that does not start: the first node is down, and the roll ends" 
     fails "out of order" apply "${keep[@]}" -var "meridian=$broken"
 [ "$(jq --argjson before "$before" '$before - . | length' <<<"$(running)")" = 1 ] || { meridian status; echo "FAILED: more than one node was touched" >&2; exit 1; }
 step "publish" publish
-step "a version that starts, with another setting: node after node, and the learners from one to two" \
-    apply "${keep[@]}" -var learners=2 -var "meridian=$new" -var "settings={$base_settings,limits={streams=40000}}"
+keep+=(-var learners=2 -var "meridian=$new" -var "settings={$base_settings,limits={streams=40000}}")
+step "a version that starts, with another setting: node after node, and the learners from one to two" apply "${keep[@]}"
 run_it() {
     local pid
     for pid in $(meridian status --output json | jq '.nodes[].pid'); do [ "/proc/$pid/exe" -ef "$new" ] || return 1; done
@@ -120,6 +120,14 @@ run_it() {
 step "every node runs it" run_it
 step "publish" publish
 step "it has reached every node" reached_everybody
+step "a placement" meridian placement set us-east,eu-west,ap-south
+step "a region with two voters is added" apply "${keep[@]}" -var 'more_regions={sa-east={number=4,voters=2}}'
+placed() { [ "$(meridian placement show --output json | jq -r '.regions | join(",")')" = "$1" ]; }
+step "it is in the placement" placed us-east,eu-west,ap-south,sa-east
+step "its voters vote" voters 7
+step "the region is removed" apply "${keep[@]}"
+step "it has left no member" members 7
+step "it has left the placement" placed us-east,eu-west,ap-south
 step "the application reads on" reads "$(($(answered) + 100))"
 
 kill "$reader"

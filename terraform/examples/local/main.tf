@@ -20,6 +20,12 @@ variable "learners" {
   default     = 1
 }
 
+variable "more_regions" {
+  description = "Further regions by name, such as { sa-east = { number = 4, voters = 2 } }."
+  type        = map(object({ number = number, voters = optional(number, 0), learners = optional(number, 0) }))
+  default     = {}
+}
+
 variable "lost_disks" {
   description = "Voter by name, and how many disks it has lost."
   type        = map(number)
@@ -38,11 +44,11 @@ module "cluster" {
   directory  = "${path.root}/.cluster"
   lost_disks = var.lost_disks
   settings   = var.settings
-  regions = {
+  regions = merge({
     us-east  = { number = 1, voters = 2 }
     eu-west  = { number = 2, voters = 2 }
     ap-south = { number = 3, voters = 1, learners = var.learners }
-  }
+  }, var.more_regions)
 }
 
 output "command" {

@@ -114,6 +114,7 @@ node_up() {
         remove_former "$ADDRESS:7401"
         echo "$NODE_ID" >"$home/id"
     fi
+    join_placement
     # One at a time: each call renews what clients show, too.
     flock "$signer" "$MERIDIAN" cert dev --renew --dir "$signer" --cluster-id "$CLUSTER" \
         --node "$NODE_ID=$ADDRESS,localhost" --days 365 >/dev/null
@@ -140,6 +141,34 @@ remove_former() {
     local former
     former=$("$DIRECTORY/meridian" member list | awk -v at="$1" '{ for (i = 2; i <= NF; i++) if ($i == at) print $1 }')
     [ -z "$former" ] || "$DIRECTORY/meridian" member remove "$former" --force
+}
+
+# A placement lets no node of another region join. A new region comes last, so that the leader stays.
+join_placement() (
+    [ -x "$DIRECTORY/meridian" ] || return 0
+    exec 9<"$DIRECTORY"
+    flock 9
+    # Without an answer, the node's own log says whether it needed the placement.
+    placement=$("$DIRECTORY/meridian" placement show --output json --deadline 5s) || return 0
+    regions=$(jq --raw-output --arg new "$REGION" '.regions | select(length > 0 and all(. != $new)) + [$new] | join(",")' <<<"$placement")
+    [ -z "$regions" ] || "$DIRECTORY/meridian" placement set "$regions" --force
+)
+
+# Runs while the voter is still up, because a majority must agree. It may fail, because the last voter cannot leave.
+vote_down() {
+    remove_former "$ADDRESS:7401" || echo "$NAME is still a member" >&2
+}
+
+# Removes the dead members that are no longer declared, and takes such regions out of the placement.
+forget_undeclared() {
+    local status gone regions
+    status=$("$DIRECTORY/meridian" status --output json) || return 0
+    mapfile -t gone < <(jq --arg declared "$ENDPOINTS" \
+        '.nodes[] | select(.service == null and ("https://" + .grpc_address | IN($declared | split(",")[]) | not)).id' <<<"$status")
+    [ ${#gone[@]} = 0 ] || "$DIRECTORY/meridian" member remove "${gone[@]}" --force
+    regions=$("$DIRECTORY/meridian" placement show --output json | jq --raw-output --arg declared "$REGIONS" \
+        '(.regions - ($declared | split(","))) as $gone | select($gone != []) | .regions - $gone | if . == [] then "--anywhere" else join(",") end')
+    [ -z "$regions" ] || "$DIRECTORY/meridian" placement set "$regions"
 }
 
 # Tells one configuration and program from others.
@@ -244,6 +273,7 @@ roll_out() {
             changed+=("$(cat "$home/id")")
         fi
     done
+    forget_undeclared
     if [ ${#changed[@]} -gt 0 ]; then
         PATH=$DIRECTORY:$PATH "$ROLL" --timeout 60s "${changed[@]}" -- bash "$0" restart ||
             { echo "or change it back, and apply again" >&2; exit 1; }
@@ -293,6 +323,7 @@ voter-down | learner-down)
     of_node
     "${ROLE}_down"
     ;;
+vote-down) vote_down ;;
 roll-out) roll_out ;;
 restart) restart ;;
 *)

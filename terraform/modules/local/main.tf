@@ -120,12 +120,26 @@ resource "terraform_data" "voter" {
   }
 }
 
+# The membership of a voter. It outlives a replaced machine, and ends before the machine of a voter that is no longer declared.
+resource "terraform_data" "vote" {
+  for_each   = module.topology.voters
+  input      = local.environments[each.key]
+  depends_on = [terraform_data.voter]
+
+  provisioner "local-exec" {
+    when        = destroy
+    interpreter = ["bash", self.input.SCRIPT]
+    command     = "vote-down"
+    environment = self.input
+  }
+}
+
 # A learner joins by itself, and leaves for good when it is destroyed.
 resource "terraform_data" "learner" {
   for_each         = module.topology.learners
   input            = merge(local.environments[each.key], { ROLE = "learner", SIGNER = var.separate_learners ? "learner" : "voter" })
   triggers_replace = [terraform_data.region[each.value.region].id, each.value]
-  depends_on       = [terraform_data.configuration, terraform_data.voter]
+  depends_on       = [terraform_data.configuration, terraform_data.voter, terraform_data.vote]
 
   provisioner "local-exec" {
     interpreter = ["bash", self.input.SCRIPT]
@@ -145,6 +159,7 @@ resource "terraform_data" "rollout" {
   input = merge(local.common, {
     ROLL      = abspath("${path.module}/../../roll.sh")
     NAMES     = join(" ", keys(local.nodes))
+    REGIONS   = join(",", keys(var.regions))
     ENDPOINTS = join(",", [for name, node in local.nodes : "https://${node.address}:7400"])
   })
   triggers_replace = [

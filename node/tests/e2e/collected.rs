@@ -48,14 +48,6 @@ fn metrics_export_over_http() {
 }
 
 #[test]
-fn redirected_metrics_count_as_lost() {
-    let collector = Collector::start(Behavior::Accepts);
-    let url = format!("http://{}/moved", collector.address);
-    let cluster = node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", "http")]);
-    cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
-}
-
-#[test]
 fn metrics_export_failure_is_counted_and_harmless() {
     let failing = Collector::start(Behavior::Fails);
     let cluster = node(&[(METRICS_URL, &format!("http://{}", failing.address)), EVERY_SECOND]);
@@ -65,6 +57,17 @@ fn metrics_export_failure_is_counted_and_harmless() {
     let hanging = Collector::start(Behavior::Hangs);
     let mut cluster = node(&[(METRICS_URL, &format!("http://{}", hanging.address)), EVERY_SECOND]);
     assert!(cluster.nodes[0].stop().success());
+}
+
+#[test]
+fn metrics_export_that_is_redirected_counts_as_lost() {
+    let collector = Collector::start(Behavior::Accepts);
+    let url = format!("http://{}/moved", collector.address);
+    let cluster = node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", "http")]);
+    cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
+    let (_, page) = cluster.nodes[0].http("/metrics").unwrap();
+    assert!(page.contains("\nmeridian_telemetry_metrics_pushed_total 0\n"), "{page}");
+    assert!(collector.metric("meridian_ready").is_none(), "the node followed the redirect");
 }
 
 #[test]

@@ -108,6 +108,7 @@ fn publish_under_policy_goes_stage_by_stage() {
     case.run("rollout advance ENV --reason late").fails(4, &["rollout status"]);
     let (code, said) = waiting.finish();
     assert_eq!(code, 0, "{said}");
+    assert_has(&case.run("rollout wait ENV").ok(), "stage 2 ended with: advanced by ");
     assert_has(&case.publish(2, "").ok(), "unchanged: stages/live serves this document as version 2");
 }
 

@@ -7,9 +7,9 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest,
-    IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest,
-    PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
+    self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
+    HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest,
+    PassCheckRequest, PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -161,6 +161,7 @@ table! {
     TransferLeaderRequest => |_| Cluster(Admin);
     DrainRequest => |_| Cluster(Admin);
     SetPlacementRequest => |_| Cluster(Admin);
+    ForcePlacementRequest => |_| Cluster(Admin);
     ListEventsRequest => |_| Cluster(Admin);
     HoldDrillRequest => |_| Cluster(Admin);
     TailEventsRequest => |request| Project(Reader, &request.project);

@@ -133,7 +133,14 @@ impl State {
             Step::Abort => return self.revert_rollout(edit, &running, None, reason),
             Step::Revert(signal) => return self.revert_rollout(edit, &running, Some(signal), reason),
             Step::Baked { .. } | Step::Advance { .. } => {
-                self.end_stage(&mut edit, &running, reason);
+                // A reason such as "good to go" must not read as a verdict.
+                let result = match step {
+                    Step::Advance { .. } if self.directory.state_version() >= 4 => {
+                        format!("advanced by {}: {reason}", edit.by.actor)
+                    }
+                    _ => reason.clone(),
+                };
+                self.end_stage(&mut edit, &running, &reason, result);
                 self.store_head(edit);
                 return Ok(Outcome::Done);
             }
@@ -159,10 +166,10 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn end_stage(&mut self, edit: &mut Edit<'_>, running: &Rollout, reason: String) {
-        let mut rollout = self.turned(running, RolloutState::Baking, &edit.by, &reason);
+    fn end_stage(&mut self, edit: &mut Edit<'_>, running: &Rollout, reason: &str, result: String) {
+        let mut rollout = self.turned(running, RolloutState::Baking, &edit.by, reason);
         if let Some(stage) = rollout.stages.last_mut() {
-            stage.result = truncate(reason, MAX_AUDIT_TEXT_BYTES);
+            stage.result = truncate(result, MAX_AUDIT_TEXT_BYTES);
         }
         if rollout.is_last_stage() {
             rollout.state = RolloutState::Done;

@@ -9,6 +9,7 @@
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
 
 mod admin_routes;
+mod agent;
 mod audit;
 mod bad_input;
 mod bench;
@@ -21,6 +22,7 @@ mod doctor;
 mod drills;
 mod edge;
 mod exposure;
+mod failover;
 mod follow;
 mod gitops;
 mod gitops_pins;

@@ -176,7 +176,7 @@ fn site_parses_valid_and_refuses_invalid_text() {
         (parsed, _) => panic!("{text:?} gives {parsed:?}"),
     };
     check("1=r/z@10.0.0.1", Ok(("10.0.0.1:7400", "0.0.0.0:7400")));
-    check("1=r/z@Node.Example:9000", Ok(("node.example:9000", "0.0.0.0:9000")));
+    check("1=r/z@Node.Example:9000", Ok(("node.example:9000", "[::]:9000")));
     check("1=r/z@[::1]:9000", Ok(("[::1]:9000", "[::1]:9000")));
     check("1=r/z@localhost", Ok(("localhost:7400", "127.0.0.1:7400")));
     check("1=r/z@127.0.0.2:65532", Ok(("127.0.0.2:65532", "127.0.0.2:65532")));

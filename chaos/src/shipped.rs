@@ -126,6 +126,9 @@ impl Shipped {
     pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<PathBuf> {
         let own = dir.join(format!("{}.toml", self.name));
         let others = self.files.iter().map(|(path, text)| (dir.join(path), *text));
+        // Scenarios share files, so an equal one is not in the way.
+        let others =
+            others.filter(|(path, text)| fs::read(path).ok().is_none_or(|found| found != text.as_bytes()));
         let files: Vec<_> = others.chain([(own.clone(), self.text)]).collect();
         if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
             return Err(UsageError(format!("{} exists: name another directory", path.display())).into());

@@ -106,7 +106,7 @@ fn scenarios_are_listed_and_copied_without_overwriting() {
 #[test]
 fn wrong_command_gives_64_and_replaces_earlier_reports() {
     for (words, said) in [
-        (&["--scenario", "cl"][..], "or one of ci, "),
+        (&["--scenario", "cl"][..], "or one of agent, ci, "),
         (&["--scenario", "none.toml"], "cannot read none.toml"),
         (&["--binary", "none"], "give --binary the path"),
         (&["--duration", "soon"], "write a number and s, m or h"),

@@ -23,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use meridian_model::id_list::CHUNK_ENTRIES;
 use meridian_model::row::RowKey;
 use meridian_model::{Document, KeyId, Name, Release};
 use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
@@ -71,6 +72,8 @@ pub struct Receiver {
     marked_at: Instant,
     /// An agent's upstreams serve their own regions' versions, so a later revision can have an older release.
     is_agent: bool,
+    /// Whether the agent has kept a newer release than the last one of its upstream.
+    is_ahead: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -150,6 +153,7 @@ fn open_as(
         log: Some(log),
         marked_at: Instant::now(),
         is_agent,
+        is_ahead: false,
     };
     Ok((edge, receiver))
 }
@@ -192,6 +196,12 @@ impl Receiver {
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
         }
         let is_as_told = !(self.is_agent && keep_newer_releases(&before, &mut view));
+        if !std::mem::replace(&mut self.is_ahead, !is_as_told) && !is_as_told {
+            tracing::warn!(
+                "the upstream serves an older version, as before a stage or after a restore: the agent keeps its own \
+                 until a newer one is published"
+            );
+        }
         let changed = match std::mem::replace(&mut self.is_in_step, is_as_told) && is_as_told {
             true => changed,
             false => before.difference(&view),
@@ -241,7 +251,9 @@ impl Receiver {
         });
         match written.await {
             Ok((log, written)) => {
-                self.edge.0.is_read_only.store(log.is_behind(), Ordering::Relaxed);
+                if self.edge.0.is_read_only.swap(log.is_behind(), Ordering::Relaxed) && !log.is_behind() {
+                    tracing::info!("the copy on disk has caught up");
+                }
                 self.log = Some(log);
                 if let Err(error) = written {
                     tracing::warn!(
@@ -260,14 +272,26 @@ fn keep_newer_releases(before: &View, view: &mut View) -> bool {
     let mut has_kept = false;
     for (at, served) in &before.served {
         let version = served.release.version;
-        if view.served(at).is_none_or(|told| told.release.version < version) {
-            for key in [RowKey::Environment(at.clone()), RowKey::Release(at.clone(), version)] {
-                let row = before.directory.edge_row(&key).expect("a served release has its rows");
+        if view.served(at).is_some_and(|told| told.release.version >= version) {
+            continue;
+        }
+        let mut keys = vec![RowKey::Environment(at.clone()), RowKey::Release(at.clone(), version)];
+        // The upstream sends the lists that its own payload names, and SDKs take a missing list for an empty one.
+        for (name, list) in before.directory.id_lists_of(at) {
+            if view.directory.id_list(name).is_none() {
+                keys.push(RowKey::IdList(name.clone()));
+                let chunks = 0..list.file_entries.div_ceil(CHUNK_ENTRIES as u64);
+                keys.extend(chunks.map(|index| RowKey::IdListChunk(name.clone(), index)));
+            }
+        }
+        for key in keys {
+            // Only an upstream that has left out a row makes this miss one.
+            if let Some(row) = before.directory.edge_row(&key) {
                 view.directory.put_row(&key, &row).expect("an encoded row decodes");
             }
-            view.served.insert_mut(at.clone(), served.clone());
-            has_kept = true;
         }
+        view.served.insert_mut(at.clone(), served.clone());
+        has_kept = true;
     }
     has_kept
 }

@@ -71,6 +71,11 @@ impl Args {
             );
             return Err(ConfigError::source("MERIDIAN_ENDPOINTS", problem));
         }
+        if let Some(region) = &self.region
+            && options.endpoints.iter().all(|endpoint| endpoint.region() != Some(region))
+        {
+            tracing::warn!(region, "no endpoint has this region: write them as REGION=https://HOST:PORT");
+        }
         Ok(Options { region: Some(config.region.to_string()), ..options })
     }
 }

@@ -207,7 +207,10 @@ impl UpstreamSync {
     }
 
     fn note_lost(&mut self, why: &str) {
-        tracing::warn!(why, "no upstream: serving the local copy");
+        match self.replica.readiness().is_ready() {
+            true => tracing::warn!(why, "no upstream: serving the local copy"),
+            false => tracing::warn!(why, "no upstream, and no copy: clients get no config"),
+        }
         self.replica.waits_for(why);
         self.metrics.connected.set(0);
     }

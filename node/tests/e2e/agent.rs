@@ -148,6 +148,36 @@ fn agent_has_only_what_its_key_reads_and_passes_lists_and_events() {
 }
 
 #[test]
+fn agent_that_keeps_a_staged_version_keeps_its_lists() {
+    let mut cluster = ManualCluster::seeded(3, "1");
+    cluster.meridian(&["env", "create", "shop/apps"]).ok();
+    let ids = file("user-1\n");
+    for name in ["web_users", "other_users"] {
+        cluster.meridian(&["list", "add", "shop/apps", name, ids.path().to_str().unwrap()]).ok();
+    }
+    let publish = |cluster: &ManualCluster, document: String| {
+        let document = file(document);
+        cluster
+            .meridian(&["publish", "shop/apps", document.path().to_str().unwrap(), "--format", "statsig"])
+            .ok();
+    };
+    publish(&cluster, project(["web", "billing"]));
+    let key = key(&cluster, &["shop/apps", "--target", "web"]);
+    let mut agent = cluster.agent(0, &cluster.endpoints(), &key);
+    agent.start_ready();
+    cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "r1", "--bake", "1h"]).ok();
+    publish(&cluster, project(["web", "billing"]).replace("web_users", "other_users"));
+    let lines = eventually("the agent has the new list", SOON, || list(&agent, &key, "other_users"));
+
+    cluster.nodes[0].kill();
+    until("the agent has the list of another region", || list(&agent, &key, "web_users").is_some());
+    assert!(agent.kill_and_read().contains("the agent keeps its own"));
+    agent.start_ready();
+    assert!(get(&agent, "/v2/download_config_specs", &key).1.contains("other_users"));
+    assert_eq!(list(&agent, &key, "other_users"), Some(lines));
+}
+
+#[test]
 fn agent_serves_what_is_safe_and_says_what_is_wrong() {
     let cluster = ManualCluster::seeded(1, "1");
     let endpoints = cluster.endpoints();
@@ -191,6 +221,12 @@ fn agent_serves_what_is_safe_and_says_what_is_wrong() {
     agent.start_ready();
     wait_serves(&agent, &second, "2");
     assert!(agent.kill_and_read().contains("is damaged"));
+
+    let mut bytes = fs::read(&cache).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&cache, bytes).unwrap();
+    agent.start_ready();
+    assert!(agent.kill_and_read().contains("dropping the last change"));
 
     let holder = TcpListener::bind(twin.listen.http).unwrap();
     assert_eq!(twin.refuses_start(&["listen.http", "--base-port"]), 1);

@@ -178,7 +178,14 @@ impl EdgeLog {
                 let message = message.map_err(|error| Error::damaged(&self.path, error.to_string()))?;
                 Ok(Some((message, (HEADER_BYTES + length) as u64)))
             }
-            _ if is_last => Ok(None),
+            _ if is_last => {
+                tracing::warn!(
+                    path = %self.path.display(),
+                    "dropping the last change on disk: if no crash has cut it short, the disk has damaged it, and an \
+                     older state is served until an upstream answers"
+                );
+                Ok(None)
+            }
             _ => Err(Error::damaged(&self.path, "a message does not have its checksum")),
         }
     }

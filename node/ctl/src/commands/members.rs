@@ -134,12 +134,20 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
         Change::Replace(ReplaceMember { new, .. }) => vec![*new],
         Change::Add(_) | Change::Demote(_) | Change::Remove(_) => Vec::new(),
     };
-    let warnings = match promoted.is_empty() {
-        true => Vec::new(),
-        false => uncompared(&client.cluster_status().await?.nodes, &promoted),
-    };
     let request = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
     let response = client.change_members(request).await?;
+    // The status comes second and fails nothing, because the exit code is about the change.
+    let warnings = match promoted.is_empty() {
+        true => Vec::new(),
+        false => match client.cluster_status().await {
+            Ok(status) => uncompared(&status.nodes, &promoted),
+            Err(_) => vec![
+                "no node says whether the leader has compared the settings: run `meridian status`, \
+                 because releases before 0.2.0 do not compare them"
+                    .to_owned(),
+            ],
+        },
+    };
     output.show(&ChangedMembers {
         warnings,
         ..ChangedMembers::new(if dry_run { can } else { done }, dry_run, response)

@@ -11,12 +11,15 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// The default idle timeout of proxies and load balancers.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
+/// The node answers before [`MAX_WAIT`], because a proxy that has waited so long answers 504.
+const MAX_HOLD: Duration = Duration::from_secs(55);
+
 /// `?since=7&wait=30s`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Poll {
     /// The version that the client has.
     pub since: Option<Version>,
-    /// At most [`MAX_WAIT`].
+    /// At most [`MAX_HOLD`].
     pub wait: Option<Duration>,
 }
 
@@ -64,7 +67,7 @@ fn duration(text: &str) -> Result<Duration, Error> {
     let number: u32 = number.parse().map_err(|_| Error::Wait(truncate(text)))?;
     match unit.saturating_mul(number) {
         wait if wait > MAX_WAIT => Err(Error::TooLong(wait)),
-        wait => Ok(wait),
+        wait => Ok(wait.min(MAX_HOLD)),
     }
 }
 
@@ -88,7 +91,7 @@ mod tests {
             ("since=7&wait=30s", poll(Some(7), Some(30_000))),
             ("wait=500ms", poll(None, Some(500))),
             ("wait=30&since=0", poll(Some(0), Some(30_000))),
-            ("wait=60s", poll(None, Some(60_000))),
+            ("wait=60s", poll(None, Some(55_000))),
             ("wait=0", poll(None, Some(0))),
             ("since=%37&_=1700000000", poll(Some(7), None)),
             ("since=1&since=2", poll(Some(2), None)),

@@ -19,6 +19,9 @@ pub const SNAPSHOT: u32 = 1;
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
 pub const STATE: u32 = 4;
 
+/// The first [`STATE`] with pins and queues.
+pub const PINS_STATE_VERSION: u32 = 4;
+
 /// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
 pub const STATE_METADATA: &str = "meridian-state-version";
 

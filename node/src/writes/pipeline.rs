@@ -15,6 +15,7 @@ use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::queue::QueuedChange;
 use meridian_model::state::Directory;
 use meridian_model::{Mutation, Outcome, Refusal, RequestId, Version};
+use meridian_proto::formats::PINS_STATE_VERSION;
 use meridian_replication::reads::catalog::View;
 use meridian_replication::{Committed, Handle};
 use tokio::time::Instant;
@@ -27,8 +28,6 @@ use crate::auth::Reason;
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
 const MAX_ATTEMPTS: usize = 8;
-
-const PINS_STATE_VERSION: u32 = 4;
 
 /// The outcome of a request that changed nothing.
 const SETTLED: Outcome = Outcome::Refused(Refusal::Abandoned);

@@ -8,6 +8,7 @@ use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{
     self, AmendRequest, ListEnvironmentsRequest, ListEnvironmentsResponse, Origin, Selection,
 };
+use meridian_client::proto::formats::PINS_STATE_VERSION;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -19,9 +20,6 @@ use crate::error::CommandError;
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
 use crate::text::{clean, counted};
-
-/// The first state version with pins and queues.
-pub(super) const PINS_STATE_VERSION: u32 = 4;
 
 /// `status` and `doctor` must answer soon in a broken cluster, where pins are not what the operator looks for.
 const GLANCE_TIME: Duration = Duration::from_secs(2);

@@ -8,10 +8,11 @@ use clap::{Subcommand, ValueEnum};
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{self, PinMode};
+use meridian_client::proto::formats::PINS_STATE_VERSION;
 use serde::Serialize;
 
 use self::view::Pin;
-use super::environments::{self, Environment, Located, PINS_STATE_VERSION, Selected, amend};
+use super::environments::{self, Environment, Located, Selected, amend};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{self, Retry, or_empty};

@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 use meridian_client::Client;
+use meridian_client::proto::formats::PINS_STATE_VERSION;
 use serde::Serialize;
 
-use super::environments::PINS_STATE_VERSION;
 use crate::exit::examples;
 use crate::output::{Exit, Output};
 use crate::view::line;

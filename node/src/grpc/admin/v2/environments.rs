@@ -11,6 +11,7 @@ use meridian_proto::admin_v2::{
     self as pb, AmendRequest, AmendResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection,
     amend_request,
 };
+use meridian_proto::formats::PINS_STATE_VERSION;
 use tonic::Status;
 
 use super::wire;
@@ -77,7 +78,7 @@ impl Caller {
         let sets_mode = matches!(amendment, Amendment::SetPinMode(_));
         let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
         // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
-        let is_below = directory.state_version() < 4;
+        let is_below = directory.state_version() < PINS_STATE_VERSION;
         if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
             return Err(status::refusal(&refusal));
         }

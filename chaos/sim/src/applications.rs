@@ -220,6 +220,10 @@ impl Application {
         let history = self.workload.history.clone();
         let actor = self.actor(&history, environment);
         let mut watch = self.client.watch(PROJECT, &self::environment(environment), 0);
+        // A heartbeat hides a lost wake-up, because the node looks at its view again.
+        if environment == 0 {
+            watch = watch.without_heartbeats();
+        }
         loop {
             // Fails until the environment exists.
             history.record(actor.next_link(&mut watch, self.pause(500)).await.into());

@@ -140,6 +140,13 @@ impl Watch {
         self.consistency(demand)
     }
 
+    /// Asks for no heartbeats, as the watches of releases before 0.2.0 do.
+    #[cfg(feature = "simulation")]
+    pub fn without_heartbeats(mut self) -> Self {
+        self.message.stamp_interval_ms = 0;
+        self
+    }
+
     /// Keeps the newest document (at most 4.2 MB), so that nodes can send patches. With `held`, only newer
     /// versions arrive.
     pub fn patched(mut self, held: Option<&Config>) -> Self {
@@ -244,7 +251,8 @@ impl Watch {
             self.stream.set_stale(!freshness.degraded.is_empty());
         }
         let progress = &mut self.progress;
-        let is_heartbeat = message.not_modified && progress.has_received;
+        let is_heartbeat =
+            message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;
         if !std::mem::replace(&mut progress.has_received, true) {
             self.reporter.connected(self.stream.peer());
         }

@@ -23,7 +23,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use meridian_model::id_list::CHUNK_ENTRIES;
 use meridian_model::row::RowKey;
 use meridian_model::{Document, KeyId, Name, Release};
 use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
@@ -280,7 +279,7 @@ fn keep_newer_releases(before: &View, view: &mut View) -> bool {
         for (name, list) in before.directory.id_lists_of(at) {
             if view.directory.id_list(name).is_none() {
                 keys.push(RowKey::IdList(name.clone()));
-                let chunks = 0..list.file_entries.div_ceil(CHUNK_ENTRIES as u64);
+                let chunks = 0..list.chunk_count();
                 keys.extend(chunks.map(|index| RowKey::IdListChunk(name.clone(), index)));
             }
         }

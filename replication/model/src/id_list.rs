@@ -66,6 +66,13 @@ pub struct IdList {
     pub file_entries: u64,
 }
 
+impl IdList {
+    /// The number of rows that hold its file.
+    pub fn chunk_count(&self) -> u64 {
+        self.file_entries.div_ceil(CHUNK_ENTRIES as u64)
+    }
+}
+
 /// Changes a list as a whole or not at all. It creates a missing list, unless `removed` has ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IdListChange {

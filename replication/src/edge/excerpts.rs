@@ -103,17 +103,16 @@ impl Change {
 
 /// A file only grows, so a list that has kept its file needs only the chunks from its former end on.
 fn chunks(before: &BTreeMap<IdListRef, IdList>, now: &BTreeMap<IdListRef, IdList>) -> VecDeque<Chunk> {
-    let count = |list: &IdList| list.file_entries.div_ceil(CHUNK_ENTRIES as u64);
     let mut chunks = VecDeque::new();
     for (at, old) in before {
-        let surplus = now.get(at).map_or(0, count)..count(old);
+        let surplus = now.get(at).map_or(0, IdList::chunk_count)..old.chunk_count();
         chunks.extend(surplus.map(|index| Chunk::Remove(RowKey::IdListChunk(at.clone(), index))));
     }
     for (at, list) in now {
         let known =
             before.get(at).filter(|old| old.file_id == list.file_id).map_or(0, |old| old.file_entries);
         if known < list.file_entries {
-            let new = known / CHUNK_ENTRIES as u64..count(list);
+            let new = known / CHUNK_ENTRIES as u64..list.chunk_count();
             chunks.extend(new.map(|index| Chunk::Put(RowKey::IdListChunk(at.clone(), index))));
         }
     }

@@ -188,7 +188,7 @@ impl State {
     }
 
     fn remove_chunks(&mut self, at: &IdListRef, list: &mut IdList, changes: &mut Changes) {
-        for index in 0..list.file_entries.div_ceil(CHUNK_ENTRIES as u64) {
+        for index in 0..list.chunk_count() {
             self.remove_row(RowKey::IdListChunk(at.clone(), index), changes);
         }
         list.file_entries = 0;

@@ -34,4 +34,5 @@ pub use global::Global;
 pub use json::service_levels;
 pub use output::tell;
 pub use table::Table;
+pub use text::shell_word;
 pub use view::OutputFormat;

@@ -26,7 +26,7 @@ pub(crate) fn clean_json(json: &str) -> String {
 }
 
 /// Quotes a word for a shell, so that an operator can paste it. A plain word stays as it is.
-pub(crate) fn shell_word(word: &str) -> Cow<'_, str> {
+pub fn shell_word(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@+,".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
         return Cow::Borrowed(word);

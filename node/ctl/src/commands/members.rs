@@ -136,22 +136,24 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
     };
     let request = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
     let response = client.change_members(request).await?;
-    // The status comes second and fails nothing, because the exit code is about the change.
-    let warnings = match promoted.is_empty() {
-        true => Vec::new(),
-        false => match client.cluster_status().await {
-            Ok(status) => uncompared(&status.nodes, &promoted),
-            Err(_) => vec![
-                "no node says whether the leader has compared the settings: run `meridian status`, \
-                 because releases before 0.2.0 do not compare them"
-                    .to_owned(),
-            ],
-        },
-    };
+    let warnings = promotion_warnings(client, &promoted).await;
     output.show(&ChangedMembers {
         warnings,
         ..ChangedMembers::new(if dry_run { can } else { done }, dry_run, response)
     })
+}
+
+/// Runs after the change and fails nothing, because the exit code is about the change.
+async fn promotion_warnings(client: &Client, promoted: &[u64]) -> Vec<String> {
+    if promoted.is_empty() {
+        return Vec::new();
+    }
+    let Ok(status) = client.cluster_status().await else {
+        let warning = "no node says whether the leader has compared the settings: run `meridian status`, \
+                       because releases before 0.2.0 do not compare them";
+        return vec![warning.to_owned()];
+    };
+    uncompared(&status.nodes, promoted)
 }
 
 /// Warns of the promotions that no leader checks, because releases before 0.2.0 neither tell nor compare settings.

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    #[allow(clippy::print_stdout)]
+    #[allow(clippy::print_stdout)] // says why the test is skipped
     fn follow_file_keeps_extended_attributes() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.json");

@@ -1,5 +1,6 @@
 //! The output of `meridian init --add`: the next steps.
 
+use meridian_ctl::shell_word;
 use serde_json::json;
 
 use super::{Addition, EDGE_TOKEN_FILE, Role};
@@ -36,7 +37,11 @@ pub(super) fn text(addition: &Addition<'_>, warnings: &[String]) -> String {
     if is_edge {
         lines.push("Give the edge its token:".to_owned());
         let file = directory.join(EDGE_TOKEN_FILE).display().to_string();
-        lines.push(format!("  meridian operator create edge-{} --role edge > {}", site.id, quoted(&file)));
+        lines.push(format!(
+            "  meridian operator create edge-{} --role edge > {}",
+            site.id,
+            shell_word(&file)
+        ));
     } else if nodes.iter().all(|node| node.region != site.region.as_str()) {
         lines
             .push(format!("If `meridian placement show` lists regions, add {} with `--force`.", site.region));
@@ -44,22 +49,14 @@ pub(super) fn text(addition: &Addition<'_>, warnings: &[String]) -> String {
     let command = if is_edge { "edge" } else { "serve" };
     if model.host.is_loopback() {
         let file = directory.join(addition.config_file()).display().to_string();
-        lines.push(format!("Start it:\n  meridian {command} --config {}", quoted(&file)));
+        lines.push(format!("Start it:\n  meridian {command} --config {}", shell_word(&file)));
     } else {
         let file = addition.config_file();
         lines.push(format!("Copy the directory to {}, and start it there:", site.host));
         lines.push(format!("  meridian {command} --config {file}"));
     }
     if !is_edge && args.join_token_file.is_none() {
-        lines.push(format!("Then let it in:\n  meridian member add {}", quoted(&site.peer())));
+        lines.push(format!("Then let it in:\n  meridian member add {}", shell_word(&site.peer())));
     }
     lines.join("\n")
-}
-
-/// Quotes a word for a shell, unless it is plain.
-fn quoted(word: &str) -> String {
-    match word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

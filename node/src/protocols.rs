@@ -1,11 +1,5 @@
 //! Foreign SDK protocols. Each has one module with one [`Protocol`] descriptor.
-//!
-//! To add a document format:
-//!
-//! 1. Add it to `Format` in `config.proto` and `command.proto`, and to the table in `proto/src/formats.rs`.
-//! 2. Write its validation in `replication/model/src/formats/`.
-//! 3. Add it to [`Protocol::of`]. The native API serves every format. If its SDKs speak their own protocol,
-//!    add a module like [`flagd`].
+//! [`meridian_proto::documents`] tells how to add a format.
 
 use axum::Router;
 use meridian_model::Format;
@@ -22,17 +16,13 @@ pub struct Protocol {
     http: fn() -> Router<Context>,
 }
 
-impl Protocol {
-    pub fn of(format: Format) -> Option<Self> {
-        match format {
-            Format::Json => None,
-            Format::Statsig => Some(statsig::PROTOCOL),
-            Format::Flagd => Some(flagd::PROTOCOL),
-        }
-    }
+/// In the order of [`Format::ALL`]. The native API serves every format.
+const PROTOCOLS: [Option<Protocol>; Format::ALL.len()] =
+    [None, Some(statsig::PROTOCOL), Some(flagd::PROTOCOL)];
 
+impl Protocol {
     fn all() -> impl Iterator<Item = Self> {
-        Format::ALL.into_iter().filter_map(Self::of)
+        PROTOCOLS.into_iter().flatten()
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meridian_model::Format;
+
 const CRATES: [&str; 5] = ["chaos", "node", "proto", "ratelimit", "replication"];
 
 fn root() -> &'static Path {
@@ -134,4 +136,49 @@ fn handlers_of_sdks_get_documents_only_from_visible() {
             assert!(!code.contains(".served(") && !code.contains(".document("), "{}", path.display());
         }
     }
+}
+
+/// Other code asks the tables and descriptors, so that it cannot miss a new format. See `proto/src/documents.rs`.
+#[test]
+fn only_its_own_modules_name_a_format() {
+    const TABLES: [&str; 3] =
+        ["proto/src/documents.rs", "replication/model/src/formats.rs", "node/src/protocols.rs"];
+    const SAMPLES: [&str; 2] = ["node/src/commands/dev/seed.rs", "node/src/commands/bench/objects.rs"];
+    const RELEASED_ENUM: &str = "proto/src/formats.rs";
+    let sources = [
+        "proto/src",
+        "replication/src",
+        "replication/model/src",
+        "node/src",
+        "node/client/src",
+        "node/ctl/src",
+    ];
+    let mut hits = Vec::new();
+    let mut own_files = 0;
+    for (path, source) in sources.iter().flat_map(|path| files(path, ".rs")) {
+        let path = path.strip_prefix(root()).unwrap().to_str().unwrap();
+        if path.contains("/test") || SAMPLES.contains(&path) || path == RELEASED_ENUM {
+            continue;
+        }
+        let code = code(&source);
+        // The enums of the contracts lack the later formats.
+        let mut forbidden = ["formats::DocumentFormat", "Format::from(", "release.format()", "head.format()"]
+            .map(str::to_owned)
+            .to_vec();
+        for format in Format::ALL.into_iter().filter(|format| *format != Format::Json) {
+            let modules = ["formats", "protocols"].map(|folder| format!("{folder}/{format}"));
+            if TABLES.contains(&path) || modules.iter().any(|module| path.contains(module)) {
+                own_files += 1;
+                continue;
+            }
+            forbidden.extend([format!("Format::{format:?}"), format!("\"{format}\"")]);
+            forbidden.extend(modules.map(|module| module.replace('/', "::")));
+            forbidden.extend(format.types().iter().map(|of_type| format!("Type::{of_type:?}")));
+        }
+        hits.extend(
+            forbidden.iter().filter(|name| code.contains(*name)).map(|name| format!("{path}: {name}")),
+        );
+    }
+    assert!(own_files > 10, "the modules of the formats were not found");
+    assert!(hits.is_empty(), "ask the format's row, `Dialect` or `Protocol` instead: {hits:#?}");
 }

@@ -1,4 +1,4 @@
-//! The table of document formats, and the versions of all stored formats.
+//! The versions of all stored formats.
 //!
 //! A version rises when the previous release cannot read the new data, or would misread it. Readers keep
 //! supporting all earlier versions. `docs/operations/upgrading.md` lists them by release.
@@ -8,6 +8,7 @@
 use std::fmt;
 
 use crate::config;
+use crate::documents::Format;
 
 /// The layout of a node's data directory, its identity file and its log.
 pub const DATA_DIRECTORY: u32 = 1;
@@ -60,10 +61,8 @@ pub fn quoted_id(id: &str) -> String {
     format!("\"{}\"", String::from_iter(id.chars().map(escaped)))
 }
 
-/// How a document is validated and rendered.
-///
-/// To add a format, add it here, to [`Self::ALL`], and to `Format` in `config.proto` and `command.proto`. The
-/// compiler leads to the rest. Validation rules are in `replication/model/src/formats/`.
+/// The formats that [`config::Format`] names. Released applications match it exhaustively, so it stays as it is.
+/// [`Format`] has all formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DocumentFormat {
     Json,
@@ -74,27 +73,20 @@ pub enum DocumentFormat {
 impl DocumentFormat {
     pub const ALL: [Self; 3] = [Self::Json, Self::Statsig, Self::Flagd];
 
-    /// Name, file ending and description. Names are hashed state, because refusals quote them.
-    const fn row(self) -> (&'static str, &'static str, &'static str) {
-        match self {
-            Self::Json => ("json", ".json", "Any JSON"),
-            Self::Statsig => {
-                ("statsig", ".statsig.json", "A Statsig project, as \"download config specs\" gives it")
-            }
-            Self::Flagd => ("flagd", ".flagd.json", "A flagd flag set"),
-        }
+    const fn row(self) -> Format {
+        Format::ALL[self as usize]
     }
 
     pub const fn as_str(self) -> &'static str {
-        self.row().0
+        self.row().as_str()
     }
 
     pub const fn file_ending(self) -> &'static str {
-        self.row().1
+        self.row().file_ending()
     }
 
     pub const fn description(self) -> &'static str {
-        self.row().2
+        self.row().description()
     }
 
     pub fn from_name(name: &str) -> Option<Self> {

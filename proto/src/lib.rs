@@ -7,7 +7,8 @@
 //! | [`admin_v2`] | writes with their options, history, pins, the queue | operators |
 //! | [`statsig`] | Statsig's forward proxy, vendored | unmodified Statsig SDKs |
 //! | [`flagd`] | flagd's source of flags, vendored | unmodified flagd providers, flagd |
-//! | [`formats`] | document formats, versions of stored formats | the disk |
+//! | [`documents`] | document formats, and the types of their objects | nodes, the command |
+//! | [`formats`] | versions of stored formats | the disk |
 //!
 //! The types of `config` and `admin` never change. Those of `admin_v2` are `#[non_exhaustive]` and gain fields: begin
 //! with `default()`, and assign fields.
@@ -18,6 +19,7 @@
 #![forbid(unsafe_code)]
 
 pub mod codec;
+pub mod documents;
 pub mod formats;
 
 pub use meridian::admin::v1 as admin;

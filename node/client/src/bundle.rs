@@ -19,7 +19,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use meridian_proto::config::Format;
+use meridian_proto::documents::Format;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -136,20 +136,19 @@ impl Bundle {
 impl Header {
     fn of(bundle: &Bundle, signer: PublicKey) -> Self {
         let Bundle { cluster_id, project, environment, config } = bundle.clone();
-        let format = config.release.format().as_str_name().trim_start_matches(FORMAT_PREFIX).to_lowercase();
+        let format =
+            Format::from_proto(config.release.format).map_or("unspecified", Format::as_str).to_owned();
         let (metadata, signed_with) = (Metadata::of(&config), signer.to_string());
         Self { cluster_id, project, environment, format, metadata, signed_with }
     }
 
     fn bundle(self, document: Bytes) -> Bundle {
-        let format = Format::from_str_name(&format!("{FORMAT_PREFIX}{}", self.format.to_uppercase()));
+        let format = Format::from_name(&self.format.to_lowercase()).map_or(0, Format::number);
         let Self { cluster_id, project, environment, metadata, .. } = self;
-        let config = metadata.into_config(format.unwrap_or_default().into(), document, "read from a bundle");
+        let config = metadata.into_config(format, document, "read from a bundle");
         Bundle { cluster_id, project, environment, config }
     }
 }
-
-const FORMAT_PREFIX: &str = "FORMAT_";
 
 #[cfg(test)]
 mod tests {
@@ -164,7 +163,7 @@ mod tests {
         let release = Release {
             version: 7,
             digest: hex::encode(Sha256::digest(document)),
-            format: Format::Statsig.into(),
+            format: Format::Statsig.number(),
             size_bytes: document.len() as u64,
             author: "ann".into(),
             message: "line\nbreak".into(),

@@ -8,9 +8,10 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use meridian_client::Secret;
-use meridian_client::proto::formats::{DocumentFormat, without_byte_order_mark};
+use meridian_client::proto::formats::without_byte_order_mark;
 
 use crate::error::{CommandError, Kind};
+use crate::format::DocumentFormat;
 
 /// The largest document that SDKs take. The cluster refuses it too; here it is refused before it is sent.
 const MAX_DOCUMENT_BYTES: u64 = 4_190_000;
@@ -31,7 +32,7 @@ pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, Comm
         .hint("split it over several projects or environments")
     };
     let document = file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(too_large)?;
-    let (DocumentFormat::Flagd, Ok(text)) = (format, std::str::from_utf8(&document)) else {
+    let ([_, ..], Ok(text)) = (format.yaml_endings(), std::str::from_utf8(&document)) else {
         return Ok(document.into());
     };
     let json = if yaml::is_flag_set(path, text) {

@@ -9,7 +9,7 @@ pub(crate) fn release(release: &Release) -> config::Release {
     config::Release {
         version: release.version,
         digest: release.digest.to_hex(),
-        format: config::Format::from(release.format).into(),
+        format: release.format.number(),
         size_bytes: release.size_bytes,
         author: release.author.clone(),
         message: release.message.clone(),
@@ -103,16 +103,6 @@ mod tests {
     use meridian_model::{Digest, Format};
 
     use super::*;
-
-    #[test]
-    fn formats_round_trip() {
-        for known in Format::ALL {
-            assert_eq!(Format::from_proto(config::Format::from(known).into()), Some(known));
-        }
-        for unknown in [0, i32::MAX, -1] {
-            assert_eq!(Format::from_proto(unknown), None);
-        }
-    }
 
     #[test]
     fn roles_round_trip() {

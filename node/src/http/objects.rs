@@ -13,8 +13,7 @@ use meridian_ctl::json;
 use meridian_model::Role;
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin::{ChangeObjectsRequest, ListObjectsRequest, ListReferencesRequest, ObjectChange};
-use meridian_proto::config::Format;
-use meridian_proto::formats::DocumentFormat;
+use meridian_proto::documents::Format;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -124,9 +123,9 @@ fn parse(bytes: &[u8]) -> serde_json::Result<ChangeObjectsRequest> {
         .chain(body.enabled.changes(Change::Enabled))
         .chain(body.as_in_version.changes(Change::AsInVersion));
     let format = match body.format {
-        None => Format::Unspecified,
-        Some(name) => DocumentFormat::from_name(&name)
-            .map(Format::from)
+        None => 0,
+        Some(name) => Format::from_name(&name)
+            .map(Format::number)
             .ok_or_else(|| serde_json::Error::custom(format!("{name:?} is not a format")))?,
     };
     Ok(ChangeObjectsRequest {
@@ -138,7 +137,7 @@ fn parse(bytes: &[u8]) -> serde_json::Result<ChangeObjectsRequest> {
         accept: body.accept,
         reason: body.reason,
         again: body.again,
-        format: format.into(),
+        format,
         ..Default::default()
     })
 }

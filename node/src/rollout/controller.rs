@@ -13,7 +13,7 @@ use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::objects::Index;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Format, Mutation, Release, RequestId, Version};
+use meridian_model::{EnvironmentRef, Mutation, Release, RequestId, Version, formats};
 use meridian_proto::admin::ServiceLevel;
 use meridian_proto::raft::uptake_request::Names;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
@@ -200,7 +200,7 @@ impl Controller {
         request
     }
 
-    /// The Statsig objects that a rollout removes. `None` if the documents cannot be read now.
+    /// The objects that a rollout removes, if SDKs report missing names. `None` if the documents cannot be read now.
     async fn removed(
         &self,
         directory: &Directory,
@@ -208,7 +208,8 @@ impl Controller {
         rollout: &Rollout,
     ) -> Option<Vec<String>> {
         let (old, new) = (directory.release(at, rollout.from)?, directory.release(at, rollout.newest)?);
-        if old.format != Format::Statsig || rollout.policy.guards.mode(Signal::MissingName) == GuardMode::Off
+        if !formats::reports_missing_names(old.format)
+            || rollout.policy.guards.mode(Signal::MissingName) == GuardMode::Off
         {
             return Some(Vec::new());
         }

@@ -8,7 +8,6 @@ mod repeat;
 
 use meridian_model::formats::Finding;
 use meridian_model::formats::change::{Content, emptied};
-use meridian_model::objects::{Object, Type};
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::Directory;
@@ -148,9 +147,7 @@ impl Job<'_> {
         for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
             self.indexes.add(&edited.document, edited.new.clone());
             let mut findings = self.check_limits(directory, old, &edited.document, limits).await?;
-            let is_evaluated =
-                |object: &Object| !matches!(object.of_type, Type::Evaluator | Type::Store | Type::Bandit);
-            if !edited.new.objects().iter().any(is_evaluated) {
+            if !edited.new.objects().iter().any(|object| object.of_type.is_evaluated()) {
                 findings.extend(emptied(self.content(old).await?, Content::Empty, &options.accepted));
             }
             for finding in findings.iter_mut().filter(|_| draft.settled.is_some()) {

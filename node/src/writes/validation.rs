@@ -36,7 +36,7 @@ impl Job<'_> {
         let directory = &self.view().directory;
         let id_lists = self.id_lists(directory);
         let mut valid = if options.mode == Mode::Commit
-            && format != Format::Flagd
+            && !formats::expands(format)
             && plain.len() <= MAX_INLINE_BYTES
         {
             validate(

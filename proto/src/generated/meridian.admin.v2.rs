@@ -36,7 +36,7 @@ pub mod write_request {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Document {
-    /// `json`, `statsig` or `flagd`.
+    /// The name of a format, such as `json`.
     #[prost(string, tag = "1")]
     pub format: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]

@@ -179,7 +179,8 @@ pub struct Stale {
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
-/// How a document is understood, checked and rendered.
+/// How a document is understood, checked and rendered. A later format has a number without a name here, which its
+/// page in the manual gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Format {

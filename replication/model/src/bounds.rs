@@ -9,8 +9,7 @@ pub const MAX_OBJECTS: usize = 50_000;
 /// See [`MAX_OBJECTS`].
 pub const MAX_REFERENCES: usize = 200_000;
 
-/// Bounds the work for each reference. An object with a longer id belongs to `rest`.
-pub const MAX_OBJECT_ID_BYTES: usize = 1_024;
+pub use meridian_proto::documents::MAX_OBJECT_ID_BYTES;
 
 /// Twice the cluster size that the design targets.
 pub const MAX_PROJECTS: usize = 20_000;

@@ -15,7 +15,7 @@ pub use payloads::payloads;
 use crate::formats::json::Node;
 use crate::formats::path::Quoted;
 use crate::formats::{Finding, Severity, rule};
-use crate::objects::{Index, Object, TooManyObjects, Type};
+use crate::objects::{Index, Object, TooManyObjects};
 use crate::rollout::Limits;
 
 /// Enough to recognize the cause, and short enough for all findings to fit into a refusal.
@@ -136,7 +136,7 @@ fn references(old: &Index, new: &Index) -> Option<Finding> {
 }
 
 fn is_counted(object: &Object) -> bool {
-    matches!(object.of_type, Type::Gate | Type::Config | Type::Layer | Type::Flag | Type::Entry)
+    object.of_type.is_evaluated()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

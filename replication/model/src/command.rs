@@ -268,6 +268,11 @@ impl Mutation {
 
     /// The state version that the cluster must have before the leader proposes this.
     pub fn state_version(&self) -> u32 {
+        let of_formats = self.documents().map(|document| document.format.state_version());
+        of_formats.fold(self.state_version_without_documents(), u32::max)
+    }
+
+    fn state_version_without_documents(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,

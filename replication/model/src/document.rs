@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-pub use meridian_proto::formats::DocumentFormat as Format;
+pub use meridian_proto::documents::Format;
 use zstd::bulk::Compressor;
 
 use crate::bounds::MAX_DOCUMENT_BYTES;

@@ -1,4 +1,4 @@
-//! Validates documents before they are published. Each format has its rules in the module of its name.
+//! Validates documents before they are published. Each format has its rules and its descriptor in the module of its name.
 //!
 //! SDKs fail silently: a Statsig SDK drops a whole project for one malformed condition, and a flagd provider
 //! wipes its flags on `{}`. Such documents are refused here, with findings that give place and reason.
@@ -10,15 +10,17 @@
 //! project takes a core for a noticeable time, so call it where blocking is allowed.
 
 pub mod change;
+mod dialect;
 mod findings;
-pub(crate) mod flagd;
+mod flagd;
 pub(crate) mod graph;
 pub(crate) mod json;
 mod not_json;
 pub(crate) mod path;
+mod plain;
 mod shape;
 pub(crate) mod slips;
-pub(crate) mod statsig;
+mod statsig;
 
 use std::fmt;
 
@@ -26,23 +28,36 @@ use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::document::Format;
 use crate::id_list::IdListName;
 use change::Accepted;
+use dialect::Dialect;
 use findings::Findings;
-use json::{Kind, Node};
+use json::{Node, find};
 use path::Path;
 
-/// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
-/// for one more member, because raising it would make published documents too large to serve.
-pub const STATSIG_ENVELOPE_BYTES: usize = 128;
+pub use statsig::STATSIG_ENVELOPE_BYTES;
+
+/// In the order of [`Format::ALL`].
+static DIALECTS: [&Dialect; Format::ALL.len()] = [&plain::DIALECT, &statsig::DIALECT, &flagd::DIALECT];
 
 /// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
 const MAX_PORTABLE_LEVELS: usize = 64;
 
 /// The longest document of this format that may be published, in bytes.
-pub const fn max_document_bytes(format: Format) -> usize {
-    match format {
-        Format::Json | Format::Flagd => MAX_DOCUMENT_BYTES,
-        Format::Statsig => MAX_DOCUMENT_BYTES - STATSIG_ENVELOPE_BYTES,
-    }
+pub fn max_document_bytes(format: Format) -> usize {
+    MAX_DOCUMENT_BYTES - dialect(format).envelope_bytes
+}
+
+/// Whether the references in a short document can stand for megabytes, so that its check may take long.
+pub fn expands(format: Format) -> bool {
+    dialect(format).expands
+}
+
+/// Whether the SDKs of this format report the names that they miss.
+pub fn reports_missing_names(format: Format) -> bool {
+    dialect(format).reports_missing_names
+}
+
+pub(crate) fn dialect(format: Format) -> &'static Dialect {
+    DIALECTS[format as usize]
 }
 
 #[derive(Clone, Copy)]
@@ -83,30 +98,26 @@ pub(crate) fn check_parts(
         );
         findings.error(rule::DOCUMENT_TOO_LARGE, &Path::Root, text);
     } else if let Some(root) = json::parse(document, &mut findings) {
-        match format {
-            Format::Json => slips::check_switches(root, &mut findings),
-            _ if let Some(kind) = other_format(format, root) => {
-                findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, format_args!("this is {kind}"));
+        match other_format(format, root) {
+            Some(other) => {
+                let title = dialect(other).title;
+                let text = format_args!("this is {title}: publish it in the format {other}");
+                findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, text);
             }
-            Format::Statsig => statsig::check(root, &mut findings),
-            Format::Flagd => flagd::check(root, &mut findings),
+            None => (dialect(format).check)(root, &mut findings),
         }
     }
     (!findings.is_cancelled()).then(|| findings.report())
 }
 
-/// Names a document of another format, in which the rules would find only missing keys.
-fn other_format(format: Format, root: Node<'_>) -> Option<&'static str> {
+/// Recognizes a document of another format, in which the rules would find only missing keys. The map of a format's
+/// first type tells it.
+fn other_format(format: Format, root: Node<'_>) -> Option<Format> {
+    let mark = |format: Format| format.types().first()?.map();
+    let own_mark = mark(format)?;
     let members = root.members();
-    let kind = |key: &str| members.iter().find(|(name, _)| name == key).map(|(_, value)| value.kind());
-    match (format, kind("feature_gates"), kind(flagd::FLAGS)) {
-        (Format::Flagd, Some(_), None) => Some("a Statsig project: publish it in the format statsig"),
-        (Format::Statsig, None, Some(_)) => Some("a flagd flag set: publish it in the format flagd"),
-        (Format::Statsig, Some(Kind::Array), _) => {
-            Some("version 1 of Statsig's config specs: download them from /v2/download_config_specs")
-        }
-        _ => None,
-    }
+    let has = |key| find(&members, key).is_some();
+    Format::ALL.into_iter().find(|other| !has(own_mark) && mark(*other).is_some_and(has))
 }
 
 /// The values of [`Finding::rule`].

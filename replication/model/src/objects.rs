@@ -10,7 +10,7 @@ mod edit;
 mod error;
 mod index;
 pub mod payload;
-mod scan;
+pub(crate) mod scan;
 pub(crate) mod text;
 mod value;
 

@@ -428,7 +428,7 @@ pub fn decode_document(bytes: Bytes) -> Result<Document, DecodeError> {
 
 fn document_to_proto(document: &Document) -> pb::Document {
     pb::Document {
-        format: format_to_proto(document.format).into(),
+        format: document.format.number(),
         digest: Bytes::copy_from_slice(&document.digest.0),
         size_bytes: document.size_bytes,
         encoding: match document.encoding {
@@ -447,28 +447,15 @@ fn document_from_proto(document: pb::Document) -> Result<Document, DecodeError> 
             pb::Encoding::Zstd => Encoding::Zstd,
             pb::Encoding::Unspecified => return Err(DecodeError::Field("encoding")),
         },
-        format: format_from_proto(document.format())?,
+        format: format_from_proto(document.format)?,
         digest: Digest(array(&document.digest, "digest")?),
         size_bytes: document.size_bytes,
         stored: document.stored,
     })
 }
 
-fn format_to_proto(format: Format) -> pb::Format {
-    match format {
-        Format::Json => pb::Format::Json,
-        Format::Statsig => pb::Format::Statsig,
-        Format::Flagd => pb::Format::Flagd,
-    }
-}
-
-fn format_from_proto(format: pb::Format) -> Result<Format, DecodeError> {
-    match format {
-        pb::Format::Json => Ok(Format::Json),
-        pb::Format::Statsig => Ok(Format::Statsig),
-        pb::Format::Flagd => Ok(Format::Flagd),
-        pb::Format::Unspecified => Err(DecodeError::Field("format")),
-    }
+fn format_from_proto(number: i32) -> Result<Format, DecodeError> {
+    Format::from_proto(number).ok_or(DecodeError::Field("format"))
 }
 
 fn role_to_proto(role: Role) -> pb::Role {

@@ -14,8 +14,7 @@ use meridian_proto::admin_v2::{
     Abort, Document, Effect, ListChange, Objects, Options, Rollback, Schedule, WhenBusy, WriteRequest,
     WriteResponse,
 };
-use meridian_proto::config::Format;
-use meridian_proto::formats::DocumentFormat;
+use meridian_proto::documents::Format;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
 
@@ -273,11 +272,14 @@ fn publish_options(options: &Options) -> PublishOptions {
 }
 
 fn format_number(name: &str) -> Result<i32, Status> {
-    let format = DocumentFormat::from_name(name).ok_or_else(|| {
-        let known = DocumentFormat::ALL.map(DocumentFormat::as_str).join(", ");
+    let format = Format::from_name(name).ok_or_else(|| {
+        let known = Format::ALL.map(Format::as_str).join(", ");
         Status::invalid_argument(format!("format {name:?} is unknown to this node: use one of {known}"))
     })?;
-    Ok(Format::from(format).into())
+    match format.state_version() {
+        1 => Ok(format.number()),
+        _ => Err(upgrade_needed(&format!("the format {format}"))),
+    }
 }
 
 /// Moves the facts that `v1` gives as warnings into their fields.

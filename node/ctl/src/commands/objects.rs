@@ -8,7 +8,6 @@ use clap::{Args, Subcommand};
 use meridian_client::Client;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin::{ChangeObjectsRequest, ObjectChange};
-use meridian_client::proto::config::Format;
 
 use crate::exit::examples;
 use crate::format::DocumentFormat;
@@ -110,7 +109,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             return super::history::of_object(client, &environment, id, limit, output).await;
         }
         ObjectCommand::Set { environment, file, merge, format, terms } => {
-            let format = format.map_or(0, |format| Format::from(format).into());
+            let format = format.map_or(0, DocumentFormat::number);
             let request = ChangeObjectsRequest {
                 format,
                 ..file::read(&file, if merge { Change::Merge } else { Change::Put })?

@@ -77,7 +77,7 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> Environment {
         name,
         created_at_ms: known.created_at_ms,
         version: known.head,
-        format: newest.map_or(0, |release| meridian_proto::config::Format::from(release.format).into()),
+        format: newest.map_or(0, |release| release.format.number()),
         digest: newest.map(|release| release.digest.to_string()).unwrap_or_default(),
     }
 }

@@ -38,7 +38,7 @@ impl Random {
     }
 
     pub(super) fn change(&mut self, index: &Index) -> (Id, Change) {
-        let of_type = *self.rng.choice(Type::of_format(self.format)).unwrap();
+        let of_type = *self.rng.choice(self.format.types()).unwrap();
         let id = of_type.id(self.name());
         let change = match (self.rng.u8(..6), index.get(&id)) {
             (0 | 1, Some(object)) if let Some(on) = object.enabled => Change::Switch(!on),
@@ -61,8 +61,9 @@ impl Random {
                 "override_rules": {"a": {"conditions": self.list(Self::key)}},
                 "session_replay_info": {"targeting_gate": self.name()},
             }),
+            other => panic!("there are no random documents of the format {other}"),
         };
-        for &of_type in Type::of_format(self.format) {
+        for &of_type in self.format.types() {
             document[of_type.map().unwrap()] = self.map(|random| random.object(of_type, Self::key));
         }
         if self.format == Format::Flagd && self.rng.bool() {

@@ -12,6 +12,7 @@ pub(super) fn references(format: Format, document: &Value) -> Vec<Found> {
         Format::Statsig => statsig(document),
         Format::Flagd => flagd(document),
         Format::Json => Vec::new(),
+        other => panic!("there is no walk for the format {other}"),
     };
     found.sort();
     found

@@ -1,7 +1,8 @@
 //! Rules that compare a document with the one that it replaces. An operator can accept each of them.
 
+use super::graph::Type;
 use super::json::{Kind, Node};
-use super::{Finding, Severity, flagd, rule, statsig};
+use super::{Finding, Severity, rule};
 use crate::document::Format;
 use crate::ids::Version;
 
@@ -37,14 +38,13 @@ impl Content {
     /// Skims a document that has passed [`check`](super::check).
     pub fn of(format: Format, document: &[u8]) -> Self {
         let root = Node::checked(document);
-        let are_empty = |keys: &[&str]| {
-            root.members().iter().all(|(key, value)| !keys.contains(&&**key) || value.is_empty())
-        };
-        let is_empty = match format {
-            Format::Json if root.kind() == Kind::Null => return Self::Null,
-            Format::Json => root.is_empty(),
-            Format::Statsig => are_empty(&statsig::SPECS),
-            Format::Flagd => are_empty(&[flagd::FLAGS]),
+        let is_empty = match format.types() {
+            [Type::Entry] if root.kind() == Kind::Null => return Self::Null,
+            [Type::Entry] => root.is_empty(),
+            _ => root
+                .members()
+                .iter()
+                .all(|(key, value)| !format.type_in(key).is_some_and(Type::is_evaluated) || value.is_empty()),
         };
         if is_empty { Self::Empty } else { Self::Filled }
     }

@@ -5,13 +5,16 @@
 //! providers. What only flagd or another provider rejects, according to its source, is a warning.
 
 mod evaluators;
-pub(crate) mod expression;
+mod expression;
 mod logic;
-pub(crate) mod target;
+mod objects;
+mod target;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use super::dialect::{Dialect, TopLevel};
+use super::graph::Type;
 use super::json::{Kind, Members, Node, find};
 use super::path::{Path, Quoted};
 use super::shape::{ANY, Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
@@ -20,7 +23,34 @@ use crate::document::Format;
 use evaluators::Evaluators;
 use expression::Expression;
 
-pub(super) const FLAGS: &str = "flags";
+pub(super) static DIALECT: Dialect = Dialect {
+    title: "a flagd flag set",
+    empty: r#"{"flags":{}}"#,
+    envelope_bytes: 0,
+    check,
+    expands: true,
+    top_level: Some(TopLevel {
+        names: top_level_names,
+        object_parts: &FLAG_PARTS,
+        is_object: is_flag,
+        maps: "\"flags\"",
+    }),
+    scan: objects::scan,
+    // Only a list of flags has it.
+    volatile: |of_type| if of_type == Type::Flag { &["key"] } else { &[] },
+    conditions: None,
+    leftovers: |_, _| Vec::new(),
+    effect: |_, _, is_on| {
+        if is_on { "its rules apply" } else { "each application gets its own default" }.to_owned()
+    },
+    fails_while_off: |_, _| false,
+    reports_missing_names: false,
+    may_name_targets: |document| document.contains("flagSetId"),
+    target_hint: "name it in `metadata.flagSetId`",
+    payload: objects::payload,
+};
+
+const FLAGS: &str = "flags";
 
 const RULES: Rules = Rules {
     missing_key: rule::FLAGD_MISSING_KEY,
@@ -61,14 +91,14 @@ static LISTED_FLAG: [Field; 1] = [required("key", STRING)];
 const VARIANT: Shape = Shape::Of(&[Kind::Bool, Kind::Number, Kind::String, Kind::Array, Kind::Object]);
 
 /// The members of a flag that make no sense at the top level.
-pub(super) const FLAG_PARTS: [&str; 4] = ["state", "variants", "defaultVariant", "targeting"];
+const FLAG_PARTS: [&str; 4] = ["state", "variants", "defaultVariant", "targeting"];
 
-pub(super) fn top_level_names() -> Vec<&'static str> {
+fn top_level_names() -> Vec<&'static str> {
     FLAG_SET.iter().map(|field| field.name).collect()
 }
 
 /// Whether these are the members of a flag, valid or not.
-pub(super) fn is_flag(members: &Members<'_>) -> bool {
+fn is_flag(members: &Members<'_>) -> bool {
     members.iter().any(|(key, value)| match &**key {
         "variants" | "defaultVariant" => true,
         "state" => value.string().is_some_and(|state| STATES.iter().any(|it| state.eq_ignore_ascii_case(it))),
@@ -77,11 +107,11 @@ pub(super) fn is_flag(members: &Members<'_>) -> bool {
 }
 
 /// Whether a member of a flag is another flag, which is indented too far.
-pub(crate) fn is_nested_flag(key: &str, value: Node<'_>) -> bool {
+fn is_nested_flag(key: &str, value: Node<'_>) -> bool {
     FLAG.iter().all(|field| field.name != key) && slips::holds_objects(Format::Flagd, value)
 }
 
-pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
+fn check(root: Node<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Open(&FLAG_SET), root, &Path::Root, findings);
     let members = root.members();
     slips::check_strays(Format::Flagd, &RULES, &members, findings);

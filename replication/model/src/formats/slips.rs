@@ -2,10 +2,11 @@
 //!
 //! Validation warns about them and payloads leave them out. Both ask this module, so that they agree.
 
-use super::json::{Kind, Members, Node};
+use super::dialect::TopLevel;
+use super::json::{Members, Node};
 use super::path::{Path, Quoted};
 use super::shape::Rules;
-use super::{Findings, flagd, rule, statsig};
+use super::{Findings, dialect};
 use crate::document::Format;
 
 /// In a shorter name, one wrong letter often makes another word.
@@ -24,15 +25,12 @@ pub(crate) enum Stray {
 
 impl Stray {
     pub(crate) fn of(format: Format, key: &str, value: Node<'_>) -> Option<Self> {
-        let (names, parts) = match format {
-            Format::Json => return None,
-            Format::Flagd => (flagd::top_level_names(), &flagd::FLAG_PARTS[..]),
-            Format::Statsig => (statsig::top_level_names(), &statsig::SPEC_PARTS[..]),
-        };
+        let TopLevel { names, object_parts, .. } = dialect(format).top_level.as_ref()?;
+        let names = names();
         if names.contains(&key) {
             return None;
         }
-        let is_misplaced = || parts.contains(&key) || holds_objects(format, value);
+        let is_misplaced = || object_parts.contains(&key) || holds_objects(format, value);
         meant(key, names).map(Self::Misspelt).or_else(|| is_misplaced().then_some(Self::Misplaced))
     }
 }
@@ -79,11 +77,7 @@ pub(crate) fn holds_objects(format: Format, value: Node<'_>) -> bool {
 
 fn holds_objects_within(format: Format, value: Node<'_>, levels: usize) -> bool {
     let members = value.members();
-    let is_object = match format {
-        Format::Json => false,
-        Format::Flagd => flagd::is_flag(&members),
-        Format::Statsig => statsig::is_spec(&members),
-    };
+    let is_object = dialect(format).top_level.as_ref().is_some_and(|top| (top.is_object)(&members));
     let inner = || members.iter().map(|(_, member)| *member).chain(value.items());
     is_object || levels > 0 && inner().any(|inner| holds_objects_within(format, inner, levels - 1))
 }
@@ -91,7 +85,7 @@ fn holds_objects_within(format: Format, value: Node<'_>, levels: usize) -> bool 
 /// Warns about each [`Stray`]. Other unknown members of the top level are the author's own.
 pub(super) fn check_strays(format: Format, rules: &Rules, root: &Members<'_>, findings: &mut Findings) {
     let Rules { unknown_key: rule, readers, .. } = *rules;
-    let maps = if format == Format::Flagd { "\"flags\"" } else { "the maps such as \"feature_gates\"" };
+    let Some(TopLevel { maps, .. }) = &dialect(format).top_level else { return };
     // By convention, such a member holds the anchors of a YAML file.
     let members = root.iter().filter(|(key, _)| !key.starts_with("x-"));
     for (key, value) in findings.until_cancelled(members) {
@@ -107,32 +101,6 @@ pub(super) fn check_strays(format: Format, rules: &Rules, root: &Members<'_>, fi
                 findings.warning(rule, path, text);
             }
             None => {}
-        }
-    }
-}
-
-/// Warns about an entry of plain JSON that only seems to be switched. Most languages take `"false"` for true.
-pub(super) fn check_switches(root: Node<'_>, findings: &mut Findings) {
-    const SWITCH: &str = "enabled";
-    // Spares most documents a second reading.
-    if !root.text().contains("\"enabled\"") {
-        return;
-    }
-    for (name, entry) in findings.until_cancelled(root.members()) {
-        let (path, members) = (Path::Root.key(&name), entry.members());
-        let Some((_, switch)) = members.iter().find(|(key, _)| key == SWITCH) else { continue };
-        let is_state =
-            |text: &str| ["true", "false", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));
-        if let Some(text) = switch.string().filter(|text| is_state(text)) {
-            let text =
-                format_args!("{} is a string, so it is not a switch: write true or false", Quoted(&text));
-            findings.warning(rule::JSON_NOT_A_SWITCH, &path.key(SWITCH), text);
-        }
-        for (key, value) in members.iter().filter(|(key, _)| key != SWITCH) {
-            if value.kind() == Kind::Bool && resembles(key, SWITCH) {
-                let text = format_args!("{} is not the switch: set \"{SWITCH}\"", Quoted(key));
-                findings.warning(rule::JSON_NOT_A_SWITCH, &path.key(key), text);
-            }
         }
     }
 }

@@ -5,10 +5,13 @@
 //! and `checksum` are not checked, because the server overwrites them.
 
 mod conditions;
+mod objects;
+mod payload;
 mod portability;
-pub(crate) mod project;
+mod project;
 mod references;
 
+use super::dialect::{Dialect, SharedConditions, TopLevel};
 use super::json::{Kind, Members, Node, find};
 use super::path::Path;
 use super::shape::{
@@ -17,12 +20,40 @@ use super::shape::{
 use super::{Findings, rule, slips};
 use crate::document::Format;
 
+/// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
+/// for one more member, because raising it would make published documents too large to serve.
+pub const STATSIG_ENVELOPE_BYTES: usize = 128;
+
+pub(super) static DIALECT: Dialect = Dialect {
+    title: "a Statsig project",
+    empty: r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#,
+    envelope_bytes: STATSIG_ENVELOPE_BYTES,
+    check,
+    expands: false,
+    top_level: Some(TopLevel {
+        names: top_level_names,
+        object_parts: &SPEC_PARTS,
+        is_object: is_spec,
+        maps: "the maps such as \"feature_gates\"",
+    }),
+    scan: objects::scan,
+    // Each download from Statsig has new ones.
+    volatile: |_| &["time", "checksum"],
+    conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
+    leftovers: objects::left_overrides,
+    effect: objects::effect,
+    fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
+    reports_missing_names: true,
+    may_name_targets: payload::may_name_targets,
+    target_hint: "name it in `targetAppIDs`",
+    payload: payload::payload,
+};
+
 /// The members of a project that applications evaluate.
-pub(super) const SPECS: [&str; 3] = ["feature_gates", "dynamic_configs", "layer_configs"];
+const SPECS: [&str; 3] = ["feature_gates", "dynamic_configs", "layer_configs"];
 
 /// The members of a spec that make no sense at the top level.
-pub(super) const SPEC_PARTS: [&str; 6] =
-    ["defaultValue", "enabled", "idType", "rules", "salt", "targetAppIDs"];
+const SPEC_PARTS: [&str; 6] = ["defaultValue", "enabled", "idType", "rules", "salt", "targetAppIDs"];
 
 const RULES: Rules = Rules {
     missing_key: rule::STATSIG_MISSING_KEY,
@@ -276,20 +307,26 @@ static SESSION_REPLAY: [Field; 6] = [
 static REPLAY_TRIGGER: [Field; 3] =
     [optional("passes_sampling", BOOL), optional("sampling_rate", NUMBER), optional("values", STRINGS)];
 
-pub(super) fn top_level_names() -> Vec<&'static str> {
+fn top_level_names() -> Vec<&'static str> {
     PROJECT.iter().map(|field| field.name).collect()
 }
 
 /// Whether these are the members of a spec or a store, valid or not. One common word such as `enabled` is not
 /// enough.
-pub(super) fn is_spec(members: &Members<'_>) -> bool {
+fn is_spec(members: &Members<'_>) -> bool {
     let has = |key: &str| find(members, key).is_some();
     has("targetAppIDs") || SPEC_PARTS.iter().filter(|key| has(key)).count() > 1
 }
 
-pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
-    RULES.check(&Shape::Open(&PROJECT), root, &Path::Root, findings);
+fn check(root: Node<'_>, findings: &mut Findings) {
     let members = root.members();
+    if find(&members, "feature_gates").is_some_and(|gates| gates.kind() == Kind::Array) {
+        let text = format_args!(
+            "this is version 1 of Statsig's config specs: download them from /v2/download_config_specs"
+        );
+        return findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, text);
+    }
+    RULES.check(&Shape::Open(&PROJECT), root, &Path::Root, findings);
     slips::check_strays(Format::Statsig, &RULES, &members, findings);
     let project = project::Project::new(&members);
     references::check(&project, findings);

@@ -5,13 +5,11 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 
 use super::scan::is_rest;
-use super::text::{Layout, entries};
-use super::{Change, Connection, Id, Index, Object, ObjectError, REST, Reference, Shown, Type};
-use crate::document::Format;
+use super::text::entries;
+use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Shown, Type};
 use crate::formats::json::Node;
 use crate::formats::path::Path;
-use crate::formats::statsig::project::CONDITIONS;
-use crate::formats::{self, Finding, Options, Severity, rule, slips};
+use crate::formats::{self, Finding, Options, Severity, dialect, rule, slips};
 
 /// Further objects are only counted, so that the answer stays small.
 const MAX_OPENS: usize = 100;
@@ -45,8 +43,8 @@ pub fn check(
     let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
     let mut warnings = Vec::new();
     if !written.is_empty() {
-        let overrides = left_overrides(&new, &written);
-        refuse_dangling(&new.newly_dangling(old).chain(&overrides).collect::<Vec<_>>())?;
+        let leftovers = (dialect(format).leftovers)(&new, &written);
+        refuse_dangling(&new.newly_dangling(old).chain(&leftovers).collect::<Vec<_>>())?;
         let scope = Scope::new(old, &new, &written);
         warnings = validate(&|path| scope.has(path))?;
         warnings.extend(lookalikes(old, &new, &written));
@@ -62,45 +60,10 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
         (None, _) => return "added".to_owned(),
         (_, None) => return "deleted".to_owned(),
     };
-    match (after.enabled.filter(|_| after.enabled != before.enabled), after.of_type) {
-        (None, _) => "changed".to_owned(),
-        (Some(on), Type::Entry) => format!("applications read \"enabled\": {on}"),
-        (Some(true), _) => "its rules apply".to_owned(),
-        (Some(false), Type::Flag) => "each application gets its own default".to_owned(),
-        (Some(false), _) => {
-            // A disabled spec is served with its holdouts (ADR 0006).
-            let has_holdout = new.references_from(id).iter().any(|reference| {
-                reference.connection == Connection::Passes
-                    && new.get(&reference.to).is_some_and(|gate| &*gate.kind == "holdout")
-            });
-            let users = if has_holdout { "all users outside of its holdouts" } else { "all users" };
-            // SDKs apply an override before they look at the switch.
-            let replaced =
-                new.references_from(id).iter().find(|found| found.connection == Connection::ReplacedBy);
-            let exception = replaced
-                .map(|found| format!(", except where an override gives them {}", Shown(&found.to)))
-                .unwrap_or_default();
-            format!("{users} get {}{exception}", Shown(&Layout::default().write(default_value(new, after))))
-        }
+    match after.enabled.filter(|_| after.enabled != before.enabled) {
+        None => "changed".to_owned(),
+        Some(is_on) => (dialect(new.format()).effect)(new, after, is_on),
     }
-}
-
-fn default_value<'a>(index: &'a Index, object: &Object) -> &'a str {
-    Node::of(index.source(object)).member("defaultValue").map_or("null", Node::text)
-}
-
-/// The entries of `overrides` whose objects were deleted. SDKs would go on applying them.
-fn left_overrides(new: &Index, written: &[&str]) -> Vec<Reference> {
-    let rest = new.get(REST).filter(|_| new.format() == Format::Statsig);
-    let overrides = rest.and_then(|rest| Node::of(new.source(rest)).member("overrides"));
-    let names: HashSet<_> = overrides.into_iter().flat_map(Node::members).map(|(name, _)| name).collect();
-    let is_gone = |name| Type::NAMED.iter().all(|of_type| new.get(&of_type.id(name)).is_none());
-    let left = written.iter().filter_map(|id| {
-        let (_, name) = Type::split(id).filter(|(_, name)| names.contains(*name) && is_gone(*name))?;
-        let path = Path::Root.key("overrides").key(name).to_string().into();
-        Some(Reference { from: REST.into(), connection: Connection::Reads, to: (*id).into(), path })
-    });
-    left.collect()
 }
 
 fn refuse_dangling(dangling: &[&Reference]) -> Result<(), ObjectError> {
@@ -147,7 +110,7 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
     let closed =
         changes.iter().filter_map(|(id, _)| Some((old.get(id)?, new.get(id)?))).filter(|(before, after)| {
             (before.enabled, after.enabled) == (Some(true), Some(false))
-                && default_value(new, after) == "false"
+                && (dialect(new.format()).fails_while_off)(new, after)
         });
     let mut opened: Vec<_> = closed.flat_map(|(_, gate)| new.references_to(&gate.id)).collect();
     opened.retain(|reference| reference.connection == Connection::Fails);
@@ -173,8 +136,8 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
 struct Scope<'a> {
     old: &'a Index,
     ids: HashSet<&'a str>,
-    /// The ids in a list of flags, whose paths have positions.
-    flags: Vec<Id>,
+    /// The ids in each list of objects, whose paths have positions.
+    lists: HashMap<Type, Vec<Id>>,
 }
 
 impl<'a> Scope<'a> {
@@ -183,23 +146,33 @@ impl<'a> Scope<'a> {
         let users = new.indirectly_to(written, |reference| reference.connection == Connection::Uses);
         let ids =
             users.into_iter().map(|reference| &*reference.from).chain(written.iter().copied()).collect();
-        let flags = Type::Flag.map().and_then(|map| Node::checked(new.document()).member(map));
-        let flags = flags.into_iter().flat_map(entries).map(|(name, _)| Type::Flag.id(&name)).collect();
-        Self { old, ids, flags }
+        let list = |of_type: &Type| {
+            let key = of_type.item_key()?;
+            let items = entries(Node::checked(new.document()).member(of_type.map()?)?, Some(key));
+            Some((*of_type, items.into_iter().map(|(name, _)| of_type.id(&name)).collect()))
+        };
+        Self { old, ids, lists: new.format().types().iter().filter_map(list).collect() }
     }
 
     fn has(&self, path: &Path<'_>) -> bool {
         let format = self.old.format();
         match *path {
             Path::Root => true,
-            Path::Key(Path::Root, key) if format == Format::Json => self.ids.contains(&*Type::Entry.id(key)),
+            Path::Key(Path::Root, key) if format.types() == [Type::Entry] => {
+                self.ids.contains(&*Type::Entry.id(key))
+            }
             Path::Key(Path::Root, key) => !is_rest(format, key) || self.ids.contains(REST),
-            Path::Key(Path::Key(Path::Root, CONDITIONS), key) => !self.old.conditions.contains_key(key),
-            Path::Key(Path::Key(Path::Root, map), name) if let Some(of_type) = Type::of_map(format, map) => {
+            Path::Key(Path::Key(Path::Root, map), key) if dialect(format).is_condition_map(map) => {
+                !self.old.conditions.contains_key(key)
+            }
+            Path::Key(Path::Key(Path::Root, map), name) if let Some(of_type) = format.type_in(map) => {
                 self.ids.contains(&*of_type.id(name))
             }
-            Path::Index(Path::Key(Path::Root, map), position) if Type::of_map(format, map).is_some() => {
-                self.flags.get(position).is_none_or(|id| self.ids.contains(&**id))
+            Path::Index(Path::Key(Path::Root, map), position) if let Some(of_type) = format.type_in(map) => {
+                self.lists
+                    .get(&of_type)
+                    .and_then(|ids| ids.get(position))
+                    .is_none_or(|id| self.ids.contains(&**id))
             }
             Path::Key(parent, _) | Path::Index(parent, _) => self.has(parent),
         }

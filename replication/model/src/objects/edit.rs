@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_proto::documents::ItemKey;
 
 use super::conditions::Conditions;
-use super::scan::{is_rest, switch};
-use super::text::{Layout, quoted, splice};
+use super::scan::is_rest;
+use super::text::{Layout, name_of, quoted, splice};
 use super::{Id, Index, ObjectError, REST, Shown, Type};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
-use crate::formats::statsig::project::CONDITIONS;
-use crate::formats::{self, Finding};
+use crate::formats::{self, Finding, dialect};
 
 #[derive(Clone, Debug)]
 pub enum Change {
@@ -62,10 +62,15 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
     let document = std::str::from_utf8(index.document()).unwrap_or_default();
     let root = Node::of(document);
     let (parts, layout, format) = (root.members(), Layout::of(root), index.format());
+    let container = |map: &str| {
+        let present = find(&parts, map).filter(|map| map.kind() != Kind::Null);
+        present.or_else(|| Node::of(dialect(format).empty).member(map)).unwrap_or(Node::of("{}"))
+    };
     let mut conditions = Conditions::new(index, layout.inner().inner());
     let (mut top_level, mut maps, mut seen) = (Vec::new(), BTreeMap::<_, Vec<_>>::new(), HashSet::new());
     for (id, change) in changes {
-        let impossible = |problem| Err(ObjectError::Impossible { id: id.clone(), problem });
+        let impossible =
+            |problem: &str| Err(ObjectError::Impossible { id: id.clone(), problem: problem.to_owned() });
         if !seen.insert(id) {
             return impossible("the request names it twice: put its changes into one");
         }
@@ -81,7 +86,7 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
             continue;
         } else if root.kind() != Kind::Object {
             return impossible("the document is not a JSON object: publish it as a whole");
-        } else if of_type != Type::Rest && !Type::of_format(format).contains(&of_type) {
+        } else if of_type != Type::Rest && !format.types().contains(&of_type) {
             return impossible("a document of this format has no objects of this type");
         } else if of_type.id(name) != *id {
             return impossible("the id is longer than 1,024 bytes");
@@ -89,13 +94,10 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
         conditions.count(of_type, old, -1);
         conditions.count(of_type, new.as_deref(), 1);
         if let Some(map) = of_type.map() {
-            if of_type == Type::Flag && find(&parts, map).is_some_and(|flags| flags.kind() == Kind::Array) {
-                let given = new.as_deref().and_then(|flag| Node::of(flag).member("key")?.string());
-                if given.is_some_and(|key| key != name) {
-                    return impossible("its `key` names another flag: change the id too, or leave `key` out");
-                }
-                let key = format!(r#"{{"key":{}}}"#, quoted(name));
-                new = new.map(|flag| inner.merge(Some(Node::of(&flag)), Node::of(&key)));
+            if let (Some(key), Some(item)) = (of_type.item_key(), &new)
+                && container(map).kind() == Kind::Array
+            {
+                new = Some(with_name(id, Node::of(item), key, inner)?);
             }
             maps.entry(map).or_default().push((Cow::from(name), new));
         } else if of_type == Type::Entry {
@@ -115,15 +117,32 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
             );
         }
     }
-    maps.insert(CONDITIONS, conditions.changes());
+    maps.extend(dialect(format).conditions.as_ref().map(|shared| (shared.map, conditions.changes())));
     for (key, values) in maps.into_iter().filter(|(_, values)| !values.is_empty()) {
-        let map = find(&parts, key).filter(|map| map.kind() != Kind::Null).unwrap_or(Node::of("{}"));
-        top_level.push((key.into(), Some(layout.inner().set(map, &values))));
+        let item_key = format.type_in(key).and_then(Type::item_key);
+        top_level.push((key.into(), Some(layout.inner().set(container(key), item_key, &values))));
     }
     if top_level.is_empty() {
         return Ok(index.document().clone());
     }
-    Ok(splice(document, [(root, layout.set(root, &top_level))]).into())
+    Ok(splice(document, [(root, layout.set(root, None, &top_level))]).into())
+}
+
+/// An item of a list, with the name in its id.
+fn with_name(id: &Id, item: Node<'_>, key: ItemKey, layout: Layout<'_>) -> Result<String, ObjectError> {
+    let impossible = |problem| Err(ObjectError::Impossible { id: id.clone(), problem });
+    let (of_type, name) = id.split_once('/').unwrap_or_default();
+    let member = key.member;
+    if name_of(item, key).is_some_and(|given| given != name) {
+        return impossible(format!(
+            "its `{member}` names another {of_type}: change the id too, or leave `{member}` out"
+        ));
+    }
+    if key.is_number && !name.parse::<i64>().is_ok_and(|number| number.to_string() == name) {
+        return impossible(format!("a {of_type} is named by its `{member}`, as in {of_type}/7"));
+    }
+    let name = if key.is_number { name.to_owned() } else { quoted(name) };
+    Ok(layout.merge(Some(item), Node::of(&format!(r#"{{"{member}":{name}}}"#))))
 }
 
 /// The text of an object after a change. `None` if it does not exist then.
@@ -150,9 +169,10 @@ fn changed_text(
             Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
         }
         Change::Switch(on) => {
-            let switch = object.and_then(|object| object.enabled).and(switch(of_type));
-            let (key, states) = switch.ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
-            Some(layout.merge(old, Node::of(&format!(r#"{{"{key}":{}}}"#, states[usize::from(*on)]))))
+            let switch = object.and_then(|object| object.enabled).and(of_type.switch());
+            let switch = switch.ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            let state = if *on { switch.on } else { switch.off };
+            Some(layout.merge(old, Node::of(&format!(r#"{{"{}":{state}}}"#, switch.member))))
         }
     })
 }

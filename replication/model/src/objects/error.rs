@@ -20,7 +20,7 @@ pub enum ObjectError {
     NoSwitch(Id),
     /// The request contradicts itself or the form of the document.
     #[error("{}: {problem}", Shown(.id))]
-    Impossible { id: Id, problem: &'static str },
+    Impossible { id: Id, problem: String },
     /// Has a finding for each reference that would lead to nothing.
     #[error("{message}")]
     Referenced { message: String, findings: Vec<Finding> },

@@ -12,8 +12,8 @@ use super::text::{Layout, splice};
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
 use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::document::Format;
-use crate::formats::json::{Node, find};
-use crate::formats::statsig::project::{OVERRIDE_RULES, Rule};
+use crate::formats::dialect;
+use crate::formats::json::Node;
 use crate::ids::Digest;
 
 #[derive(Debug)]
@@ -76,13 +76,7 @@ impl Index {
 
     /// The index of a document without objects, from which the first release of an environment is made.
     pub fn empty(format: Format) -> Self {
-        let document = match format {
-            Format::Json => "{}",
-            Format::Flagd => r#"{"flags":{}}"#,
-            Format::Statsig => {
-                r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#
-            }
-        };
+        let document = dialect(format).empty;
         Self::new(format, (Layout::INDENTED.write(document) + "\n").into()).expect("it has no objects")
     }
 
@@ -204,17 +198,8 @@ impl Index {
 
     /// The items of the lists of conditions in an object's text, in its order.
     pub(super) fn condition_places<'t>(&self, of_type: Type, json: &'t str) -> Vec<Node<'t>> {
-        let members = if self.format == Format::Statsig { Node::of(json).members() } else { Vec::new() };
-        let rules: Vec<_> = if of_type == Type::Rest {
-            find(&members, OVERRIDE_RULES)
-                .into_iter()
-                .flat_map(Node::members)
-                .map(|(_, rule)| Rule::new(rule))
-                .collect()
-        } else {
-            Rule::of_spec(&members).collect()
-        };
-        rules.into_iter().filter_map(|rule| rule.conditions).flatten().collect()
+        let conditions = dialect(self.format).conditions.as_ref();
+        conditions.map_or_else(Vec::new, |conditions| (conditions.places)(of_type, Node::of(json)))
     }
 
     pub(super) fn slice(&self, span: &Range<usize>) -> &str {

@@ -1,11 +1,10 @@
 //! Payloads: the part of a document that a key with targets reads.
 //!
 //! A payload has the objects of its targets, `rest`, and all that these need, in the order of the document. It
-//! has no whitespace, so its bytes do not depend on what it leaves out. It never has a [`Stray`], because that may
+//! has no whitespace, so its bytes do not depend on what it leaves out. It never has a misplaced member, because that may
 //! hold the objects of any target.
 
 mod review;
-mod statsig;
 
 use std::collections::BTreeSet;
 
@@ -14,15 +13,13 @@ pub use review::{empty_targets, may_name_targets, pulled_in, reached};
 use super::text::{Layout, rewrite};
 use super::{Index, Object, REST, Type};
 use crate::credential::Targets;
-use crate::document::Format;
-use crate::formats::flagd::is_nested_flag;
+use crate::formats::dialect;
 use crate::formats::json::Node;
-use crate::formats::slips::Stray;
 
 /// The objects of a payload.
 pub struct Selection<'a> {
     index: &'a Index,
-    targets: &'a [String],
+    pub(crate) targets: &'a [String],
     /// Includes [`REST`], and the ends of references that lead to nothing.
     ids: BTreeSet<&'a str>,
 }
@@ -49,21 +46,7 @@ impl<'a> Selection<'a> {
     /// Writes the payload, which is a document of the same format.
     pub fn payload(&self) -> String {
         let root = Node::checked(self.index.document());
-        let text = match self.index.format() {
-            // Plain JSON has no targets. Its `rest` stays out too, because that may be the whole document.
-            Format::Json => "{}".to_owned(),
-            Format::Statsig => statsig::payload(self, root),
-            Format::Flagd => rewrite(
-                root,
-                |key, part| match Type::of_map(Format::Flagd, key) {
-                    Some(Type::Flag) => Some(self.flags(part).into()),
-                    Some(of_type) => Some(filter(part, |name, _| self.has(of_type, name)).into()),
-                    None => Stray::of(Format::Flagd, key, part).is_none().then(|| part.text().into()),
-                },
-                &[],
-            ),
-        };
-        Layout::default().write(&text)
+        Layout::default().write(&(dialect(self.index.format()).payload)(self, root))
     }
 
     /// The names of the ID lists that the payload's conditions ask.
@@ -79,12 +62,7 @@ impl<'a> Selection<'a> {
         self.ids.iter().filter(|id| **id != REST).filter_map(|id| self.index.get(id))
     }
 
-    fn flags(&self, flags: Node<'_>) -> String {
-        let own_members = |flag| filter(flag, |key, value| !is_nested_flag(key, value)).into();
-        rewrite(flags, |name, flag| self.has(Type::Flag, name).then(|| own_members(flag)), &[])
-    }
-
-    fn has(&self, of_type: Type, name: &str) -> bool {
+    pub(crate) fn has(&self, of_type: Type, name: &str) -> bool {
         self.ids.contains(&*of_type.id(name))
     }
 }
@@ -94,8 +72,8 @@ fn members<'a>(index: &'a Index, target: &str) -> impl Iterator<Item = &'a str> 
     index.references_to(&Type::Target.id(target)).map(|found| &*found.from)
 }
 
-/// A map or a list with the entries that `keeps` selects.
-fn filter<'a>(container: Node<'a>, mut keeps: impl FnMut(&str, Node<'a>) -> bool) -> String {
+/// A map or a list with the members or items that `keeps` selects.
+pub(crate) fn filter<'a>(container: Node<'a>, mut keeps: impl FnMut(&str, Node<'a>) -> bool) -> String {
     rewrite(container, |name, value| keeps(name, value).then(|| value.text().into()), &[])
 }
 

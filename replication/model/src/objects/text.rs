@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 
+use meridian_proto::documents::ItemKey;
+
 use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::formats::json::{Kind, Node};
 
@@ -65,18 +67,34 @@ pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The members of an object, or the items of a list. An item is named by its member `key`, as flagd's flags are.
-pub(crate) fn entries(container: Node<'_>) -> Vec<(Cow<'_, str>, Node<'_>)> {
+/// The name of an item of a list.
+pub(crate) fn name_of(item: Node<'_>, key: ItemKey) -> Option<Cow<'_, str>> {
+    let name = item.member(key.member)?;
+    if key.is_number { name.integer().map(|_| name.text().into()) } else { name.string() }
+}
+
+/// The members of an object, or the items of a list. An item without a name by `key` has the empty one.
+pub(crate) fn entries(container: Node<'_>, key: Option<ItemKey>) -> Vec<(Cow<'_, str>, Node<'_>)> {
     let mut entries = container.members();
     for item in container.items() {
-        entries.push((item.member("key").and_then(Node::string).unwrap_or_default(), item));
+        entries.push((key.and_then(|key| name_of(item, key)).unwrap_or_default(), item));
     }
     entries
 }
 
-/// Gives each of the [`entries`] the value that `change` returns, or drops it, and appends keys with values.
+/// Gives each member or item the value that `change` returns, or drops it, and appends keys with values.
 pub(crate) fn rewrite<'a>(
     container: Node<'a>,
+    change: impl FnMut(&str, Node<'a>) -> Option<Cow<'a, str>>,
+    added: &[(String, String)],
+) -> String {
+    rewrite_named(container, None, change, added)
+}
+
+/// Like [`rewrite`], with the names that [`entries`] gives.
+pub(crate) fn rewrite_named<'a>(
+    container: Node<'a>,
+    item_key: Option<ItemKey>,
     mut change: impl FnMut(&str, Node<'a>) -> Option<Cow<'a, str>>,
     added: &[(String, String)],
 ) -> String {
@@ -87,7 +105,7 @@ pub(crate) fn rewrite<'a>(
     let gap = first_gap(container);
     let mut end = 1 + gap.len();
     let (mut result, mut is_first) = (text[..end].to_owned(), true);
-    for (key, value) in entries(container) {
+    for (key, value) in entries(container, item_key) {
         let span = value.span_in(text.as_bytes());
         // The comma and the key.
         let before = &text[end..span.start];
@@ -131,7 +149,7 @@ fn first_gap(container: Node<'_>) -> &str {
 
 /// How new text is indented at one depth of a document. The default is one line.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Layout<'a> {
+pub(crate) struct Layout<'a> {
     line_end: &'a str,
     indent: &'a str,
     depth: usize,
@@ -155,7 +173,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Replaces the whitespace between the tokens of `json`.
-    pub(super) fn write(self, json: &str) -> String {
+    pub(crate) fn write(self, json: &str) -> String {
         let most_bytes = (MAX_GROWTH * json.len() + MAX_INDENT_BYTES).min(MAX_DOCUMENT_BYTES);
         let is_indented = !self.line_end.is_empty();
         let (mut result, mut depth, mut previous) = (String::with_capacity(json.len()), self.depth, ' ');
@@ -190,13 +208,19 @@ impl<'a> Layout<'a> {
     }
 
     /// Sets entries of a container, or drops those with `None`. New ones go to its end, in their order.
-    pub(super) fn set(self, container: Node<'_>, values: &[(Cow<'_, str>, Option<String>)]) -> String {
+    pub(super) fn set(
+        self,
+        container: Node<'_>,
+        item_key: Option<ItemKey>,
+        values: &[(Cow<'_, str>, Option<String>)],
+    ) -> String {
         let by_key: HashMap<&str, _> = values.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
-        let present: HashMap<_, _> = entries(container).into_iter().collect();
+        let present: HashMap<_, _> = entries(container, item_key).into_iter().collect();
         let new = values.iter().filter(|(key, _)| !present.contains_key(&**key));
         let added: Vec<_> = new.filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
-        let result = rewrite(
+        let result = rewrite_named(
             container,
+            item_key,
             |key, old| by_key.get(key).copied().unwrap_or(Some(old.text())).map(Cow::from),
             &added,
         );
@@ -221,7 +245,7 @@ impl<'a> Layout<'a> {
                     values.push((key, Some(value)));
                 }
                 values.extend(others.into_keys().map(|key| (key, None)));
-                self.set(old, &values)
+                self.set(old, None, &values)
             }
             Kind::Array
                 if let (was, is) = (old.items(), new.items())
@@ -247,6 +271,6 @@ impl<'a> Layout<'a> {
                 (patch.kind() != Kind::Null).then(|| self.inner().merge(members.get(&*key).copied(), patch));
             (key, value)
         });
-        self.set(old, &values.collect::<Vec<_>>())
+        self.set(old, None, &values.collect::<Vec<_>>())
     }
 }

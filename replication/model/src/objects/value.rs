@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::scan::switch;
 use super::text::{Layout, canonical, rewrite};
 use super::{Id, Index, Type};
-use crate::document::Format;
 use crate::facts::ChangedId;
+use crate::formats::dialect;
 use crate::formats::json::{Kind, Node};
 use crate::ids::Digest;
 
@@ -73,13 +72,7 @@ pub struct ObjectValue(Option<String>);
 impl ObjectValue {
     pub fn of(index: &Index, id: &str) -> Self {
         let Some(object) = index.get(id) else { return Self(None) };
-        let ignored: &[&str] = match (index.format(), object.of_type) {
-            // Each download from Statsig has new ones.
-            (Format::Statsig, _) => &["time", "checksum"],
-            // Only a list of flags has it.
-            (Format::Flagd, Type::Flag) => &["key"],
-            (Format::Flagd | Format::Json, _) => &[],
-        };
+        let ignored = (dialect(index.format()).volatile)(object.of_type);
         let text = index.text(object);
         let root = Node::of(&text);
         if root.kind() != Kind::Object {
@@ -91,9 +84,9 @@ impl ObjectValue {
 
     /// The same object with its switch on.
     pub fn switched_on(&self, id: &str) -> Self {
-        let switch = Type::split(id).and_then(|(of_type, _)| switch(of_type));
-        let (Some(object), Some((key, [_, on]))) = (self.root(), switch) else { return Self(None) };
-        let patch = format!(r#"{{"{key}":{on}}}"#);
+        let switch = Type::split(id).and_then(|(of_type, _)| of_type.switch());
+        let (Some(object), Some(switch)) = (self.root(), switch) else { return Self(None) };
+        let patch = format!(r#"{{"{}":{}}}"#, switch.member, switch.on);
         Self(Some(canonical(&Layout::default().merge(Some(object), Node::of(&patch)))))
     }
 
@@ -196,6 +189,7 @@ fn hash(value: Option<Node<'_>>) -> ValueHash {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::document::Format;
 
     fn index(format: Format, document: &str) -> Index {
         Index::new(format, document.to_owned().into()).unwrap()

@@ -3,7 +3,7 @@
 use meridian_proto::raft as pb;
 
 use super::deletions::owner_from_text;
-use super::{DecodeError, format_from_proto, format_to_proto};
+use super::{DecodeError, format_from_proto};
 use crate::outcome::{Outcome, Refusal};
 
 pub(super) fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
@@ -56,7 +56,7 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
         Refusal::NotExpired(id) => refused(18, id, 0, 0),
         Refusal::LifetimeOver(id) => refused(19, id, 0, 0),
         Refusal::FormatChange { environment, current, asked } => {
-            let [current, asked] = [*current, *asked].map(|format| format_to_proto(format) as u64);
+            let [current, asked] = [*current, *asked].map(|format| format.number() as u64);
             refused(13, environment, current, asked)
         }
         Refusal::UnknownIdList(list) => refused(14, list, 0, 0),
@@ -104,10 +104,7 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         11 => Refusal::Abandoned,
         12 => Refusal::UnknownOperator(subject),
         13 => {
-            let format = |number: u64| {
-                let format = i32::try_from(number).ok().and_then(|number| pb::Format::try_from(number).ok());
-                format_from_proto(format.unwrap_or_default())
-            };
+            let format = |number: u64| format_from_proto(number.try_into().unwrap_or_default());
             Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
         }
         14 => Refusal::UnknownIdList(subject),

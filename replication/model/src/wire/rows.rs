@@ -11,8 +11,8 @@ use super::facts::{changed_from_proto, changed_to_proto, optional_array, optiona
 use super::outcomes::{outcome_from_proto, outcome_to_proto};
 use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
-    DecodeError, array, format_from_proto, format_to_proto, names, quota_from_proto, quota_to_proto,
-    request_id_from_proto, request_id_to_proto, role_from_proto, role_to_proto, targets_from_proto,
+    DecodeError, array, format_from_proto, names, quota_from_proto, quota_to_proto, request_id_from_proto,
+    request_id_to_proto, role_from_proto, role_to_proto, targets_from_proto,
 };
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, KeyKind, Operator, SdkKey};
@@ -102,7 +102,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
 pub(crate) fn release_row(release: &Release) -> Vec<u8> {
     pb::ReleaseRow {
         digest: Bytes::copy_from_slice(&release.digest.0),
-        format: format_to_proto(release.format).into(),
+        format: release.format.number(),
         size_bytes: release.size_bytes,
         author: release.author.clone(),
         message: release.message.clone(),
@@ -123,7 +123,7 @@ pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, 
     Ok(Release {
         version,
         digest: Digest(array(&row.digest, "digest")?),
-        format: format_from_proto(row.format())?,
+        format: format_from_proto(row.format)?,
         size_bytes: row.size_bytes,
         author: row.author,
         message: row.message,

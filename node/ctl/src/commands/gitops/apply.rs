@@ -367,6 +367,6 @@ fn is_applied(state: &ClusterState, change: &PlannedRelease) -> bool {
     let name = change.name();
     state.environments.get(&name).is_some_and(|head| {
         let has_document = head.digest == change.digest || state.rolling_out(&name, &change.digest).is_some();
-        has_document && head.format() == change.format.into() && head.version != change.expect_version
+        has_document && head.format == change.format.number() && head.version != change.expect_version
     })
 }

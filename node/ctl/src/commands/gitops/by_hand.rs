@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use meridian_client::Client;
-use meridian_client::proto::config::{Format, Release};
+use meridian_client::proto::config::Release;
+use meridian_client::proto::documents::{Format, Type};
 use meridian_client::proto::formats::quoted_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,17 +24,6 @@ pub(super) const RECONCILED: &str = "[reconciled]";
 
 /// All that an environment retains.
 pub(super) const MAX_HISTORY: u32 = 1_000;
-
-/// The members of a document that hold objects, and the type of those.
-const MAPS: [(Format, &str, &str); 7] = [
-    (Format::Statsig, "feature_gates", "gate"),
-    (Format::Statsig, "dynamic_configs", "config"),
-    (Format::Statsig, "layer_configs", "layer"),
-    (Format::Statsig, "cmab_configs", "bandit"),
-    (Format::Statsig, "param_stores", "store"),
-    (Format::Flagd, "flags", "flag"),
-    (Format::Flagd, "$evaluators", "evaluator"),
-];
 
 type Objects = BTreeMap<String, Value>;
 
@@ -87,7 +77,8 @@ pub(super) async fn undone_by(
     for (found, release) in [(&mut before, base), (&mut now, history.first())] {
         if let Some(release) = release {
             let stored = history::release(client, environment, release.version).await?;
-            *found = objects(release.format(), &stored.document);
+            let format = Format::from_proto(release.format);
+            *found = format.map(|format| objects(format, &stored.document)).unwrap_or_default();
         }
     }
     Ok(Some(undone(&changes, &before, &now, &objects(format, file))))
@@ -109,8 +100,8 @@ pub(super) fn is_change_of_objects(message: &str) -> bool {
         Some(Ok(id)) => (id, &message[quoted.byte_offset()..]),
         _ => message.split_once(' ').map(|(id, rest)| (id.to_owned(), rest)).unwrap_or_default(),
     };
-    let is_type = |name: &str| name == "entry" || MAPS.iter().any(|map| map.2 == name);
-    let is_id = id == "rest" || id.split_once('/').is_some_and(|(of_type, _)| is_type(of_type));
+    let is_type = |of_type| Format::ALL.iter().any(|format| format.types().contains(&of_type));
+    let is_id = id == "rest" || Type::split(&id).is_some_and(|(of_type, _)| is_type(of_type));
     let verb = rest.split([',', ':', '(']).next().unwrap_or_default().trim();
     let is_rollback = verb.strip_prefix("as in ").is_some_and(|version| version.parse::<u64>().is_ok());
     is_id && (is_rollback || ["off", "on", "set", "deleted"].contains(&verb))
@@ -151,7 +142,7 @@ fn undone(changes: &[&Release], before: &Objects, now: &Objects, file: &Objects)
         };
         let [before, now, file] = [before, now, file].map(|objects| objects.get(id));
         // An object that was switched on and off again equals its base.
-        let undoes_switch = switch(now) != switch(file) && naming("off").is_some();
+        let undoes_switch = switch(id, now) != switch(id, file) && naming("off").is_some();
         (undoes_switch || loses_change(before, now, file)).then(|| ChangedByHand {
             id: id.clone(),
             change: naming("").map(|release| Authorship {
@@ -164,8 +155,8 @@ fn undone(changes: &[&Release], before: &Objects, now: &Objects, file: &Objects)
     undone.collect()
 }
 
-fn switch(object: Option<&Value>) -> Option<&Value> {
-    object?.get("enabled").or(object?.get("state"))
+fn switch<'a>(id: &str, object: Option<&'a Value>) -> Option<&'a Value> {
+    object?.get(Type::split(id)?.0.switch()?.member)
 }
 
 /// Compares field by field, so that a file which keeps a switch may change the rules beside it.
@@ -181,18 +172,22 @@ fn loses_change(before: Option<&Value>, now: Option<&Value>, file: Option<&Value
 
 fn objects(format: Format, document: &[u8]) -> Objects {
     let Ok(Value::Object(mut rest)) = serde_json::from_slice(document) else { return Objects::new() };
-    if format == Format::Json {
+    if format.types() == [Type::Entry] {
         return rest.into_iter().map(|(name, value)| (format!("entry/{name}"), value)).collect();
     }
     let mut objects = Objects::new();
-    for (_, map, of_type) in MAPS.iter().filter(|map| map.0 == format) {
-        let id = |name: &str| format!("{of_type}/{name}");
-        match rest.remove(*map) {
+    for of_type in format.types() {
+        let id = |name: &str| format!("{}/{name}", of_type.as_str());
+        match of_type.map().and_then(|map| rest.remove(map)) {
             Some(Value::Object(members)) => {
                 objects.extend(members.into_iter().map(|(name, it)| (id(&name), it)))
             }
-            Some(Value::Array(flags)) => {
-                objects.extend(flags.into_iter().filter_map(|flag| Some((id(flag["key"].as_str()?), flag))));
+            Some(Value::Array(items)) => {
+                let id_of = |item: &Value| match item.get(of_type.item_key()?.member)? {
+                    Value::String(name) => Some(id(name)),
+                    number => Some(id(&number.as_i64()?.to_string())),
+                };
+                objects.extend(items.into_iter().filter_map(|item| Some((id_of(&item)?, item))));
             }
             _ => {}
         }

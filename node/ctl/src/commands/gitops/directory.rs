@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::commands::id_lists::difference::ListName;
 use crate::commands::rollout::settings::{Definition, Settings};
 use crate::error::CommandError;
-use crate::format::{DocumentFormat, file_endings, split_file_name};
+use crate::format::{DocumentFormat, file_endings};
 use crate::names::{EnvironmentName, NameError};
 use crate::text::clean;
 
@@ -260,7 +260,7 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, CommandErro
     let path = file.path();
     let wrong = |why: String| CommandError::local(format!("{}: {why}", path.display()));
     let (project, file) = (name(project), name(file));
-    let Some((environment, format)) = split_file_name(&file) else {
+    let Some((environment, format)) = DocumentFormat::split_file_name(&file) else {
         let hint = format!("name it ENVIRONMENT{}, or let its name begin with a dot", file_endings());
         return Err(wrong("is not a config".to_owned()).hint(hint));
     };

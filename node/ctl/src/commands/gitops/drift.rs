@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use meridian_client::proto::config::{self, Format};
+use meridian_client::proto::config;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
@@ -106,7 +106,7 @@ impl Drifted {
         let name = at.to_string();
         let digest = digest(&candidate.document);
         let head = state.head(&name);
-        if head.digest == digest && head.format() == Format::from(*format) {
+        if head.digest == digest && head.format == format.number() {
             return Ok(None);
         }
         let history = match history::releases(client, at, MAX_HISTORY).await {
@@ -134,9 +134,8 @@ impl Drifted {
         format: DocumentFormat,
         history: Vec<config::Release>,
     ) -> Self {
-        let place = history
-            .iter()
-            .position(|release| release.digest == digest && release.format() == Format::from(format));
+        let place =
+            history.iter().position(|release| release.digest == digest && release.format == format.number());
         let directory_version = place.map(|place| history[place].version);
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let (project, environment) = named.parts();

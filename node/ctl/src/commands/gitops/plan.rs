@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
 use meridian_client::proto::admin::Quota;
-use meridian_client::proto::config::Format;
 use serde::{Deserialize, Serialize};
 
 use super::agreement::{Agreement, Subject};
@@ -236,7 +235,7 @@ impl Plan {
         let name = file.environment.to_string();
         let head = state.head(&name);
         let digest = digest(&document);
-        let has_format = head.format() == Format::from(file.format);
+        let has_format = head.format == file.format.number();
         let is_newest = head.digest == digest && has_format;
         let agreed = Subject::Document { version: head.version };
         if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format) {

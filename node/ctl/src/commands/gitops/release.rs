@@ -224,7 +224,7 @@ pub(super) async fn plan(
         environment,
         expect_version: head.version,
         format,
-        format_now: (head.version > 0 && head.format() != format.into())
+        format_now: (head.version > 0 && head.format != format.number())
             .then(|| format_name(head.format).to_owned()),
         needs: dry_run.needs(policy.is_some()),
         stages: policy.as_ref().filter(|_| !is_abort_alone).map(policies::describe),

@@ -9,8 +9,8 @@ use crate::formats::graph::{Connection, Type};
 use crate::formats::json::{Kind, Node, find};
 use crate::formats::path::Path;
 
-pub(crate) const CONDITIONS: &str = "condition_map";
-pub(crate) const OVERRIDE_RULES: &str = "override_rules";
+pub(super) const CONDITIONS: &str = "condition_map";
+pub(super) const OVERRIDE_RULES: &str = "override_rules";
 
 /// The references outside of rules: the type that refers, the way to the name, and what it names. `*` is each
 /// member or item. The second step of a way is the name of the object that refers.
@@ -32,28 +32,28 @@ const FIELDS: [(Type, &[&str], Connection, Type); 7] = [
 type Name<'a> = Cow<'a, str>;
 
 /// The members of each top-level member.
-pub(crate) struct Project<'a>(BTreeMap<Name<'a>, BTreeMap<Name<'a>, Node<'a>>>);
+pub(super) struct Project<'a>(BTreeMap<Name<'a>, BTreeMap<Name<'a>, Node<'a>>>);
 
 /// The end of a reference.
-pub(crate) struct Link<'a> {
-    pub(crate) connection: Connection,
-    pub(crate) to: Type,
-    pub(crate) name: Name<'a>,
+pub(super) struct Link<'a> {
+    pub(super) connection: Connection,
+    pub(super) to: Type,
+    pub(super) name: Name<'a>,
 }
 
-pub(crate) struct Rule<'a> {
+pub(super) struct Rule<'a> {
     /// `None` if the rule has no list of conditions.
-    pub(crate) conditions: Option<Vec<Node<'a>>>,
-    pub(crate) delegate: Option<Link<'a>>,
+    pub(super) conditions: Option<Vec<Node<'a>>>,
+    pub(super) delegate: Option<Link<'a>>,
 }
 
 impl<'a> Project<'a> {
-    pub(crate) fn new(parts: &[(Name<'a>, Node<'a>)]) -> Self {
+    pub(super) fn new(parts: &[(Name<'a>, Node<'a>)]) -> Self {
         Self(parts.iter().map(|(key, part)| (key.clone(), part.members().into_iter().collect())).collect())
     }
 
     /// The members of a part, sorted by name.
-    pub(crate) fn part(&self, key: &'static str) -> impl Iterator<Item = (&str, Node<'a>)> {
+    pub(super) fn part(&self, key: &'static str) -> impl Iterator<Item = (&str, Node<'a>)> {
         self.0.get(key).into_iter().flatten().map(|(name, node)| (&**name, *node))
     }
 
@@ -61,18 +61,18 @@ impl<'a> Project<'a> {
         self.0.get(key)?.get(name).copied()
     }
 
-    pub(crate) fn has(&self, key: &str, name: &str) -> bool {
+    pub(super) fn has(&self, key: &str, name: &str) -> bool {
         self.get(key, name).is_some()
     }
 
     /// The types that have an object of this name.
-    pub(crate) fn types_of(&self, name: &str) -> impl Iterator<Item = Type> {
-        let types = Type::of_format(Format::Statsig).iter().copied();
+    pub(super) fn types_of(&self, name: &str) -> impl Iterator<Item = Type> {
+        let types = Format::Statsig.types().iter().copied();
         types.filter(move |of_type| of_type.map().is_some_and(|map| self.has(map, name)))
     }
 
     /// Visits the references outside of rules, each with the type and name of the object that refers.
-    pub(crate) fn links(&self, mut visit: impl FnMut(Type, &str, Link<'a>, &Path<'_>)) {
+    pub(super) fn links(&self, mut visit: impl FnMut(Type, &str, Link<'a>, &Path<'_>)) {
         for (from, way, connection, to) in FIELDS {
             self.names(way, |owner, name, path| {
                 // SDKs look for an experiment among the bandits first.
@@ -96,7 +96,7 @@ impl<'a> Project<'a> {
     }
 
     /// Visits the name of each overridden object with the name of each rule that decides the override.
-    pub(crate) fn override_rules(&self, visit: impl FnMut(&str, Name<'a>, &Path<'_>)) {
+    pub(super) fn override_rules(&self, visit: impl FnMut(&str, Name<'a>, &Path<'_>)) {
         self.names(&["overrides", "*", "*", "rules", "*", "rule_name"], visit);
     }
 
@@ -111,7 +111,7 @@ impl<'a> Project<'a> {
 impl<'a> Link<'a> {
     /// What a condition refers to, and the member that names it. Legacy SDKs ignore the letter case of its type,
     /// and know types with a list of gates.
-    pub(crate) fn of_condition(condition: Node<'a>) -> impl Iterator<Item = (Self, &'static str)> {
+    pub(super) fn of_condition(condition: Node<'a>) -> impl Iterator<Item = (Self, &'static str)> {
         let members = condition.members();
         let text = |key| find(&members, key).and_then(Node::string).unwrap_or_default();
         let found = match (&*text("type").to_ascii_lowercase(), &*text("operator")) {
@@ -137,7 +137,7 @@ impl<'a> Link<'a> {
 }
 
 impl<'a> Rule<'a> {
-    pub(crate) fn new(rule: Node<'a>) -> Self {
+    pub(super) fn new(rule: Node<'a>) -> Self {
         let members = rule.members();
         let conditions = find(&members, "conditions").filter(|list| list.kind() == Kind::Array);
         let delegate =
@@ -149,7 +149,7 @@ impl<'a> Rule<'a> {
     }
 
     /// The rules among the members of a spec.
-    pub(crate) fn of_spec(spec: &[(Name<'a>, Node<'a>)]) -> impl Iterator<Item = Self> + use<'a> {
+    pub(super) fn of_spec(spec: &[(Name<'a>, Node<'a>)]) -> impl Iterator<Item = Self> + use<'a> {
         find(spec, "rules").map_or_else(Vec::new, Node::items).into_iter().map(Self::new)
     }
 }

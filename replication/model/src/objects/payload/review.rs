@@ -6,7 +6,7 @@ use super::{Selection, members};
 use crate::credential::Targets;
 use crate::document::Format;
 use crate::formats::json::Node;
-use crate::formats::{Finding, Severity, rule};
+use crate::formats::{Finding, Severity, dialect, rule};
 use crate::objects::{Index, REST, Shown};
 
 /// Targets without a key that a review covers. Each may reach the whole document, which can name thousands.
@@ -17,16 +17,7 @@ const MAX_WARNINGS: usize = 10;
 
 /// A text search that spares most publishes an index.
 pub fn may_name_targets(format: Format, document: &[u8]) -> bool {
-    let text = || Node::checked(document).text();
-    match format {
-        Format::Json => false,
-        Format::Flagd => text().contains("flagSetId"),
-        Format::Statsig => text().split("\"targetAppIDs\"").skip(1).any(|after| {
-            after
-                .trim_start_matches(|c: char| c.is_ascii_whitespace() || c == ':' || c == '[')
-                .starts_with('"')
-        }),
-    }
+    (dialect(format).may_name_targets)(Node::checked(document).text())
 }
 
 /// Warns about each object that a reference brings into a payload that did not have it.
@@ -52,11 +43,7 @@ pub fn pulled_in(old: Option<&Index>, new: &Index, bound: &BTreeSet<String>) -> 
 
 /// Warns about each bound target without an object.
 pub fn empty_targets(index: &Index, bound: &BTreeSet<String>) -> Vec<Finding> {
-    let hint = match index.format() {
-        Format::Statsig => "name it in `targetAppIDs`",
-        Format::Flagd => "name it in `metadata.flagSetId`",
-        Format::Json => "plain JSON has no targets",
-    };
+    let hint = dialect(index.format()).target_hint;
     let empty = bound.iter().filter(|target| members(index, target).next().is_none());
     warnings(rule::TARGET_EMPTY, empty, |target| {
         ("$".to_owned(), format!("a key is bound to target {}, which has no object: {hint}", Shown(target)))

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::document::Format;
 use crate::formats;
 
 const APPS: [&str; 3] = ["web", "iOS \"ä\"", "backoffice"];

@@ -3,17 +3,23 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::{Selection, filter};
+use super::project::{CONDITIONS, OVERRIDE_RULES, Rule};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
 use crate::formats::slips::{Stray, resembles};
-use crate::formats::statsig::project::{CONDITIONS, OVERRIDE_RULES, Rule};
 use crate::objects::Type;
+use crate::objects::payload::{Selection, filter};
 use crate::objects::text::{quoted, rewrite};
 
 const OVERRIDES: &str = "overrides";
 const CLIENT_KEYS: &str = "sdk_keys_to_app_ids";
 const HASHED_CLIENT_KEYS: &str = "hashed_sdk_keys_to_app_ids";
+
+pub(super) fn may_name_targets(document: &str) -> bool {
+    document.split("\"targetAppIDs\"").skip(1).any(|after| {
+        after.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == ':' || c == '[').starts_with('"')
+    })
+}
 
 pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
     let parts = root.members();
@@ -21,7 +27,7 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
     let (mut filtered, mut names, mut rules) = (HashMap::new(), HashSet::new(), Vec::new());
 
     // The objects select their overrides, these their rules, and all rules their conditions.
-    for &of_type in Type::of_format(Format::Statsig) {
+    for &of_type in Format::Statsig.types() {
         let map = of_type.map().unwrap_or_default();
         let objects = filter(part(map), |name, object| {
             let is_kept = selection.has(of_type, name);

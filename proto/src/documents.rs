@@ -1,0 +1,310 @@
+//! The tables of document formats and of the types of their objects, for nodes and the command.
+//!
+//! To add a format:
+//!
+//! 1. Add its row here, and a row for each of its types.
+//! 2. Write its `Dialect` in `replication/model/src/formats/NAME.rs`, and list it in `formats.rs`.
+//! 3. If its SDKs speak their own protocol, write its `Protocol` in `node/src/protocols/NAME.rs`. List that, or
+//!    `None`, in `protocols.rs`.
+//!
+//! No other code names a format, which `node/tests/tidy.rs` checks.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// How a document is validated and rendered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Format {
+    Json,
+    Statsig,
+    Flagd,
+}
+
+struct FormatRow {
+    /// Hashed state, because refusals quote it.
+    name: &'static str,
+    number: i32,
+    state_version: u32,
+    description: &'static str,
+    file_ending: &'static str,
+    yaml_endings: &'static [&'static str],
+    types: &'static [Type],
+}
+
+impl Format {
+    /// In the order of the variants. It grows with each format.
+    pub const ALL: [Self; 3] = [Self::Json, Self::Statsig, Self::Flagd];
+
+    const fn row(self) -> FormatRow {
+        match self {
+            Self::Json => FormatRow {
+                name: "json",
+                number: 1,
+                state_version: 1,
+                description: "Any JSON",
+                file_ending: ".json",
+                yaml_endings: &[],
+                types: &[Type::Entry],
+            },
+            Self::Statsig => FormatRow {
+                name: "statsig",
+                number: 2,
+                state_version: 1,
+                description: "A Statsig project, as \"download config specs\" gives it",
+                file_ending: ".statsig.json",
+                yaml_endings: &[],
+                types: &[Type::Gate, Type::Config, Type::Layer, Type::Bandit, Type::Store],
+            },
+            Self::Flagd => FormatRow {
+                name: "flagd",
+                number: 3,
+                state_version: 1,
+                description: "A flagd flag set",
+                file_ending: ".flagd.json",
+                yaml_endings: &[".flagd.yaml", ".flagd.yml"],
+                types: &[Type::Flag, Type::Evaluator],
+            },
+        }
+    }
+
+    pub const fn as_str(self) -> &'static str {
+        self.row().name
+    }
+
+    /// The value of a field `format`, in the log and in the APIs. The enums `Format` of the contracts name only the
+    /// first three, because applications match them exhaustively. Read the field, and not its method `format()`.
+    pub const fn number(self) -> i32 {
+        self.row().number
+    }
+
+    /// The first [state version](crate::formats::STATE) whose nodes and edges know the format.
+    pub const fn state_version(self) -> u32 {
+        self.row().state_version
+    }
+
+    pub const fn description(self) -> &'static str {
+        self.row().description
+    }
+
+    pub const fn file_ending(self) -> &'static str {
+        self.row().file_ending
+    }
+
+    /// The endings of the files that the command converts to JSON.
+    pub const fn yaml_endings(self) -> &'static [&'static str] {
+        self.row().yaml_endings
+    }
+
+    /// The types of the objects in a document.
+    pub const fn types(self) -> &'static [Type] {
+        self.row().types
+    }
+
+    /// The type of the objects in this top-level member.
+    pub fn type_in(self, member: &str) -> Option<Type> {
+        self.types().iter().copied().find(|of_type| of_type.map() == Some(member))
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.as_str() == name)
+    }
+
+    /// The other direction of [`Self::number`]. `None` if the number is unspecified or unknown.
+    pub fn from_proto(number: i32) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.number() == number)
+    }
+
+    /// Splits a file name into its stem and its format. The longest matching ending wins.
+    pub fn split_file_name(name: &str) -> Option<(&str, Self)> {
+        let splits = |format: Self| {
+            let endings = format.yaml_endings().iter().copied().chain([format.file_ending()]);
+            endings.filter_map(move |ending| Some((name.strip_suffix(ending)?, format)))
+        };
+        Self::ALL.into_iter().flat_map(splits).min_by_key(|(stem, _)| stem.len())
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// `TYPE/NAME`, or [`REST`].
+pub type Id = Arc<str>;
+
+/// The id of everything that belongs to no other object.
+pub const REST: &str = "rest";
+
+/// Bounds the work for each reference. An object with a longer id belongs to `rest`.
+pub const MAX_OBJECT_ID_BYTES: usize = 1_024;
+
+/// The type of an object. It belongs to at most one format, so an id alone tells where the object stands and how it
+/// is switched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Type {
+    Gate,
+    Config,
+    Layer,
+    Bandit,
+    Store,
+    Flag,
+    Evaluator,
+    /// A top-level member of plain JSON.
+    Entry,
+    /// An application. Objects name it, and it is not in the document.
+    Target,
+    /// An ID list. Objects name it, and it is not in the document.
+    List,
+    Rest,
+}
+
+/// The member that switches an object, with its two values as JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Switch {
+    pub member: &'static str,
+    pub off: &'static str,
+    pub on: &'static str,
+}
+
+/// The member that names an object in a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ItemKey {
+    pub member: &'static str,
+    /// Whether its value is a whole number instead of a string.
+    pub is_number: bool,
+}
+
+struct TypeRow {
+    name: &'static str,
+    map: Option<&'static str>,
+    item_key: Option<ItemKey>,
+    switch: Option<Switch>,
+    is_evaluated: bool,
+}
+
+impl Type {
+    /// The types whose ids have a name, in the order of the variants.
+    pub const NAMED: [Self; 10] = [
+        Self::Gate,
+        Self::Config,
+        Self::Layer,
+        Self::Bandit,
+        Self::Store,
+        Self::Flag,
+        Self::Evaluator,
+        Self::Entry,
+        Self::Target,
+        Self::List,
+    ];
+
+    const fn row(self) -> TypeRow {
+        const PASSIVE: TypeRow =
+            TypeRow { name: "", map: None, item_key: None, switch: None, is_evaluated: false };
+        const SWITCHED: TypeRow = TypeRow {
+            switch: Some(Switch { member: "enabled", off: "false", on: "true" }),
+            is_evaluated: true,
+            ..PASSIVE
+        };
+        match self {
+            Self::Gate => TypeRow { name: "gate", map: Some("feature_gates"), ..SWITCHED },
+            Self::Config => TypeRow { name: "config", map: Some("dynamic_configs"), ..SWITCHED },
+            Self::Layer => TypeRow { name: "layer", map: Some("layer_configs"), ..SWITCHED },
+            Self::Bandit => {
+                TypeRow { name: "bandit", map: Some("cmab_configs"), is_evaluated: false, ..SWITCHED }
+            }
+            Self::Store => TypeRow { name: "store", map: Some("param_stores"), ..PASSIVE },
+            Self::Flag => TypeRow {
+                name: "flag",
+                map: Some("flags"),
+                item_key: Some(ItemKey { member: "key", is_number: false }),
+                switch: Some(Switch { member: "state", off: "\"DISABLED\"", on: "\"ENABLED\"" }),
+                is_evaluated: true,
+            },
+            Self::Evaluator => TypeRow { name: "evaluator", map: Some("$evaluators"), ..PASSIVE },
+            Self::Entry => TypeRow { name: "entry", ..SWITCHED },
+            Self::Target => TypeRow { name: "target", ..PASSIVE },
+            Self::List => TypeRow { name: "list", ..PASSIVE },
+            Self::Rest => TypeRow { name: REST, ..PASSIVE },
+        }
+    }
+
+    pub const fn as_str(self) -> &'static str {
+        self.row().name
+    }
+
+    /// The top-level member that holds the objects of this type.
+    pub const fn map(self) -> Option<&'static str> {
+        self.row().map
+    }
+
+    /// `None` if that member cannot be a list.
+    pub const fn item_key(self) -> Option<ItemKey> {
+        self.row().item_key
+    }
+
+    pub const fn switch(self) -> Option<Switch> {
+        self.row().switch
+    }
+
+    /// Whether applications ask for these objects. A document without any counts as empty.
+    pub const fn is_evaluated(self) -> bool {
+        self.row().is_evaluated
+    }
+
+    /// The id of a name. An object whose id would be too long belongs to [`REST`].
+    pub fn id(self, name: &str) -> Id {
+        if self == Self::Rest || self.as_str().len() + 1 + name.len() > MAX_OBJECT_ID_BYTES {
+            return REST.into();
+        }
+        [self.as_str(), "/", name].concat().into()
+    }
+
+    /// The type and the name in an id.
+    pub fn split(id: &str) -> Option<(Self, &str)> {
+        let (prefix, name) = id.split_once('/')?;
+        Some((Self::NAMED.into_iter().find(|of_type| of_type.as_str() == prefix)?, name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{config, formats};
+
+    #[test]
+    fn formats_round_trip_and_agree_with_the_contract() {
+        for (position, format) in Format::ALL.into_iter().enumerate() {
+            assert_eq!(format as usize, position);
+            assert_eq!(Format::from_proto(format.number()), Some(format));
+            assert_eq!(Format::from_name(format.as_str()), Some(format));
+            let file = format!("eu.west{}", format.file_ending());
+            assert_eq!(Format::split_file_name(&file), Some(("eu.west", format)));
+            match config::Format::try_from(format.number()) {
+                Ok(named) => assert_eq!(named.as_str_name().to_lowercase(), format!("format_{format}")),
+                Err(_) => assert!((4..=formats::STATE).contains(&format.state_version()), "{format}"),
+            }
+        }
+        assert_eq!([0, 99].map(Format::from_proto), [None, None]);
+    }
+
+    #[test]
+    fn type_belongs_to_at_most_one_format() {
+        for (position, of_type) in Type::NAMED.into_iter().enumerate() {
+            assert_eq!(of_type as usize, position);
+            assert!(Format::ALL.iter().filter(|format| format.types().contains(&of_type)).count() <= 1);
+        }
+        assert_eq!(Type::Rest as usize, Type::NAMED.len());
+    }
+
+    #[test]
+    fn console_knows_every_switch() {
+        let is_unusual = |of_type: &Type| of_type.switch().is_some_and(|it| Some(it) != Type::Entry.switch());
+        let unusual = Vec::from_iter(Type::NAMED.into_iter().filter(is_unusual));
+        assert_eq!(unusual, [Type::Flag], "add the switch to node/src/http/console/flags/text.js");
+    }
+}

@@ -1,0 +1,60 @@
+//! Plain JSON. Each top-level member is an object, and `enabled` in it is its switch.
+
+use super::dialect::Dialect;
+use super::graph::Type;
+use super::json::{Kind, Members, Node};
+use super::path::{Path, Quoted};
+use super::slips::resembles;
+use super::{Findings, rule};
+use crate::objects::TooManyObjects;
+use crate::objects::scan::Scan;
+
+pub(super) static DIALECT: Dialect = Dialect {
+    title: "plain JSON",
+    empty: "{}",
+    envelope_bytes: 0,
+    check: check_switches,
+    expands: false,
+    top_level: None,
+    scan,
+    volatile: |_| &[],
+    conditions: None,
+    leftovers: |_, _| Vec::new(),
+    effect: |_, _, is_on| format!("applications read \"enabled\": {is_on}"),
+    fails_while_off: |_, _| false,
+    reports_missing_names: false,
+    may_name_targets: |_| false,
+    target_hint: "plain JSON has no targets",
+    // `rest` stays out too, because that may be the whole document.
+    payload: |_, _| "{}".to_owned(),
+};
+
+fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
+    parts.iter().try_for_each(|(name, entry)| scan.add(Type::Entry, name, *entry, &entry.members()))
+}
+
+/// Warns about an entry of plain JSON that only seems to be switched. Most languages take `"false"` for true.
+fn check_switches(root: Node<'_>, findings: &mut Findings) {
+    const SWITCH: &str = "enabled";
+    // Spares most documents a second reading.
+    if !root.text().contains("\"enabled\"") {
+        return;
+    }
+    for (name, entry) in findings.until_cancelled(root.members()) {
+        let (path, members) = (Path::Root.key(&name), entry.members());
+        let Some((_, switch)) = members.iter().find(|(key, _)| key == SWITCH) else { continue };
+        let is_state =
+            |text: &str| ["true", "false", "on", "off"].iter().any(|it| text.eq_ignore_ascii_case(it));
+        if let Some(text) = switch.string().filter(|text| is_state(text)) {
+            let text =
+                format_args!("{} is a string, so it is not a switch: write true or false", Quoted(&text));
+            findings.warning(rule::JSON_NOT_A_SWITCH, &path.key(SWITCH), text);
+        }
+        for (key, value) in members.iter().filter(|(key, _)| key != SWITCH) {
+            if value.kind() == Kind::Bool && resembles(key, SWITCH) {
+                let text = format_args!("{} is not the switch: set \"{SWITCH}\"", Quoted(key));
+                findings.warning(rule::JSON_NOT_A_SWITCH, &path.key(key), text);
+            }
+        }
+    }
+}

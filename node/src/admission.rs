@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use axum::http::Uri;
 use axum::http::request::Parts;
 use futures::FutureExt as _;
 use meridian_model::{KeyHash, KeyId, Name};
@@ -79,12 +78,6 @@ impl Class {
             Some((service, _)) if service.starts_with("grpc.") => Self::Health,
             _ => Self::Fetch,
         }
-    }
-
-    pub(crate) fn of_http(target: &Uri) -> Self {
-        let waits = target.path().ends_with("/config/stream")
-            || target.query().is_some_and(|query| query.contains("wait="));
-        if waits { Self::Stream } else { Self::Fetch }
     }
 }
 
@@ -198,7 +191,8 @@ impl Admission {
             }
             // A view keeps outdated documents alive.
             drop(seen);
-            permit = self.deliver(project, bytes).await?;
+            // Boxed, so that a request that does not wait has a small future.
+            permit = Box::pin(self.deliver(project, bytes)).await?;
         }
     }
 
@@ -235,10 +229,10 @@ impl Admission {
         LimitError::new(limit, self.0.retry_after.between(shortest, longest), None)
     }
 
-    /// The outermost layer of the HTTP routes.
+    /// The outermost layer of the routes that axum serves.
     pub fn http_layer(&self) -> GuardLayer<impl Fn(&mut Parts) -> Result<(), LimitError> + Clone + use<>> {
         let admission = self.clone();
-        GuardLayer(move |head: &mut Parts| admission.enter(peer(head), Class::of_http(&head.uri)))
+        GuardLayer(move |head: &mut Parts| admission.enter(peer(head), Class::Fetch))
     }
 }
 

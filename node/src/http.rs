@@ -10,8 +10,11 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use matchit::Params;
+use percent_encoding::percent_decode_str;
 
-use crate::auth::{self, Credential, Reason};
+use crate::admission::Class;
+use crate::auth::{Credential, Reason};
 use crate::listener::Protocol;
 use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
@@ -19,19 +22,22 @@ use crate::reads::access::{Access, Reader};
 
 pub mod admin;
 pub mod bundle;
+pub mod caching;
 pub mod config;
 pub mod console;
 pub mod cors;
 pub mod events;
 mod gateway;
+pub mod heads;
 pub mod health;
 mod metrics;
 pub mod negotiation;
-mod no_content;
 pub(crate) mod objects;
-mod openapi;
+pub(crate) mod openapi;
+pub(crate) mod polling;
 mod refusal;
 pub(crate) mod rollout;
+pub mod routes;
 pub mod runbooks;
 
 pub use metrics::Metrics;
@@ -48,10 +54,9 @@ pub const PROTOCOL: Protocol = Protocol {
 };
 
 /// The state of all routes that serve configs.
-#[derive(Clone)]
 pub struct Context {
     pub access: Arc<Access>,
-    pub caching: config::Caching,
+    pub heads: heads::Heads,
     pub metrics: Metrics,
     /// Whether the listener speaks TLS.
     pub is_tls: bool,
@@ -63,16 +68,37 @@ pub(crate) struct Call<'a> {
     pub(crate) head: &'a Parts,
     pub(crate) answering: RequestTrace,
     pub(crate) from: Option<SocketAddr>,
+    segments: Params<'a, 'a>,
     requester: Requester,
     /// `None` for long polls and streams, whose duration is not a latency.
     began: Option<Instant>,
 }
 
 impl<'a> Call<'a> {
-    pub(crate) fn begin(context: &'a Context, method: &Arc<str>, head: &'a Parts) -> Self {
-        let (from, began) = (auth::origin(&head.extensions), Instant::now());
-        let answering = context.access.requests.begin(method, &head.headers, from, began);
-        Self { context, head, answering, from, requester: Requester::default(), began: Some(began) }
+    fn begin(
+        context: &'a Context,
+        name: &Arc<str>,
+        class: Class,
+        from: SocketAddr,
+        head: &'a Parts,
+        segments: Params<'a, 'a>,
+    ) -> Self {
+        let from = Some(from);
+        let began = Instant::now();
+        let answering = context.access.requests.begin(name, &head.headers, from, began);
+        if class == Class::Stream {
+            answering.waits();
+        }
+        let began = (class != Class::Stream).then_some(began);
+        Self { context, head, answering, from, segments, requester: Requester::default(), began }
+    }
+
+    /// What the path has in the place of the route's `{name}`, decoded. Empty if the route has no such place.
+    pub(crate) fn segment(&self, name: &str) -> Cow<'a, str> {
+        match self.segments.get(name).unwrap_or_default() {
+            encoded if encoded.contains('%') => percent_decode_str(encoded).decode_utf8_lossy(),
+            plain => plain.into(),
+        }
     }
 
     /// Attributes the call to the reader's project and charges its quotas.
@@ -83,7 +109,7 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    pub(crate) fn end(self, result: Result<Response, Refusal>) -> Response {
+    fn end(self, result: Result<Response, Refusal>) -> Response {
         let mut response = result.unwrap_or_else(|refusal| refusal.record(&self.context.access, self.from));
         let status = response.status();
         self.context.metrics.answered(&self.requester, status, self.began.map(|began| began.elapsed()));
@@ -94,8 +120,12 @@ impl<'a> Call<'a> {
 
 /// Answers the other methods of a path that takes only GET. axum adds the header `allow`.
 pub(crate) async fn only_get() -> Refusal {
-    let hint = "use GET or HEAD; publish with `meridian publish`";
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path can only be read", hint)
+    routes::only_get()
+}
+
+pub(crate) fn no_such_path() -> Refusal {
+    let hint = "GET /v1/projects/{project}/environments/{environment}/config";
+    Refusal::new(StatusCode::NOT_FOUND, "no such path", hint)
 }
 
 /// The parameter in which Statsig's client SDKs send their key, because a header would cost a browser a preflight.
@@ -121,7 +151,8 @@ pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Creden
 
 /// Precedes the denial of an unknown credential, because it may be new and clients take a denial as final.
 async fn catch_up(access: &Access) -> Result<(), Refusal> {
-    access.checker.catch_up().await.map_err(|why| {
+    // Boxed, so that this rare case does not enlarge the future of every request.
+    Box::pin(access.checker.catch_up()).await.map_err(|why| {
         Refusal::soon(format_args!(
             "this node does not know this credential, and cannot tell whether it is new: {why}"
         ))

@@ -7,11 +7,10 @@
 //! 3. Add it to [`Protocol::of`]. The native API serves every format. If its SDKs speak their own protocol,
 //!    add a module like [`flagd`].
 
-use axum::Router;
 use meridian_model::Format;
 
 use crate::grpc::SdkService;
-use crate::http::{Context, only_get};
+use crate::http::routes::Route;
 
 pub mod flagd;
 pub mod statsig;
@@ -19,7 +18,7 @@ pub mod statsig;
 /// The endpoints of a protocol. Routing, admission, health checks and reflection follow from it.
 pub struct Protocol {
     grpc: Option<SdkService>,
-    http: fn() -> Router<Context>,
+    http: &'static [Route],
 }
 
 impl Protocol {
@@ -40,8 +39,7 @@ pub(crate) fn grpc_services() -> Vec<SdkService> {
     Protocol::all().filter_map(|protocol| protocol.grpc).collect()
 }
 
-pub(crate) fn http_routes() -> Router<Context> {
-    Protocol::all()
-        .fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
-        .method_not_allowed_fallback(only_get)
+/// The native routes, and those of all protocols.
+pub(crate) fn http_routes() -> impl Iterator<Item = &'static Route> {
+    crate::http::config::ROUTES.iter().chain(Protocol::all().flat_map(|protocol| protocol.http))
 }

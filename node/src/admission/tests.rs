@@ -22,19 +22,6 @@ fn grpc_path_determines_class() {
 }
 
 #[test]
-fn http_long_poll_and_sse_are_streams() {
-    for (target, expected) in [
-        ("/v1/projects/shop/environments/live/config", Class::Fetch),
-        ("/v1/projects/shop/environments/live/config?since=7", Class::Fetch),
-        ("/v1/projects/shop/environments/live/config?since=7&wait=30s", Class::Stream),
-        ("/v1/projects/shop/environments/live/config/stream", Class::Stream),
-        ("/v1/log_event", Class::Fetch),
-    ] {
-        assert_eq!(Class::of_http(&target.parse().unwrap()), expected, "{target}");
-    }
-}
-
-#[test]
 fn total_limit_exempts_operators_health_and_edges() {
     let limits =
         Limits { total: Quota::new(1.0, 2).ok(), peer: Quota::new(1.0, 6).ok(), ..Limits::default() };

@@ -14,6 +14,7 @@ use meridian_ratelimit::Limit;
 use crate::config::schema::{self, SettingSchema, Unset};
 use crate::grpc::reason;
 use crate::http;
+use crate::http::routes::Route;
 
 pub fn lines(program: &Command) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
@@ -22,9 +23,9 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
         with_aliases(settings).for_each(|setting| of_setting(daemon, &setting, &mut lines));
     }
     let public = [
-        routes(&http::config::routes()),
+        crate::protocols::http_routes().flat_map(of_route).collect(),
+        routes(&http::openapi::routes()),
         routes(&http::bundle::routes()),
-        routes(&crate::protocols::http_routes()),
         routes(&http::events::routes()),
         routes(&http::health::routes()),
     ];
@@ -123,6 +124,10 @@ fn marked<const N: usize>(thing: &str, marks: [(bool, &str); N]) -> String {
         write!(line, " ({mark})").expect("writing to a string does not fail");
     }
     line
+}
+
+fn of_route(route: &Route) -> impl Iterator<Item = String> {
+    route.methods.names().iter().map(|method| format!("{method} {}", route.path))
 }
 
 /// Lists each method and path. Parses the router's `Debug` output, because axum has no API for listing

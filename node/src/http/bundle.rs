@@ -7,22 +7,22 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, State};
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use http_body_util::BodyExt as _;
 use meridian_client::Config;
 use meridian_client::bundle::Bundle;
 use meridian_model::{EnvironmentRef, Release};
 use meridian_proto::config::Freshness;
-use tower::ServiceExt as _;
 
+use super::routes::Routes;
 use super::{Refusal, only_get};
 use crate::admission::MeteredBody;
 use crate::grpc::wire;
@@ -33,7 +33,7 @@ use crate::tls::{FileError, signing};
 #[derive(Clone)]
 pub struct Source {
     /// Serves `…/config`.
-    pub configs: Router,
+    pub configs: Routes,
     pub access: Arc<Access>,
     pub key_file: Option<PathBuf>,
     pub cluster_id: String,
@@ -47,32 +47,26 @@ pub(crate) fn routes() -> Router<Source> {
 async fn answer(
     State(source): State<Source>,
     path: Result<Path<(String, String)>, PathRejection>,
-    request: Request,
+    Extension(from): Extension<Origin>,
+    head: Parts,
 ) -> Response {
     let named =
         path.ok().and_then(|Path((project, environment))| EnvironmentRef::parse(&project, &environment).ok());
     let answer = match named {
-        Some(at) => source.answer(&at, request).await,
+        Some(at) => source.answer(&at, from, head).await,
         None => Err(no_environment()),
     };
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
 impl Source {
-    async fn answer(&self, at: &EnvironmentRef, request: Request) -> Result<Response, Refusal> {
+    async fn answer(&self, at: &EnvironmentRef, from: Origin, mut head: Parts) -> Result<Response, Refusal> {
         let signer = signing::signer(self.key_file.clone().ok_or_else(no_key)?).await?;
-        let (mut head, _) = request.into_parts();
         head.method = Method::GET;
-        // Clears this route's path parameters, which would mix with those of the other route.
-        let origin = head.extensions.remove::<Origin>();
-        head.extensions.clear();
-        if let Some(origin) = origin {
-            head.extensions.insert(origin);
-        }
         // A bundle needs the whole, uncompressed document.
         head.headers.remove(IF_NONE_MATCH);
         head.headers.remove(ACCEPT_ENCODING);
-        let mut config = self.forward(head.clone(), at, "config").await?;
+        let mut config = self.forward(from, &mut head, at, "config").await?;
         let stamp = config.headers().clone();
         let number = |name| number(&stamp, name);
         let catalog = self.access.replica.catalog();
@@ -84,7 +78,7 @@ impl Source {
             // The first response holds a part of the byte budget, for which the second might wait.
             drop(config);
             view.directory.release(at, version).ok_or_else(only_untested)?;
-            config = self.forward(head, at, &format!("versions/{version}")).await?;
+            config = self.forward(from, &mut head, at, &format!("versions/{version}")).await?;
         }
         if config.status() != StatusCode::OK {
             return Ok(config);
@@ -119,14 +113,14 @@ impl Source {
 
     async fn forward(
         &self,
-        mut head: Parts,
+        from: Origin,
+        head: &mut Parts,
         at: &EnvironmentRef,
         resource: &str,
     ) -> Result<Response, Refusal> {
         let path = format!("/v1/projects/{}/environments/{}/{resource}", at.project, at.environment);
         head.uri = Uri::try_from(path).map_err(|_| no_environment())?;
-        let Ok(response) = self.configs.clone().oneshot(Request::from_parts(head, Body::empty())).await;
-        Ok(response)
+        Ok(self.configs.forward(from, head).await)
     }
 }
 

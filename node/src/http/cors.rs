@@ -1,33 +1,66 @@
 //! Lets pages of the allowed origins read the responses of the HTTP listener.
 
-use std::time::Duration;
-
-use axum::Router;
-use axum::http::Method;
-use axum::http::header::{ACCEPT_ENCODING, AUTHORIZATION, ORIGIN};
-use tower_http::cors::{AllowHeaders, AllowOrigin, Any, CorsLayer};
+use axum::http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS, ORIGIN, VARY,
+};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method};
+use axum::response::Response;
 
 use crate::config::WebOrigin;
 
 /// Saves a polling page every second request. Each response still names the origin that may read it.
-const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(3_600);
+const PREFLIGHT_MAX_AGE_S: u32 = 3_600;
 
-/// Comes after all other layers, so that pages can read refusals too. Adds nothing if there are no origins.
-pub fn allow(origins: &[WebOrigin], router: Router) -> Router {
-    if origins.is_empty() {
-        return router;
+const ALL: HeaderValue = HeaderValue::from_static("*");
+
+pub enum Cors {
+    AnyOrigin,
+    Origins(Vec<HeaderValue>),
+}
+
+impl Cors {
+    /// `None` if there are no origins.
+    pub fn new(origins: &[WebOrigin]) -> Option<Self> {
+        let origins: Vec<_> = origins.iter().map(|origin| origin.0.clone()).collect();
+        match origins.contains(&ALL) {
+            true => Some(Self::AnyOrigin),
+            false => (!origins.is_empty()).then_some(Self::Origins(origins)),
+        }
     }
-    let cors = CorsLayer::new()
-        .allow_methods([Method::GET, Method::HEAD, Method::POST])
+
+    pub(super) fn allowed_origin(&self, request: &Parts) -> Option<HeaderValue> {
+        match self {
+            Self::AnyOrigin => Some(ALL),
+            Self::Origins(origins) => request.headers.get(ORIGIN).filter(|it| origins.contains(it)).cloned(),
+        }
+    }
+
+    pub(super) fn preflight(&self, request: &Parts) -> Option<Response> {
+        if request.method != Method::OPTIONS {
+            return None;
+        }
+        let mut response = Response::default();
+        let headers = response.headers_mut();
+        self.allow(self.allowed_origin(request), headers);
+        headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET,HEAD,POST"));
+        headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE_S.into());
         // A wildcard does not cover `authorization`.
-        .allow_headers(AllowHeaders::mirror_request())
-        .expose_headers(Any)
-        .max_age(PREFLIGHT_MAX_AGE);
-    router.layer(match origins.iter().any(|origin| origin.0 == "*") {
-        true => cors.allow_origin(Any).vary([]),
-        false => cors
-            .allow_origin(AllowOrigin::list(origins.iter().map(|origin| origin.0.clone())))
+        if let Some(asked) = request.headers.get(ACCESS_CONTROL_REQUEST_HEADERS) {
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
+        }
+        Some(response)
+    }
+
+    pub(super) fn allow(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
+        if let Some(origin) = origin {
+            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        }
+        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, ALL);
+        if matches!(self, Self::Origins(_)) {
             // This adds a second `vary` line. A cache that reads only the last one must still separate keys.
-            .vary([ORIGIN, ACCEPT_ENCODING, AUTHORIZATION]),
-    })
+            headers.append(VARY, HeaderValue::from_static("origin, accept-encoding, authorization"));
+        }
+    }
 }

@@ -28,8 +28,11 @@ impl Accepted {
         let (mut named, mut others) = ([None; CODINGS.len()], None);
         let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
         for member in values.flat_map(|value| value.split(',')) {
-            let (name, weight) = member.split_once(';').unwrap_or((member, "q=1"));
-            let Some(weight) = thousandths(weight) else { continue };
+            let (name, weight) = match member.split_once(';') {
+                Some((name, weight)) => (name, thousandths(weight)),
+                None => (member, Some(1_000)),
+            };
+            let Some(weight) = weight else { continue };
             match name.trim() {
                 "*" => others = Some(weight),
                 name => {
@@ -68,10 +71,20 @@ fn thousandths(weight: &str) -> Option<u16> {
     is_weight.then(|| (value * 1_000.0).round() as u16)
 }
 
-pub fn tag(digest: &Digest, coding: Coding) -> String {
-    match coding {
-        Coding::Identity => format!("\"{digest}\""),
-        Coding::Gzip | Coding::Zstd => format!("\"{digest}-{}\"", coding.name()),
+/// The ETag of a document in a coding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tag {
+    pub digest: Digest,
+    pub coding: Coding,
+}
+
+impl Tag {
+    pub fn header(&self) -> HeaderValue {
+        let text = match self.coding {
+            Coding::Identity => format!("\"{}\"", self.digest),
+            Coding::Gzip | Coding::Zstd => format!("\"{}-{}\"", self.digest, self.coding.name()),
+        };
+        HeaderValue::try_from(text).expect("hex digits in quotes are header text")
     }
 }
 
@@ -99,18 +112,32 @@ impl Preconditions {
     /// The coding in which the client has this document. Weak ETags match, because a proxy that recodes a
     /// response weakens its ETag. Malformed ETags are ignored.
     pub fn find(&self, digest: &Digest, size_bytes: u64) -> Option<Coding> {
-        if self.tags.is_empty() {
-            return None;
+        let mut held = [false; CODINGS.len()];
+        for sent in self.tags.iter().flat_map(|tags| tags.as_bytes().split(|byte| *byte == b',')) {
+            match sent.trim_ascii() {
+                b"*" => return self.accepted.choose(size_bytes),
+                sent => {
+                    let named = named_coding(sent, digest);
+                    held = std::array::from_fn(|index| held[index] || named == Some(CODINGS[index]));
+                }
+            }
         }
-        let sent = || self.tags.iter().filter_map(|tags| tags.to_str().ok()).flat_map(|tags| tags.split(','));
-        if sent().any(|tag| tag.trim() == "*") {
-            return self.accepted.choose(size_bytes);
+        let index = (0..CODINGS.len()).find(|index| held[*index] && self.accepted.0[*index] > 0)?;
+        Some(CODINGS[index])
+    }
+}
+
+/// The coding that an ETag names, if it is one of this document.
+fn named_coding(tag: &[u8], digest: &Digest) -> Option<Coding> {
+    let tag = tag.strip_prefix(b"W/").unwrap_or(tag).strip_prefix(b"\"")?.strip_suffix(b"\"")?;
+    let mut digits = [0; 64];
+    hex::encode_to_slice(digest.0, &mut digits).ok()?;
+    match tag.strip_prefix(&digits)? {
+        b"" => Some(Coding::Identity),
+        suffix => {
+            let name = suffix.strip_prefix(b"-")?;
+            [Coding::Zstd, Coding::Gzip].into_iter().find(|coding| coding.name().as_bytes() == name)
         }
-        let holds = |coding| {
-            let own = tag(digest, coding);
-            sent().map(str::trim).any(|tag| tag.strip_prefix("W/").unwrap_or(tag) == own)
-        };
-        self.accepted.accepted().map(|(coding, _)| coding).find(|coding| holds(*coding))
     }
 }
 

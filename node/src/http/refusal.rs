@@ -100,6 +100,13 @@ impl Refusal {
         self
     }
 
+    /// Sends the body without a `content-length`.
+    pub(crate) fn without_length(mut self) -> Self {
+        let body = self.0.response.body_mut();
+        *body = axum::body::Body::from_stream(std::mem::take(body).into_data_stream());
+        self
+    }
+
     /// Records the denial, if it is one, and returns the response.
     pub(crate) fn record(self, access: &Access, from: Option<SocketAddr>) -> Response {
         if let Some(reason) = self.0.reason {

@@ -116,18 +116,24 @@ impl SocketGuard {
 impl Traffic {
     /// Returns whether the connection is flooded.
     fn received(&mut self, bytes: usize) -> bool {
-        let now = Instant::now();
-        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
-        let forgotten = passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000;
-        if forgotten > 0 {
-            self.control_at = now;
-        }
+        // Reads the clock only for a count that matters, because each request resets the count.
+        let forgotten = if self.control_bytes > CONTROL_BYTES_PER_S { self.decay() } else { 0 };
         let answered = self.sent / SENT_PER_CONTROL_BYTE;
         self.sent %= SENT_PER_CONTROL_BYTE;
         self.control_bytes =
             self.control_bytes.saturating_sub(forgotten.saturating_add(answered)) + bytes as u64;
         self.is_flooded |= self.control_bytes > MAX_CONTROL_BYTES;
         self.is_flooded
+    }
+
+    /// The bytes that time has excused since the last call.
+    fn decay(&mut self) -> u64 {
+        let now = Instant::now();
+        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
+        if passed_ms > 0 {
+            self.control_at = now;
+        }
+        passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000
     }
 
     fn sent(&mut self, bytes: usize) {
@@ -190,7 +196,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        let socket = Pin::new(&mut self.socket);
+        let written = match slices {
+            // `send` skips the file layer that `writev` passes.
+            [only] => socket.poll_write(context, only),
+            _ => socket.poll_write_vectored(context, slices),
+        };
         self.written(written)
     }
 
@@ -218,6 +229,8 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
 /// call costs more than the node's own work on a response.
 ///
+/// HTTP/1 bypasses the buffer, because hyper writes such a response in one call and without a copy.
+///
 /// hyper and the connection task each hold a handle. The lock is never contended.
 #[derive(Debug)]
 pub(super) struct CoalescingWriter<T>(Arc<Mutex<WriteBuffer<T>>>);
@@ -230,6 +243,8 @@ struct WriteBuffer<T> {
     /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
     last_bytes: usize,
     sent: usize,
+    /// Known from the first write.
+    is_http1: Option<bool>,
 }
 
 impl<T> Clone for CoalescingWriter<T> {
@@ -240,7 +255,7 @@ impl<T> Clone for CoalescingWriter<T> {
 
 impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
     pub(super) fn new(stream: T) -> Self {
-        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0 };
+        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0, is_http1: None };
         Self(Arc::new(Mutex::new(inner)))
     }
 
@@ -287,6 +302,10 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
+        let is_status_line = || slices.first().is_some_and(|slice| slice.starts_with(b"HTTP/1."));
+        if *inner.is_http1.get_or_insert_with(is_status_line) {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        }
         let bytes = slices.iter().map(|slice| slice.len()).sum();
         if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
             ready!(inner.poll_send(context))?;
@@ -305,9 +324,13 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         true
     }
 
-    /// Deferred to [`CoalescingWriter::end_turn`].
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    /// HTTP/2's flushes wait for [`CoalescingWriter::end_turn`].
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        match inner.is_http1 {
+            Some(true) => Pin::new(&mut inner.stream).poll_flush(context),
+            Some(false) | None => Poll::Ready(Ok(())),
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

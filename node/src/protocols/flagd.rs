@@ -43,7 +43,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             ("GetMetadata", Handler::Unary(|_, _| Box::pin(get_metadata()))),
         ],
     }),
-    http: axum::Router::new,
+    http: &[],
 };
 
 /// Older providers send the selector in the message instead.

@@ -44,7 +44,15 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             ("StreamConfigSpec", Handler::Stream(|caller, body| Box::pin(stream_config_spec(caller, body)))),
         ],
     }),
-    http: || http::routes().merge(id_lists::routes()),
+    http: &[
+        http::specs_v2("/v2/download_config_specs"),
+        http::specs_v2("/v2/download_config_specs/{file}"),
+        http::specs_v1("/v1/download_config_specs"),
+        http::specs_v1("/v1/download_config_specs/{file}"),
+        id_lists::index_at("/v1/get_id_lists"),
+        id_lists::index_at("/v1/get_id_lists/{file}"),
+        id_lists::DOWNLOAD,
+    ],
 };
 
 /// Keeps proxies from closing an idle stream.

@@ -87,7 +87,8 @@ impl Access {
     ) -> Result<(Visible<'a>, Stamp), AccessError> {
         if *consistency != Consistency::default() {
             let kind = self.kind_of(reader);
-            self.checker.check_for(consistency, &reader.environment, kind).await?;
+            // Boxed, so that other readers do not pay for the size of this future.
+            Box::pin(self.checker.check_for(consistency, &reader.environment, kind)).await?;
         }
         self.look_now(reader, consistency.at_least_version).await
     }
@@ -106,7 +107,6 @@ impl Access {
         let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
             return Ok((Visible::whole(view, at, kind), stamp));
         };
-        // Boxed, so that other readers do not pay for the size of this future.
         Ok((
             Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads)).await?,
             stamp,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use meridian_model::rollout::duration_text;
-use meridian_model::{EnvironmentRef, KeyKind, Release, Version};
+use meridian_model::{Digest, EnvironmentRef, KeyKind, Release, Version};
 use meridian_proto::config;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
@@ -317,31 +317,66 @@ impl Stamp {
         }
     }
 
+    pub(crate) fn values(&self) -> StampValues {
+        let Self { revision, fresh_as_of_ms, .. } = *self;
+        let is_degraded =
+            self.staleness.is_none_or(|staleness| staleness > self.node.freshness.degraded_after);
+        StampValues { revision, fresh_as_of_ms, staleness_ms: self.staleness.map(millis), is_degraded }
+    }
+
+    /// Replaces an earlier stamp in these headers.
     pub fn write(&self, release: Option<&Release>, headers: &mut HeaderMap) {
         if let Some(release) = release {
-            write_release(release, headers);
+            ReleaseId::from(release).write(headers);
         }
         headers.insert(REVISION, self.revision.into());
         headers.insert(FRESH_AS_OF_MS, self.fresh_as_of_ms.into());
-        if let Some(staleness) = self.staleness {
-            let mut staleness = HeaderValue::from(millis(staleness));
-            // Keeps this ever-changing value out of the HPACK table, where it would evict useful entries.
-            staleness.set_sensitive(true);
-            headers.insert(STALENESS_MS, staleness);
-        }
+        match self.staleness {
+            Some(staleness) => {
+                let mut staleness = HeaderValue::from(millis(staleness));
+                // Keeps this ever-changing value out of the HPACK table, where it would evict useful entries.
+                staleness.set_sensitive(true);
+                headers.insert(STALENESS_MS, staleness)
+            }
+            None => headers.remove(STALENESS_MS),
+        };
         headers.insert(REGION, self.node.region.clone());
         headers.insert(NODE, self.node.replica.node_id().into());
-        if let Some(Ok(degraded)) = self.degraded().map(HeaderValue::try_from) {
-            headers.insert(DEGRADED, degraded);
-        }
+        match self.degraded().map(HeaderValue::try_from) {
+            Some(Ok(degraded)) => headers.insert(DEGRADED, degraded),
+            Some(Err(_)) | None => headers.remove(DEGRADED),
+        };
     }
 }
 
-/// Writes the immutable part of a stamp: the version and digest of the release.
-pub fn write_release(release: &Release, headers: &mut HeaderMap) {
-    headers.insert(VERSION, release.version.into());
-    if let Ok(digest) = HeaderValue::try_from(release.digest.to_hex()) {
-        headers.insert(DIGEST, digest);
+/// Two stamps of a node write the same headers if these are equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StampValues {
+    revision: u64,
+    fresh_as_of_ms: u64,
+    staleness_ms: Option<u64>,
+    is_degraded: bool,
+}
+
+/// What the headers of a response say about its release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ReleaseId {
+    version: Version,
+    digest: Digest,
+}
+
+impl From<&Release> for ReleaseId {
+    fn from(release: &Release) -> Self {
+        Self { version: release.version, digest: release.digest }
+    }
+}
+
+impl ReleaseId {
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+        headers.insert(VERSION, self.version.into());
+        if let Ok(digest) = HeaderValue::try_from(self.digest.to_hex()) {
+            headers.insert(DIGEST, digest);
+        }
     }
 }
 

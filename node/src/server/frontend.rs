@@ -14,6 +14,10 @@ use crate::config::{Config, IpFilter};
 use crate::console::Console;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
+use crate::http::caching::Caching;
+use crate::http::cors::Cors;
+use crate::http::heads::Heads;
+use crate::http::routes::Routes;
 use crate::intake::Intake;
 use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
@@ -219,27 +223,27 @@ impl Frontend {
             access.intake.outbox.get_or_init(|| outbox);
         }
         let metrics = self.http_metrics.clone();
-        let caching = http::config::Caching::new(&config.http);
+        let heads = Heads::new(Caching::new(&config.http));
         let context =
-            http::Context { access: access.clone(), caching, metrics, is_tls: self.tls.http().is_some() };
-        let configs = http::config::routes().with_state(context.clone());
+            http::Context { access: access.clone(), heads, metrics, is_tls: self.tls.http().is_some() };
+        let configs = Routes::new(context, protocols::http_routes())?;
         let signed = http::bundle::Source {
             configs: configs.clone(),
             access: access.clone(),
             key_file: config.bundle_key_file.clone(),
             cluster_id: config.cluster_id.to_string(),
         };
-        let router = configs
+        let others = http::openapi::routes()
+            .fallback(|| async { http::no_such_path() })
             .merge(http::bundle::routes().with_state(signed))
-            .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))
             .layer(admission.http_layer())
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
             .merge(http::health::routes().with_state(self.health.clone()));
-        let router = http::cors::allow(&config.http.allowed_origins, router);
+        let service = http::routes::Service::new(configs, others, Cors::new(&config.http.allowed_origins));
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
-        let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());
+        let serving = listener::serve(adopted(http_listener)?, service, options, stopping.clone());
         tasks.spawn("http listener", Policy::Essential, serving);
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());

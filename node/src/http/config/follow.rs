@@ -18,9 +18,10 @@ use http_body_util::{BodyStream, StreamBody};
 use meridian_model::Version;
 use serde_json::json;
 
-use super::caching::NO_STORE;
 use super::{Call, Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
+use crate::http::caching::NO_STORE;
+use crate::http::polling;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::payloads::Held;
@@ -44,13 +45,14 @@ impl Context {
     pub(super) async fn wait(
         &self,
         reader: &Reader,
-        consistency: &Consistency,
         conditions: &Conditions,
         wait: Duration,
         from: Option<SocketAddr>,
     ) -> Result<(), Refusal> {
         let feed = LongPollFeed { conditions: conditions.clone() };
-        if conditions.has_update(&self.look(reader, consistency, conditions).await?.0) {
+        if conditions
+            .has_update(&polling::look(&self.access, reader, &conditions.consistency, conditions).await?.0)
+        {
             return Ok(());
         }
         let open = self.open(reader, from)?;

@@ -1,10 +1,8 @@
 //! `POST …/report`: a client says that it has applied or rejected a version, as with gRPC's `ReportConfig`.
 
 use std::fmt::Display;
-use std::sync::{Arc, LazyLock};
 
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -14,7 +12,7 @@ use meridian_proto::formats::without_byte_order_mark;
 use serde::Deserialize;
 use serde_json::Map;
 
-use super::{Call, Context, Named, NoContent, Refusal, no_such_path, not_found};
+use super::{Call, Refusal, admit, not_found};
 use crate::uptake::ClientId;
 
 /// As for a gRPC request.
@@ -30,32 +28,9 @@ struct Report {
     rejected: Option<String>,
 }
 
-pub(super) async fn answer(
-    State(context): State<Context>,
-    at: Named<(String, String)>,
-    request: Request,
-) -> Response {
-    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "POST report".into());
-    let (head, body) = request.into_parts();
-    let call = Call::begin(&context, &METHOD, &head);
-    let work = async {
-        let Path((project, environment)) = at.map_err(|_| no_such_path())?;
-        record(&call, (&project, &environment), body).await
-    };
-    let result = call.answering.work(work).await;
-    call.end(result)
-}
-
-pub(super) async fn only_post() -> Refusal {
-    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "a report can only be sent here", "use POST")
-}
-
-async fn record(call: &Call<'_>, at: (&str, &str), body: Body) -> Result<Response, Refusal> {
+pub(super) async fn record(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let (context, headers) = (call.context, &call.head.headers);
-    let (credential, environment) = context.addressed(headers, at)?;
-    let reader = context.admit(credential, environment, call.from).await?;
-    call.charge(&reader).await?;
-
+    let (reader, _) = admit(call).await?;
     let client_id = ClientId::from_headers(headers).id;
     if client_id == 0 {
         let text = "meridian-client-id is missing, or is not a number above 0";
@@ -72,7 +47,7 @@ async fn record(call: &Call<'_>, at: (&str, &str), body: Body) -> Result<Respons
         let hint = "open config/stream with the same key and meridian-client-id, and report to the same node";
         return Err(Refusal::new(StatusCode::CONFLICT, text, hint));
     }
-    Ok((StatusCode::NO_CONTENT, NoContent).into_response())
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Takes any content type, because `curl -d` and Python's `urllib` call every body a form.

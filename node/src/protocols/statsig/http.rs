@@ -7,85 +7,83 @@
 //! `x-since-time` back as its next `sinceTime`.
 
 use std::borrow::Cow;
-use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, Request, State};
-use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY};
+use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Format;
+use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
 
 use super::render::{EMPTY_TIME_MS, NO_UPDATES};
 use super::version::{ProjectError, SpecVersion, TOO_LARGE_HINT};
-use super::{OTHER_FORMAT_HINT, bytes_due, other_format, time_for};
-use crate::admission::MeteredBody;
+use super::{OTHER_FORMAT_HINT, other_format, time_for};
 use crate::auth::{self, Credential, DeniedError, Holder};
+use crate::http::caching::Lifetime;
+use crate::http::heads::Head;
 use crate::http::negotiation::Accepted;
-use crate::http::{Call, Context, KEY_PARAMETER, Refusal, authenticate, parameter};
+use crate::http::polling::{self, Answer, Content, PollRequest};
+use crate::http::routes::{Methods, Route, Waits};
+use crate::http::{Call, KEY_PARAMETER, Refusal, authenticate, parameter};
 use crate::reads::access::{AccessError, Reader};
-use crate::reads::counting::Poller;
+use crate::reads::consistency::Consistency;
+use crate::reads::visible::Visible;
+use crate::render::cache::Renderings;
 use crate::render::coding::Coding;
 
 /// SDKs send `sinceTime` and a little metadata.
 const MAX_BODY_BYTES: usize = 16 << 10;
 
-const API_KEY: HeaderName = HeaderName::from_static("statsig-api-key");
+static API_KEY: HeaderName = HeaderName::from_static("statsig-api-key");
 
 /// The `time` of the served project.
-const SINCE_TIME: HeaderName = HeaderName::from_static("x-since-time");
+static SINCE_TIME: HeaderName = HeaderName::from_static("x-since-time");
 
-const CACHE_HIT: HeaderName = HeaderName::from_static("x-cache-hit");
+/// A response with a project lacks the last of these.
+static HEADERS: [(HeaderName, HeaderValue); 3] = [
+    (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+    (VARY, HeaderValue::from_static("accept-encoding, statsig-api-key")),
+    (HeaderName::from_static("x-cache-hit"), HeaderValue::from_static("true")),
+];
 
-/// The optional last path segment.
-pub(super) type File = Result<Option<Path<String>>, PathRejection>;
-
-pub(crate) fn routes() -> Router<Context> {
-    let specs = |version| {
-        let handler = move |State(context), file, request| specs(context, version, file, request);
-        match version {
-            // The released interface lists these routes for any method.
-            SpecVersion::V1 => any(only_read).get(handler).post(handler),
-            SpecVersion::V2 => get(handler).post(handler).fallback(only_read),
-        }
-    };
-    Router::new()
-        .route("/v2/download_config_specs", specs(SpecVersion::V2))
-        .route("/v2/download_config_specs/{file}", specs(SpecVersion::V2))
-        .route("/v1/download_config_specs", specs(SpecVersion::V1))
-        .route("/v1/download_config_specs/{file}", specs(SpecVersion::V1))
-}
-
-pub(super) async fn only_read() -> Refusal {
-    let hint = "use GET or POST; publish with `meridian publish`";
-    let refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path can only be read", hint);
-    refusal.with(ALLOW, "GET, HEAD, POST")
-}
-
-async fn specs(context: Context, version: SpecVersion, file: File, request: Request) -> Response {
-    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "download_config_specs".into());
-    let (head, body) = request.into_parts();
-    let call = Call::begin(&context, &METHOD, &head);
-    let work = async {
-        let reader = admit(&call, file).await?;
-        project(&call, &reader, version, since_ms(&head, body).await?).await
-    };
-    match call.answering.work(work).await {
-        Ok(response) => call.end(Ok(response)),
-        Err(refusal) => call.end(Err(refusal.unmistakable().await)),
+pub(super) const fn specs_v2(path: &'static str) -> Route {
+    Route {
+        path,
+        methods: Methods::GetOrPost,
+        waits: Waits::Never,
+        name: "download_config_specs",
+        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V2)),
     }
 }
 
-pub(super) async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {
-    let file = file.map_err(|_| unknown_key())?;
-    let in_path = file.as_ref().map(|Path(file)| file.strip_suffix(".json").unwrap_or(file));
-    let in_header = call.head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
+pub(super) const fn specs_v1(path: &'static str) -> Route {
+    Route {
+        methods: Methods::Any,
+        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V1)),
+        ..specs_v2(path)
+    }
+}
+
+async fn specs(call: &Call<'_>, body: Body, version: SpecVersion) -> Result<Response, Refusal> {
+    let result = async {
+        let reader = admit(call).await?;
+        let request = SpecsRequest { head: call.head, version, since_ms: since_ms(call.head, body).await? };
+        polling::respond(call, &reader, &Consistency::default(), &request).await
+    };
+    match result.await {
+        Ok(response) => Ok(response),
+        Err(refusal) => Err(refusal.unmistakable().await),
+    }
+}
+
+pub(super) async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {
+    let file = call.segment("file");
+    let in_path = (!file.is_empty()).then(|| file.strip_suffix(".json").unwrap_or(&file));
+    let in_header = call.head.headers.get(&API_KEY).and_then(|key| key.to_str().ok());
     let key = in_header.or(in_path).or_else(|| auth::bearer(&call.head.headers));
     let key = key.map(Cow::Borrowed).or_else(|| parameter(call.head, KEY_PARAMETER));
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
@@ -125,52 +123,60 @@ async fn since_ms(head: &Parts, body: Body) -> Result<u64, Refusal> {
     }
 }
 
-async fn project(
-    call: &Call<'_>,
-    reader: &Reader,
+struct SpecsRequest<'a> {
+    head: &'a Parts,
     version: SpecVersion,
     since_ms: u64,
-) -> Result<Response, Refusal> {
-    let (access, environment) = (&call.context.access, &reader.environment);
-    let look = || async {
-        access.look_now(reader, 0).await.map_err(|error| match error {
+}
+
+impl PollRequest for SpecsRequest<'_> {
+    fn names_version(&self) -> bool {
+        self.since_ms > 0
+    }
+
+    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal> {
+        if let Some(text) = other_format(visible, self.since_ms) {
+            // SDKs retry most other statuses three times at once.
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
+        }
+        let release = visible.served_as(Format::Statsig).map(|served| &*served.release);
+        let newest_ms = time_for(visible, self.since_ms).unwrap_or(EMPTY_TIME_MS);
+        let head = Head {
+            status: StatusCode::OK,
+            release: release.map(Into::into),
+            lifetime: Lifetime::NoCache,
+            tag: None,
+            coding: Coding::Identity,
+            fixed: &HEADERS[..2],
+            number: Some((&SINCE_TIME, newest_ms)),
+        };
+        if newest_ms <= self.since_ms {
+            let content = Content::Short(NO_UPDATES.into());
+            return Ok(Answer { head: Head { fixed: &HEADERS, ..head }, content });
+        }
+        let Some(size_bytes) = release.map(|release| release.size_bytes) else {
+            return Ok(Answer { head, content: Content::Short(self.version.empty_project()) });
+        };
+        let coding =
+            Accepted::from_headers(&self.head.headers).choose(size_bytes).ok_or_else(Refusal::no_coding)?;
+        Ok(Answer { head: Head { coding, ..head }, content: Content::Document { size_bytes } })
+    }
+
+    async fn render(
+        &self,
+        renderings: &Renderings,
+        served: &Served,
+        coding: Coding,
+    ) -> Result<Bytes, Refusal> {
+        Ok(self.version.project(renderings, served, coding).await?)
+    }
+
+    fn refuse(error: AccessError) -> Refusal {
+        match error {
             AccessError::Revoked => unknown_key(),
             other => other.into(),
-        })
-    };
-    let ((visible, stamp), permit) = access
-        .admission
-        .deliver_newest(&environment.project, look, |(visible, _)| bytes_due(visible, since_ms))
-        .await?;
-    if let Some(text) = other_format(&visible, since_ms) {
-        // SDKs retry most other statuses three times at once.
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
-    }
-    let poller = Poller { headers: &call.head.headers, from: call.from, names_version: since_ms > 0 };
-    access.count_poll(reader, &visible, poller);
-    let served = visible.served_as(Format::Statsig);
-    let newest_ms = time_for(&visible, since_ms).unwrap_or(EMPTY_TIME_MS);
-    let mut stamped = HeaderMap::new();
-    stamp.write(served.map(|served| &*served.release), &mut stamped);
-    stamped.insert(SINCE_TIME, newest_ms.into());
-    stamped.insert(VARY, HeaderValue::from_static("accept-encoding, statsig-api-key"));
-    let described = [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "private, no-cache")];
-    if newest_ms <= since_ms {
-        stamped.insert(CACHE_HIT, HeaderValue::from_static("true"));
-        return Ok((stamped, described, NO_UPDATES).into_response());
-    }
-    let project = match served {
-        Some(served) => {
-            let accepted = Accepted::from_headers(&call.head.headers);
-            let coding = accepted.choose(served.release.size_bytes).ok_or_else(Refusal::no_coding)?;
-            if coding != Coding::Identity {
-                stamped.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
-            }
-            version.project(&access.renderings, served, coding).await?
         }
-        None => version.empty_project(),
-    };
-    Ok((stamped, described, Body::new(MeteredBody::new(project, permit))).into_response())
+    }
 }
 
 impl From<ProjectError> for Refusal {

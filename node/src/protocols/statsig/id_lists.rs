@@ -7,30 +7,27 @@
 //! stored hash of the SDK key. Every member and edge can therefore check it, and it ends with the key.
 
 use std::convert::Infallible;
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
+use axum::Json;
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HOST, RANGE};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Json, Router};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
+use futures::TryFutureExt as _;
 use meridian_model::KeyHash;
 use meridian_model::id_list::{ENTRY_BYTES, IdList, IdListRef};
 use meridian_model::state::Directory;
-use serde::Deserialize;
 use serde_json::{Map, json};
 
-use super::http::{File, admit, only_read};
+use super::http::admit;
 use crate::auth::{Holder, Reason};
-use crate::http::{Call, Context, Refusal};
+use crate::http::routes::{Methods, Route, Waits};
+use crate::http::{Call, Refusal};
 use crate::reads::access::Reader;
 
 /// A sign, a hash in base64, and a line feed.
@@ -46,38 +43,44 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// `no-transform` forbids proxies to compress.
 const UNCACHED: &str = "private, no-store, no-transform";
 
-pub(super) fn routes() -> Router<Context> {
-    let index = || get(index).post(index).fallback(only_read);
-    Router::new()
-        .route("/v1/get_id_lists", index())
-        .route("/v1/get_id_lists/{file}", index())
-        .route("/v1/download_id_list_file/{name}/{file_id}/{key_id}/{signature}", get(download))
+pub(super) const fn index_at(path: &'static str) -> Route {
+    Route {
+        path,
+        methods: Methods::GetOrPost,
+        waits: Waits::Never,
+        name: "get_id_lists",
+        answer: |call, _| Box::pin(index(call)),
+    }
 }
 
-async fn index(State(context): State<Context>, file: File, head: Parts) -> Response {
-    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "get_id_lists".into());
-    let call = Call::begin(&context, &METHOD, &head);
-    let work = async {
-        let reader = admit(&call, file).await?;
-        let (key, (visible, _)) = (reader.holder.hash(), context.access.look_now(&reader, 0).await?);
-        let mut index = Map::new();
-        let lists = visible.directory().id_lists_of(&reader.environment);
-        for (at, list) in lists.filter(|(at, _)| visible.has_id_list(&at.name)) {
-            let (base, name, file_id) = (base_url(&head, context.is_tls)?, at.name.as_str(), list.file_id);
-            let signature = hex::encode(hmac::sign(&signing_key(key), name.as_bytes()));
-            let described = json!({
-                "name": name,
-                "size": size_bytes(list),
-                "url": format!("{base}/v1/download_id_list_file/{name}/{file_id}/{}/{signature}", key.id()),
-                "creationTime": list.file_created_at_ms,
-                "fileID": file_id.to_string(),
-            });
-            index.insert(name.to_owned(), described);
-        }
-        Ok(([(CACHE_CONTROL, UNCACHED)], Json(index)).into_response())
-    };
-    let result = call.answering.work(work).await;
-    call.end(result)
+pub(super) const DOWNLOAD: Route = Route {
+    path: "/v1/download_id_list_file/{name}/{file_id}/{key_id}/{signature}",
+    methods: Methods::Get,
+    waits: Waits::Never,
+    name: "download_id_list_file",
+    // `statsig-node` ignores the status, and drops its list if a response has a `content-length` and no entries.
+    answer: |call, _| Box::pin(download(call).map_err(Refusal::without_length)),
+};
+
+async fn index(call: &Call<'_>) -> Result<Response, Refusal> {
+    let reader = admit(call).await?;
+    let (key, (visible, _)) = (reader.holder.hash(), call.context.access.look_now(&reader, 0).await?);
+    let mut index = Map::new();
+    let lists = visible.directory().id_lists_of(&reader.environment);
+    for (at, list) in lists.filter(|(at, _)| visible.has_id_list(&at.name)) {
+        let (base, name, file_id) =
+            (base_url(call.head, call.context.is_tls)?, at.name.as_str(), list.file_id);
+        let signature = hex::encode(hmac::sign(&signing_key(key), name.as_bytes()));
+        let described = json!({
+            "name": name,
+            "size": size_bytes(list),
+            "url": format!("{base}/v1/download_id_list_file/{name}/{file_id}/{}/{signature}", key.id()),
+            "creationTime": list.file_created_at_ms,
+            "fileID": file_id.to_string(),
+        });
+        index.insert(name.to_owned(), described);
+    }
+    Ok(([(CACHE_CONTROL, UNCACHED)], Json(index)).into_response())
 }
 
 /// The URL under which the client reached this listener. Trusting its headers is safe, because only that client
@@ -107,32 +110,11 @@ fn size_bytes(list: &IdList) -> u64 {
     (1 + list.file_entries) * LINE_BYTES
 }
 
-#[derive(Deserialize)]
-struct SignedPath {
-    name: String,
-    file_id: u64,
-    key_id: String,
-    signature: String,
-}
-
-async fn download(
-    State(context): State<Context>,
-    path: Result<Path<SignedPath>, PathRejection>,
-    head: Parts,
-) -> Response {
-    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "download_id_list_file".into());
-    let call = Call::begin(&context, &METHOD, &head);
-    let work = async { send_file(&call, &path.map_err(|_| invalid_url())?.0).await };
-    let result = call.answering.work(work).await;
-    // Hides the length of a refusal. `statsig-node` ignores the status, and drops its list if a response has a
-    // `content-length` and no entries.
-    call.end(result).map(|body| Body::from_stream(body.into_data_stream()))
-}
-
-async fn send_file(call: &Call<'_>, path: &SignedPath) -> Result<Response, Refusal> {
+async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
     let access = &call.context.access;
     access.health.answers_reads()?;
-    let (reader, at) = path.verify(&access.replica.catalog().view().directory).ok_or_else(invalid_url)?;
+    let file_id = call.segment("file_id").parse().map_err(|_| invalid_url())?;
+    let (reader, at) = verify(call, &access.replica.catalog().view().directory).ok_or_else(invalid_url)?;
     call.charge(&reader).await?;
 
     let range = range_start(call.head);
@@ -144,7 +126,7 @@ async fn send_file(call: &Call<'_>, path: &SignedPath) -> Result<Response, Refus
             let text = "no object of this key's targets names that list";
             return Err(Refusal::new(StatusCode::NOT_FOUND, text, ASK_INDEX));
         }
-        tail(visible.directory(), &at, path.file_id, start)
+        tail(visible.directory(), &at, file_id, start)
     };
     if look().await.is_err() {
         // The index may come from a node that is ahead of this one.
@@ -170,14 +152,14 @@ async fn send_file(call: &Call<'_>, path: &SignedPath) -> Result<Response, Refus
     Ok(response.into_response())
 }
 
-impl SignedPath {
-    fn verify(&self, directory: &Directory) -> Option<(Reader, IdListRef)> {
-        let key = directory.key_by_id(self.key_id.parse().ok()?)?;
-        hmac::verify(&signing_key(&key.hash), self.name.as_bytes(), &hex::decode(&self.signature).ok()?)
-            .ok()?;
-        let at = IdListRef { environment: key.environment.clone(), name: self.name.parse().ok()? };
-        Some((Reader { environment: key.environment.clone(), holder: Holder::Key(key.hash) }, at))
-    }
+/// The reader and the list that a signed path names.
+fn verify(call: &Call<'_>, directory: &Directory) -> Option<(Reader, IdListRef)> {
+    let key = directory.key_by_id(call.segment("key_id").parse().ok()?)?;
+    let name = call.segment("name");
+    let signature = hex::decode(&*call.segment("signature")).ok()?;
+    hmac::verify(&signing_key(&key.hash), name.as_bytes(), &signature).ok()?;
+    let at = IdListRef { environment: key.environment.clone(), name: name.parse().ok()? };
+    Some((Reader { environment: key.environment.clone(), holder: Holder::Key(key.hash) }, at))
 }
 
 /// Parses `bytes=N-`, the only range that SDKs send. HTTP allows a server to ignore the others.

@@ -1,4 +1,4 @@
-//! `Cache-Control` and `Vary` headers.
+//! The `Cache-Control` header.
 //!
 //! A shared cache must not store an authenticated response (RFC 9111, 3.5). `public` allows it, and `Vary:
 //! authorization` gives each credential its own entry. Some caches honor only `Vary: accept-encoding` and
@@ -8,20 +8,29 @@ use axum::http::HeaderValue;
 
 use crate::config;
 
-pub(super) const VARY: HeaderValue = HeaderValue::from_static("accept-encoding, authorization");
-
-/// For polls, streams, reads with a consistency requirement, and refusals.
 pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// The `Cache-Control` values of a node. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct Caching {
+/// How long a cache may keep a response, and for whom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    /// For long polls, and for reads with a consistency requirement.
+    NoStore,
+    /// For the protocols of vendors, whose keys a shared cache would not tell apart.
+    NoCache,
     /// For the served release.
-    pub(super) newest: HeaderValue,
+    Newest,
     /// For an immutable version.
-    pub(super) version: HeaderValue,
+    Version,
     /// For all that a canary key gets. A shared cache that ignores `Vary` would hand an untested version to every client.
-    pub(super) canary: HeaderValue,
+    Canary,
+}
+
+/// The `Cache-Control` values of a node.
+#[derive(Debug)]
+pub struct Caching {
+    newest: HeaderValue,
+    version: HeaderValue,
+    canary: HeaderValue,
 }
 
 impl Caching {
@@ -44,6 +53,16 @@ impl Caching {
             canary: value(private),
             newest: value(newest),
             version: value(format!("{scope}, max-age={YEAR_S}, immutable")),
+        }
+    }
+
+    pub(super) fn header(&self, lifetime: Lifetime) -> HeaderValue {
+        match lifetime {
+            Lifetime::NoStore => NO_STORE,
+            Lifetime::NoCache => HeaderValue::from_static("private, no-cache"),
+            Lifetime::Newest => self.newest.clone(),
+            Lifetime::Version => self.version.clone(),
+            Lifetime::Canary => self.canary.clone(),
         }
     }
 }

@@ -1,0 +1,114 @@
+//! The response to a poll, in every protocol.
+//!
+//! A protocol says what its client gets from a view ([`PollRequest`]). [`respond`] does the rest: consistency,
+//! the byte budget, counting for the guards, and headers that are made once.
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use meridian_replication::reads::catalog::Served;
+
+use super::heads::Head;
+use super::{Call, Refusal};
+use crate::admission::MeteredBody;
+use crate::reads::access::{Access, AccessError, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::counting::Poller;
+use crate::reads::visible::Visible;
+use crate::render::cache::Renderings;
+use crate::render::coding::Coding;
+
+pub(crate) trait PollRequest: Sync {
+    /// Whether the client says which version it holds.
+    fn names_version(&self) -> bool;
+
+    /// Whether [`Self::answer`] asks a bound key's view for [`Visible::awaited_digest`].
+    fn needs_awaited(&self, _: &Visible<'_>) -> bool {
+        false
+    }
+
+    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal>;
+
+    /// The body for [`Content::Document`].
+    fn render(
+        &self,
+        renderings: &Renderings,
+        served: &Served,
+        coding: Coding,
+    ) -> impl Future<Output = Result<Bytes, Refusal>> + Send;
+
+    fn refuse(error: AccessError) -> Refusal {
+        error.into()
+    }
+}
+
+pub(crate) struct Answer {
+    pub(crate) head: Head,
+    pub(crate) content: Content,
+}
+
+pub(crate) enum Content {
+    /// A few bytes or none, such as "no updates".
+    Short(Bytes),
+    /// The served document, in the coding of the head.
+    Document { size_bytes: u64 },
+}
+
+pub(crate) async fn respond<P: PollRequest>(
+    call: &Call<'_>,
+    reader: &Reader,
+    consistency: &Consistency,
+    request: &P,
+) -> Result<Response, Refusal> {
+    let access = &*call.context.access;
+    let decide = || async {
+        let (visible, stamp) = look(access, reader, consistency, request).await.map_err(P::refuse)?;
+        let answer = request.answer(&visible)?;
+        Ok::<_, Refusal>((visible, stamp, answer))
+    };
+    let weigh = |(_, _, answer): &(_, _, Answer)| match answer.content {
+        Content::Short(_) => 0,
+        Content::Document { size_bytes } => size_bytes,
+    };
+    let ((visible, stamp, Answer { head, content }), permit) =
+        access.admission.deliver_newest(&reader.environment.project, decide, weigh).await?;
+    let names_version = request.names_version();
+    access.count_poll(
+        reader,
+        &visible,
+        Poller { headers: &call.head.headers, from: call.from, names_version },
+    );
+
+    let mut response = match content {
+        Content::Short(text) if text.is_empty() => Response::default(),
+        Content::Short(text) => Response::new(text.into()),
+        Content::Document { .. } => {
+            let served = visible.served().ok_or_else(|| Refusal::soon("this node serves no release"))?;
+            // Boxed, so that unchanged polls do not pay for the size of this future.
+            let document = Box::pin(request.render(&access.renderings, served, head.coding)).await?;
+            let mut response = Response::new(Body::new(MeteredBody::new(document, permit)));
+            if visible.is_bound() {
+                // A bundle signs the release of the payload, which the directory does not have.
+                response.extensions_mut().insert(served.release.clone());
+            }
+            response
+        }
+    };
+    *response.status_mut() = head.status;
+    *response.headers_mut() = call.context.heads.stamped(head, &stamp);
+    Ok(response)
+}
+
+/// What the reader may see, ready for [`PollRequest::answer`].
+pub(super) async fn look<'a>(
+    access: &'a Access,
+    reader: &'a Reader,
+    consistency: &Consistency,
+    request: &impl PollRequest,
+) -> Result<(Visible<'a>, Stamp), AccessError> {
+    let (visible, stamp) = access.look(consistency, reader).await?;
+    if visible.is_bound() && request.needs_awaited(&visible) {
+        Box::pin(visible.make_awaited()).await;
+    }
+    Ok((visible, stamp))
+}

@@ -197,8 +197,9 @@ crash-loop KILLS="100" *ARGS:
 power-loss CUTS="10" *ARGS:
     @just scenario power-loss --duration "$(({{CUTS}} * 10))s" {{ARGS}}
 
-# Measure serving beside bare servers and publishing beside etcd; redraw the charts. Needs a quiet machine.
+# Measure polls beside nginx, fetches beside bare servers, and publishes beside etcd; redraw the charts. Needs a quiet machine.
 bench *ARGS: build-dist
+    chaos/bench/loopback.sh python3 chaos/bench/polls.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
 

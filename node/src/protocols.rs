@@ -40,6 +40,6 @@ pub(crate) fn grpc_services() -> Vec<SdkService> {
 }
 
 /// The native routes, and those of all protocols.
-pub(crate) fn http_routes() -> impl Iterator<Item = &'static Route> {
+pub fn http_routes() -> impl Iterator<Item = &'static Route> {
     crate::http::config::ROUTES.iter().chain(Protocol::all().flat_map(|protocol| protocol.http))
 }

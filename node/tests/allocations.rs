@@ -1,4 +1,4 @@
-//! Counts the allocations of a fetch from memory, compared with a bare tonic server.
+//! Counts the allocations of a fetch from memory, compared with a bare tonic server, and those of an unchanged poll.
 //!
 //! This is a separate binary, because the counting allocator is global.
 
@@ -13,6 +13,9 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
 use meridian::grpc::{self, Backend, Metrics, Services};
+use meridian::http;
+use meridian::http::caching::Caching;
+use meridian::http::heads::Heads;
 use meridian::listener::{Handler, Origin};
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
@@ -135,6 +138,38 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
             "since {since_version}: {ours} allocations, {bare} in a bare server"
         );
     }
+    node.stop().await;
+}
+
+/// The handler's future, the copy of the headers, and the parsed names and ETag.
+const MAX_POLL_ALLOCATIONS: u64 = 7;
+
+#[tokio::test]
+async fn an_unchanged_poll_waits_for_nothing_and_allocates_little() {
+    let node = Node::start().await;
+    node.publish(Format::Json, "{}").await;
+    let context = http::Context {
+        access: node.access.clone(),
+        heads: Heads::new(Caching::new(&Default::default())),
+        metrics: http::Metrics::register(&mut Registry::default(), true),
+        is_tls: false,
+    };
+    let routes = http::routes::Routes::new(context, meridian::protocols::http_routes()).unwrap();
+    let service = http::routes::Service::new(routes, axum::Router::new(), None);
+    let poll = || {
+        let request = Request::get("/v1/projects/shop/environments/live/config")
+            .header("authorization", format!("Bearer {KEY}"))
+            .header("if-none-match", "*");
+        let request = request.body(Body::empty()).unwrap();
+        let counted = allocation_counter::measure(|| {
+            let response = service.handle(FROM, request).now_or_never().expect("it does not wait");
+            assert_eq!(response.status(), 304);
+        });
+        counted.count_total
+    };
+    // A poll that meets a new millisecond of staleness also rewrites the stamp.
+    let fewest = (0..1_000).map(|_| poll()).min().unwrap();
+    assert!(fewest <= MAX_POLL_ALLOCATIONS, "{fewest} allocations");
     node.stop().await;
 }
 

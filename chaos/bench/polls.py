@@ -1,0 +1,210 @@
+"""Measures polls over HTTP/1.1 from one node, beside nginx, which serves the same Statsig project from a precompressed file.
+
+The servers take turns under wrk, and the median of the rounds' ratios counts. Needs nginx, openssl and wrk.
+"""
+
+import argparse
+import gzip
+import json
+import os
+import random
+import re
+import shutil
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+from nodes import HIGH_LIMITS, Node, cluster, free_ports, key, until
+from results import Figures, Results, in_turns, main, ratios
+
+PROJECT = "polled"
+GZIP = {"accept-encoding": "gzip"}
+CLOSE = {"connection": "close"}
+# Pages poll too, and their headers cost time.
+SETTINGS = HIGH_LIMITS | {"MERIDIAN_HTTP__ALLOWED_ORIGINS": "*"}
+
+NGINX_CONFIG = """
+daemon off;
+worker_processes {workers};
+pid {directory}/pid;
+error_log {directory}/log;
+events {{ worker_connections 4096; }}
+http {{
+    access_log off;
+    sendfile on;
+    gzip_static on;
+    open_file_cache max=10;
+    keepalive_requests 1000000;
+    server {{
+        listen 127.0.0.1:{port} {ssl};
+        ssl_protocols TLSv1.3;
+        ssl_certificate {directory}/certificate.pem;
+        ssl_certificate_key {directory}/key.pem;
+        root {directory};
+    }}
+}}
+"""
+
+
+@dataclass
+class Load:
+    pids: list[int]
+    url: str
+    headers: dict[str, str] = field(default_factory=dict)
+
+    def cpu_seconds(self) -> float:
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
+
+    def measure(self, seconds: int) -> Figures:
+        # Few connections close at once, because each one keeps its port for a minute.
+        connections = 32 if "connection" in self.headers else 200
+        headers = [f"--header={name}: {value}" for name, value in self.headers.items()]
+        command = ["wrk", "--threads=1", f"--connections={connections}", f"--duration={seconds}s", *headers, self.url]
+        cpu = self.cpu_seconds()
+        output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+        cpu = self.cpu_seconds() - cpu
+        requests = number(r"(\d+) requests in", output)
+        refused = number(r"Non-2xx or 3xx responses: (\d+)", output)
+        assert refused < requests / 100, output
+        return {"rate": number(r"Requests/sec: +([\d.]+)", output), "cpu": 1e6 * cpu / requests}
+
+
+def number(pattern: str, text: str) -> float:
+    found = re.search(pattern, text)
+    return float(found[1]) if found else 0
+
+
+def project(gates: int = 850) -> str:
+    """About 430 KB, which gzip shrinks to a fifth, like Statsig's public test project."""
+    generator = random.Random(1)
+
+    def rule() -> dict[str, object]:
+        name, salt = generator.randbytes(8).hex(), generator.randbytes(16).hex()
+        return {
+            "name": name,
+            "id": name,
+            "salt": salt,
+            "idType": "userID",
+            "conditions": ["all"],
+            "passPercentage": 50,
+            "returnValue": True,
+        }
+
+    def gate() -> dict[str, object]:
+        kind = {"type": "feature_gate", "entity": "feature_gate", "idType": "userID"}
+        return kind | {"salt": generator.randbytes(16).hex(), "enabled": True, "defaultValue": False, "rules": [rule(), rule()]}
+
+    specs = {"feature_gates": {f"gate_{index}": gate() for index in range(gates)}, "dynamic_configs": {}, "layer_configs": {}}
+    conditions = {"all": {"type": "public", "idType": "userID"}}
+    return json.dumps({"has_updates": True, "time": 1, "condition_map": conditions, "experiment_to_layer": {}} | specs)
+
+
+def get(url: str, headers: dict[str, str], directory: Path) -> tuple[bytes, str]:
+    """Waits for the server, and returns the body and its ETag."""
+    context = ssl.create_default_context(cafile=directory / "certificate.pem")
+    responses = []
+
+    def is_answered() -> bool:
+        with suppress(OSError), urllib.request.urlopen(urllib.request.Request(url, headers=headers), context=context) as response:
+            responses.append((response.read(), response.headers.get("etag", "")))
+        return bool(responses)
+
+    until(is_answered, "a response", timeout_s=20)
+    return responses[0]
+
+
+@contextmanager
+def nginx(directory: Path, body: bytes, scheme: str) -> Iterator[Load]:
+    (directory / "project.json").write_bytes(body)
+    (directory / "project.json.gz").write_bytes(gzip.compress(body, 6))
+    [port] = free_ports(1)
+    config = directory / "nginx.conf"
+    ssl_word = "ssl" if scheme == "https" else ""
+    config.write_text(NGINX_CONFIG.format(workers=os.cpu_count(), directory=directory, port=port, ssl=ssl_word))
+    with subprocess.Popen(["nginx", "-e", directory / "log", "-c", config]) as process:
+        try:
+            url = f"{scheme}://127.0.0.1:{port}/project.json"
+            _, tag = get(url, {}, directory)
+            workers = Path(f"/proc/{process.pid}/task/{process.pid}/children")
+            until(lambda: len(workers.read_text().split()) == os.cpu_count(), "nginx's workers")
+            yield Load([int(pid) for pid in workers.read_text().split()], url, {"if-none-match": tag})
+        finally:
+            process.terminate()
+
+
+@contextmanager
+def polled_node(args: argparse.Namespace, directory: Path, scheme: str) -> Iterator[Node]:
+    with cluster(args.binary, SETTINGS, size=1) as node:
+        node.run("project", "create", PROJECT)
+        node.run("env", "create", f"{PROJECT}/live")
+        node.run("key", "create", f"{PROJECT}/live", "--import", "-", stdin=key(PROJECT))
+        document = args.document.read_text() if args.document else project()
+        node.run("publish", f"{PROJECT}/live", "-", "--format", "statsig", stdin=document)
+        node.stop()
+        if scheme == "https":
+            node.config["tls"] = {"certificate_file": f"{directory}/certificate.pem", "key_file": f"{directory}/key.pem"}
+        with node:
+            until(node.is_ready, "the node to be ready")
+            yield node
+        node.is_killed = True
+
+
+@contextmanager
+def certified_directory() -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory:
+        # nginx's workers drop the rights of root.
+        Path(directory).chmod(0o755)
+        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=bench"
+        command += " -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out certificate.pem"
+        subprocess.run(command.split(), cwd=directory, capture_output=True, check=True)
+        yield Path(directory)
+
+
+def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
+    def compare(what: str, ours: Load, theirs: Load, min_rate: float, max_cpu: float) -> None:
+        loads = {"Meridian": ours, "nginx": theirs}
+        seen = in_turns(args.rounds, {name: partial(load.measure, args.seconds) for name, load in loads.items()})
+        results.row(f"{what}: rate beside nginx", ratios(seen["Meridian", "rate"], seen["nginx", "rate"]), "x", at_least=min_rate)
+        cpu = ratios(seen["Meridian", "cpu"], seen["nginx", "cpu"])
+        results.row(f"{what}: processor time beside nginx", cpu, "x", at_most=max_cpu)
+        results.row(f"{what}: processor time", seen["Meridian", "cpu"], "us")
+
+    with certified_directory() as directory, polled_node(args, directory, scheme) as node:
+        base = f"{scheme}://127.0.0.1:{node.http}"
+        ours = partial(Load, [node.process.pid])
+        specs = f"{base}/v2/download_config_specs/{key(PROJECT)}.json"
+        body, _ = get(specs, {}, directory)
+        unchanged_specs = f"{specs}?sinceTime={json.loads(body)['time']}"
+        with nginx(directory, body, scheme) as unchanged:
+            download = Load(unchanged.pids, unchanged.url, GZIP)
+            if scheme == "https":
+                compare("download over TLS", ours(specs, GZIP), download, 1, 1)
+                reconnecting = Load(unchanged.pids, unchanged.url, unchanged.headers | CLOSE)
+                compare("new TLS connection for each poll", ours(unchanged_specs, CLOSE), reconnecting, 1, 1)
+                return
+            config = f"{base}/v1/projects/{PROJECT}/environments/live/config"
+            credential = {"authorization": f"Bearer {key(PROJECT)}"}
+            _, tag = get(config, credential, directory)
+            compare("unchanged poll of Statsig's route", ours(unchanged_specs), unchanged, 0.9, 1.25)
+            compare("unchanged poll with an ETag", ours(config, credential | {"if-none-match": tag}), unchanged, 0.9, 1.25)
+            compare("download", ours(specs, GZIP), download, 0.8, 1.6)
+
+
+if __name__ == "__main__":
+    if missing := [tool for tool in ("nginx", "openssl", "wrk") if not shutil.which(tool)]:
+        print(f"SKIPPED polls beside nginx: install {', '.join(missing)}")
+        sys.exit(0)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=2, help="length of one measurement")
+    parser.add_argument("--document", type=Path, help="a Statsig project; default: a generated one")
+    parts = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https")}
+    sys.exit(main(parser, parts, enforce=False))

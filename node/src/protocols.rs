@@ -1,11 +1,10 @@
 //! Foreign SDK protocols. Each has one module with one [`Protocol`] descriptor.
 //! [`meridian_proto::documents`] tells how to add a format.
 
-use axum::Router;
 use meridian_model::Format;
 
 use crate::grpc::SdkService;
-use crate::http::{Context, only_get};
+use crate::http::routes::Route;
 
 pub mod flagd;
 pub mod statsig;
@@ -13,7 +12,7 @@ pub mod statsig;
 /// The endpoints of a protocol. Routing, admission, health checks and reflection follow from it.
 pub struct Protocol {
     grpc: Option<SdkService>,
-    http: fn() -> Router<Context>,
+    http: &'static [Route],
 }
 
 /// In the order of [`Format::ALL`]. The native API serves every format.
@@ -30,8 +29,7 @@ pub(crate) fn grpc_services() -> Vec<SdkService> {
     Protocol::all().filter_map(|protocol| protocol.grpc).collect()
 }
 
-pub(crate) fn http_routes() -> Router<Context> {
-    Protocol::all()
-        .fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
-        .method_not_allowed_fallback(only_get)
+/// The native routes, and those of all protocols.
+pub fn http_routes() -> impl Iterator<Item = &'static Route> {
+    crate::http::config::ROUTES.iter().chain(Protocol::all().flat_map(|protocol| protocol.http))
 }

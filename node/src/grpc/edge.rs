@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use meridian_model::row::RowKey;
-use meridian_model::{Digest, KeyHash, Role};
+use meridian_model::{Digest, KeyHash, Role, wire};
 use meridian_proto::formats;
 use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{
@@ -151,7 +151,10 @@ impl EdgeStream {
         message.rows.retain(|row| {
             !(is_unknown(&row.key) && matches!(RowKey::decode(&row.key), Ok(RowKey::BoundKey(_))))
         });
-        if message.rows.iter().any(|row| is_unknown(&row.key)) {
+        let has_unknown_format = self.state_version < formats::STATE
+            && message.documents.iter().cloned().map(wire::document_state_version).max()
+                > Some(self.state_version);
+        if has_unknown_format || message.rows.iter().any(|row| is_unknown(&row.key)) {
             let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";
             return Err(status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text));
         }

@@ -454,6 +454,12 @@ fn document_from_proto(document: pb::Document) -> Result<Document, DecodeError> 
     })
 }
 
+/// The state version that an edge needs to read this result of [`encode_document`].
+pub fn document_state_version(bytes: Bytes) -> u32 {
+    let format = pb::Document::decode(bytes).ok().and_then(|document| Format::from_proto(document.format));
+    format.map_or(1, Format::state_version)
+}
+
 fn format_from_proto(number: i32) -> Result<Format, DecodeError> {
     Format::from_proto(number).ok_or(DecodeError::Field("format"))
 }

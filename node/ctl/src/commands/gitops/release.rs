@@ -154,8 +154,7 @@ impl Undoes {
             undoes.changed_by_hand = by_hand::has_any(history).then(Vec::new);
         } else {
             undoes.reverted = state.reverted(&name, &digest, history);
-            undoes.changed_by_hand =
-                by_hand::undone_by(client, at, history, (*format).into(), document).await?;
+            undoes.changed_by_hand = by_hand::undone_by(client, at, history, *format, document).await?;
         }
         if dry_run.is_reverted && undoes.reverted.is_none() {
             undoes.reverted = state.reverted(&name, &digest, &[]).or(Some("reverted".to_owned()));

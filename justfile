@@ -75,8 +75,8 @@ proof *RECIPES:
 dev *ARGS:
     cargo run --release -- dev {{ARGS}}
 
-# Test Statsig's SDKs and flagd's providers: equal evaluations, push, outage and recovery. Needs PyPI and npm.
-sdk BINARY="target/release/meridian" *SDKS="statsig flagd":
+# Test the SDKs of Statsig, flagd and Unleash: equal evaluations, push, outage and recovery. Needs PyPI and npm.
+sdk BINARY="target/release/meridian" *SDKS="statsig flagd unleash":
     node/tests/sdk/run.sh {{BINARY}} {{SDKS}}
 
 # Run the examples of docs/guide/any-language.md behind the agent. Needs PyPI, npm and grpcurl.

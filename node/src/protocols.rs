@@ -8,6 +8,7 @@ use crate::http::routes::Route;
 
 pub mod flagd;
 pub mod statsig;
+mod unleash;
 
 /// The endpoints of a protocol. Routing, admission, health checks and reflection follow from it.
 pub struct Protocol {
@@ -17,7 +18,7 @@ pub struct Protocol {
 
 /// In the order of [`Format::ALL`]. The native API serves every format.
 const PROTOCOLS: [Option<Protocol>; Format::ALL.len()] =
-    [None, Some(statsig::PROTOCOL), Some(flagd::PROTOCOL)];
+    [None, Some(statsig::PROTOCOL), Some(flagd::PROTOCOL), Some(unleash::PROTOCOL)];
 
 impl Protocol {
     fn all() -> impl Iterator<Item = Self> {

@@ -19,6 +19,7 @@ pub enum Format {
     Json,
     Statsig,
     Flagd,
+    Unleash,
 }
 
 struct FormatRow {
@@ -34,7 +35,7 @@ struct FormatRow {
 
 impl Format {
     /// In the order of the variants. It grows with each format.
-    pub const ALL: [Self; 3] = [Self::Json, Self::Statsig, Self::Flagd];
+    pub const ALL: [Self; 4] = [Self::Json, Self::Statsig, Self::Flagd, Self::Unleash];
 
     const fn row(self) -> FormatRow {
         match self {
@@ -64,6 +65,15 @@ impl Format {
                 file_ending: ".flagd.json",
                 yaml_endings: &[".flagd.yaml", ".flagd.yml"],
                 types: &[Type::Flag, Type::Evaluator],
+            },
+            Self::Unleash => FormatRow {
+                name: "unleash",
+                number: 4,
+                state_version: 4,
+                description: "Unleash's features, as /api/client/features gives them",
+                file_ending: ".unleash.json",
+                yaml_endings: &[],
+                types: &[Type::Feature, Type::Segment],
             },
         }
     }
@@ -152,6 +162,8 @@ pub enum Type {
     Store,
     Flag,
     Evaluator,
+    Feature,
+    Segment,
     /// A top-level member of plain JSON.
     Entry,
     /// An application. Objects name it, and it is not in the document.
@@ -189,7 +201,7 @@ struct TypeRow {
 
 impl Type {
     /// The types whose ids have a name, in the order of the variants.
-    pub const NAMED: [Self; 10] = [
+    pub const NAMED: [Self; 12] = [
         Self::Gate,
         Self::Config,
         Self::Layer,
@@ -197,6 +209,8 @@ impl Type {
         Self::Store,
         Self::Flag,
         Self::Evaluator,
+        Self::Feature,
+        Self::Segment,
         Self::Entry,
         Self::Target,
         Self::List,
@@ -226,6 +240,18 @@ impl Type {
                 is_evaluated: true,
             },
             Self::Evaluator => TypeRow { name: "evaluator", map: Some("$evaluators"), ..PASSIVE },
+            Self::Feature => TypeRow {
+                name: "feature",
+                map: Some("features"),
+                item_key: Some(ItemKey { member: "name", is_number: false }),
+                ..SWITCHED
+            },
+            Self::Segment => TypeRow {
+                name: "segment",
+                map: Some("segments"),
+                item_key: Some(ItemKey { member: "id", is_number: true }),
+                ..PASSIVE
+            },
             Self::Entry => TypeRow { name: "entry", ..SWITCHED },
             Self::Target => TypeRow { name: "target", ..PASSIVE },
             Self::List => TypeRow { name: "list", ..PASSIVE },

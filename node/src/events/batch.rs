@@ -20,7 +20,7 @@ use crate::render::coding::Coding;
 /// Bounds a batch before and after decompression. SDKs send up to 2,000 events of about 1 KB each.
 pub const BATCH_BYTES: usize = 8 << 20;
 
-const MAX_BATCH_EVENTS: usize = 10_000;
+pub(crate) const MAX_BATCH_EVENTS: usize = 10_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
@@ -108,6 +108,9 @@ pub struct Event<'a> {
     user: Option<User<'a>>,
     value: Option<&'a RawValue>,
     metadata: Option<&'a RawValue>,
+    /// The id of an object that applications use. A node sets it when it makes events from an SDK's counts.
+    #[serde(rename = "meridianObject")]
+    object: Option<&'a RawValue>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -184,6 +187,9 @@ impl<'a> Event<'a> {
 
     /// The id of the object of an exposure, and the `time` of the release if that lacks the object.
     pub(crate) fn lookup(&self) -> Option<(String, Option<u64>)> {
+        if let Some(id) = self.object {
+            return Some((text(id).into_owned(), None));
+        }
         let what = self.exposed()?;
         let Exposure { gate, config, reason, lcut, config_sync_time, .. } =
             serde_json::from_str(self.metadata?.get()).ok()?;

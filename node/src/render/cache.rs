@@ -68,6 +68,8 @@ pub(crate) enum Variant {
     FlagSetIds,
     /// The flags whose `flagSetId` has this digest.
     FlagSet(EnvironmentRef, Digest),
+    /// The digest of all that the client asks for, such as its filters.
+    Request(Digest),
 }
 
 #[derive(Clone, Debug)]

@@ -55,3 +55,4 @@ mod statsig;
 mod support;
 mod systemd;
 mod traces;
+mod unleash;

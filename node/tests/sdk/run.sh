@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|DOCUMENT.json …]
+# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|unleash|DOCUMENT.json …]
 #
 # With documents it only compares what SDKs evaluate from them, with and without Meridian, and from payloads.
 # An SDK that cannot be installed is SKIPPED, or fails the test if MERIDIAN_REQUIRE_SDK=1.
@@ -19,27 +19,30 @@ install() {
             install_packages npm "$target/sdk-$1" \
                 @openfeature/flagd-provider@0.16.1 @openfeature/server-sdk@1.23.0 @grpc/grpc-js@1.14.7
             ;;
+        unleash-python) install_packages pip "$target/sdk-$1" UnleashClient==6.9.1 ;;
+        unleash-node) install_packages npm "$target/sdk-$1" unleash-client@6.12.2 ;;
     esac
 }
 
-statsig=(statsig{,-legacy}-{python,node} statsig-device-node) flagd=(flagd-{python,node})
+statsig=(statsig{,-legacy}-{python,node} statsig-device-node) flagd=(flagd-{python,node}) unleash=(unleash-{python,node})
 sdks=() documents=()
 for word in "$@"; do
     case $word in
         statsig) sdks+=("${statsig[@]}") ;;
         flagd) sdks+=("${flagd[@]}") ;;
+        unleash) sdks+=("${unleash[@]}") ;;
         *.json) documents+=("$word") ;;
-        *) fail "unknown SDK $word: use statsig or flagd" ;;
+        *) fail "unknown SDK $word: use statsig, flagd or unleash" ;;
     esac
 done
-[ ${#sdks[@]} -gt 0 ] || sdks=("${statsig[@]}" "${flagd[@]}")
+[ ${#sdks[@]} -gt 0 ] || sdks=("${statsig[@]}" "${flagd[@]}" "${unleash[@]}")
 
 for sdk in "${sdks[@]}"; do
     { install "$sdk" || touch "$work/$sdk.failed"; } >"$work/$sdk" &
 done
 wait
 
-status=0 installed=()
+status=0 installed=() of_unleash=()
 for sdk in "${sdks[@]}"; do
     if [ -e "$work/$sdk.failed" ]; then
         echo "SKIPPED $sdk: the real SDK was not tried: $(cat "$work/$sdk")" >&2
@@ -47,11 +50,14 @@ for sdk in "${sdks[@]}"; do
         continue
     fi
     case $sdk in
-        *-python) installed+=("$sdk=$target/sdk-$sdk/bin/python") ;;
-        *-node) installed+=("$sdk=$target/sdk-$sdk/node_modules") ;;
+        *-python) place=$target/sdk-$sdk/bin/python ;;
+        *-node) place=$target/sdk-$sdk/node_modules ;;
+    esac
+    case $sdk in
+        unleash-*) of_unleash+=("$sdk=$place") ;;
+        *) installed+=("$sdk=$place") ;;
     esac
 done
-[ ${#installed[@]} -gt 0 ] || exit "$status"
 
 # Statsig's SDKs report errors to statsig.com, so the tests get a network that has loopback only.
 isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' sh)
@@ -60,6 +66,10 @@ if ! "${isolated[@]}" true 2>"$work/unshare"; then
     echo "SKIPPED isolating the SDKs from the network: $(cat "$work/unshare")" >&2
     isolated=()
 fi
+if [ ${#of_unleash[@]} -gt 0 ] && [ ${#documents[@]} = 0 ]; then
+    "${isolated[@]}" python3 "$here/unleash.py" "$binary" "${of_unleash[@]}" || status=1
+fi
+[ ${#installed[@]} -gt 0 ] || exit "$status"
 run() { "${isolated[@]}" python3 "$here/$1" "$binary" "${installed[@]}" "${@:2}" || status=1; }
 
 run equivalence.py "${documents[@]}"

@@ -6,7 +6,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 class Sdk:
-    """The kind is statsig, statsig-legacy, statsig-device or flagd. The place is the SDK's Python, or its node_modules."""
+    """The kind is statsig, statsig-legacy, statsig-device, flagd or unleash. The place is its Python or node_modules."""
 
     def __init__(self, argument):
         self.name, self.place = argument.split("=", 1)

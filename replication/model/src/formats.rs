@@ -21,6 +21,7 @@ mod plain;
 mod shape;
 pub(crate) mod slips;
 mod statsig;
+mod unleash;
 
 use std::fmt;
 
@@ -36,7 +37,8 @@ use path::Path;
 pub use statsig::STATSIG_ENVELOPE_BYTES;
 
 /// In the order of [`Format::ALL`].
-static DIALECTS: [&Dialect; Format::ALL.len()] = [&plain::DIALECT, &statsig::DIALECT, &flagd::DIALECT];
+static DIALECTS: [&Dialect; Format::ALL.len()] =
+    [&plain::DIALECT, &statsig::DIALECT, &flagd::DIALECT, &unleash::DIALECT];
 
 /// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
 const MAX_PORTABLE_LEVELS: usize = 64;
@@ -184,6 +186,13 @@ pub mod rule {
         TARGET_EMPTY = "target/empty";
         TARGET_PULLED_IN = "target/pulled-in";
         TARGET_UNCLEAR = "target/unclear";
+        UNLEASH_DUPLICATE_KEY = "unleash/duplicate-key";
+        UNLEASH_MISSING_KEY = "unleash/missing-key";
+        UNLEASH_NESTED_DEPENDENCY = "unleash/nested-dependency";
+        UNLEASH_OUT_OF_RANGE = "unleash/out-of-range";
+        UNLEASH_UNKNOWN_KEY = "unleash/unknown-key";
+        UNLEASH_UNKNOWN_VALUE = "unleash/unknown-value";
+        UNLEASH_WRONG_TYPE = "unleash/wrong-type";
     }
 }
 

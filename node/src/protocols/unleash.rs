@@ -1,0 +1,84 @@
+//! Unleash's client API, for unmodified server SDKs. The SDK key is the whole value of `authorization`.
+//!
+//! SDKs keep their flags after any refusal, but an empty list turns all flags off and replaces their backup. An
+//! environment without a release of this format therefore gives 400, after which SDKs ask again at their usual pace.
+//! The Node SDK never asks again after 401 or 403, so only a key that is certainly wrong gets those.
+
+use axum::http::StatusCode;
+use axum::http::header::AUTHORIZATION;
+use meridian_model::Format;
+use meridian_replication::reads::catalog::Served;
+
+use super::Protocol;
+use crate::auth::{self, Credential, Holder, Reason};
+use crate::http::routes::{Methods, Route, Waits};
+use crate::http::{Call, Refusal, authenticate};
+use crate::reads::access::Reader;
+use crate::reads::visible::Visible;
+
+mod features;
+mod metrics;
+mod position;
+mod render;
+mod stream;
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    grpc: None,
+    http: &[
+        Route {
+            path: "/api/client/features",
+            methods: Methods::Get,
+            waits: Waits::Never,
+            name: "unleash_features",
+            answer: |call, _| Box::pin(features::answer(call)),
+        },
+        Route {
+            path: "/api/client/streaming",
+            methods: Methods::Get,
+            waits: Waits::Always,
+            name: "unleash_streaming",
+            answer: |call, _| Box::pin(stream::answer(call)),
+        },
+        Route {
+            path: "/api/client/register",
+            methods: Methods::Post,
+            waits: Waits::Never,
+            name: "unleash_register",
+            answer: |call, body| Box::pin(metrics::register(call, body)),
+        },
+        Route {
+            path: "/api/client/metrics",
+            methods: Methods::Post,
+            waits: Waits::Never,
+            name: "unleash_metrics",
+            answer: |call, body| Box::pin(metrics::report(call, body)),
+        },
+    ],
+};
+
+async fn identify(call: &Call<'_>) -> Result<Reader, Refusal> {
+    const SEND_A_KEY: &str =
+        "send an sdk key as `authorization: …`; `meridian key create` makes or imports one";
+    let headers = &call.head.headers;
+    let key = auth::bearer(headers).or_else(|| headers.get(AUTHORIZATION)?.to_str().ok());
+    let key =
+        key.filter(|key| !key.is_empty()).ok_or_else(|| Refusal::no_credential("no sdk key", SEND_A_KEY))?;
+    match authenticate(&call.context.access, key).await? {
+        Credential::Key(hash, environment) => Ok(Reader { environment, holder: Holder::Key(hash) }),
+        Credential::Operator(_) => {
+            let text = "this is an operator's token, which names no environment";
+            Err(Refusal::new(StatusCode::FORBIDDEN, text, SEND_A_KEY).counted_as(Reason::Scope))
+        }
+    }
+}
+
+fn served<'a>(visible: &'a Visible<'_>) -> Result<&'a Served, Refusal> {
+    let at = visible.environment();
+    let text = match visible.served() {
+        Some(served) if served.release.format == Format::Unleash => return Ok(served),
+        Some(served) => format!("{at} has the format {}, not unleash", served.release.format),
+        None => format!("{at} has no release"),
+    };
+    let hint = "use the key of another environment, or publish with `meridian publish … --format unleash`";
+    Err(Refusal::new(StatusCode::BAD_REQUEST, text, hint))
+}

@@ -1,0 +1,100 @@
+//! `GET /api/client/features`, which SDKs poll.
+
+use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH, VARY};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use meridian_replication::reads::catalog::Served;
+
+use super::position::{Position, Scope};
+use super::render::{Form, Shape};
+use super::{identify, served};
+use crate::http::caching::Lifetime;
+use crate::http::heads::Head;
+use crate::http::negotiation::{Accepted, Tag};
+use crate::http::polling::{self, Answer, Content, PollRequest};
+use crate::http::{Call, Refusal};
+use crate::reads::consistency::Consistency;
+use crate::reads::visible::Visible;
+use crate::render::cache::Renderings;
+use crate::render::coding::Coding;
+
+static CLIENT_SPEC: HeaderName = HeaderName::from_static("unleash-client-spec");
+
+/// The first version of Unleash's client specification with segments.
+const SPEC_WITH_SEGMENTS: [u32; 2] = [4, 2];
+
+/// A response without a body lacks the last of these.
+static HEADERS: [(HeaderName, HeaderValue); 2] = [
+    (VARY, HeaderValue::from_static("accept-encoding, authorization, unleash-client-spec")),
+    (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+];
+
+pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
+    let reader = identify(call).await?;
+    call.charge(&reader).await?;
+    let headers = &call.head.headers;
+    let form = if knows_segments(headers) { Form::Document } else { Form::WithoutSegments };
+    let shape = Shape::new(form, &call.head.uri);
+    let scope = Scope::new(&reader, &shape);
+    let held = Position::read(scope, headers.get(IF_NONE_MATCH));
+    polling::respond(call, &reader, &Consistency::default(), &FeaturesRequest { headers, shape, scope, held })
+        .await
+}
+
+fn knows_segments(headers: &HeaderMap) -> bool {
+    let spec = headers.get(&CLIENT_SPEC).and_then(|spec| spec.to_str().ok()).unwrap_or_default();
+    spec.split('.').map(|number| number.parse::<u32>().unwrap_or(0)).ge(SPEC_WITH_SEGMENTS)
+}
+
+struct FeaturesRequest<'a> {
+    headers: &'a HeaderMap,
+    shape: Shape,
+    scope: Scope,
+    held: Option<Position>,
+}
+
+impl PollRequest for FeaturesRequest<'_> {
+    fn names_version(&self) -> bool {
+        self.held.is_some()
+    }
+
+    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal> {
+        let release = &*served(visible)?.release;
+        let size_bytes = release.size_bytes;
+        let coding =
+            Accepted::from_headers(self.headers).choose(size_bytes).ok_or_else(Refusal::no_coding)?;
+        let tag = |position: Position| Some(Tag { digest: position.written(), coding });
+        let head = Head {
+            status: StatusCode::OK,
+            release: Some(release.into()),
+            lifetime: Lifetime::NoCache,
+            tag: tag(Position::new(self.scope, release)),
+            coding,
+            fixed: &HEADERS,
+            number: None,
+        };
+        Ok(match self.held.filter(|held| held.is_current(visible, release)) {
+            None => Answer { head, content: Content::Document { size_bytes } },
+            Some(held) => Answer {
+                head: Head {
+                    status: StatusCode::NOT_MODIFIED,
+                    tag: tag(held),
+                    coding: Coding::Identity,
+                    fixed: &HEADERS[..1],
+                    ..head
+                },
+                content: Content::Short(Bytes::new()),
+            },
+        })
+    }
+
+    async fn render(
+        &self,
+        renderings: &Renderings,
+        served: &Served,
+        coding: Coding,
+    ) -> Result<Bytes, Refusal> {
+        self.shape.cached(renderings, served, coding).await
+    }
+}

@@ -1,0 +1,210 @@
+//! Renders a document as an SDK asks for it. Most SDKs get the published bytes.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+
+use axum::http::{StatusCode, Uri};
+use bytes::Bytes;
+use meridian_model::Digest;
+use meridian_model::bounds::MAX_DOCUMENT_BYTES;
+use meridian_replication::reads::catalog::Served;
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value, json};
+
+use crate::http::Refusal;
+use crate::render::cache::{Renderings, Variant};
+use crate::render::coding::Coding;
+use crate::render::event;
+
+/// All that a rendering depends on, besides the document.
+#[derive(Clone, Debug, Hash, Serialize)]
+pub(super) struct Shape {
+    form: Form,
+    /// Empty for all projects.
+    projects: BTreeSet<String>,
+    name_prefix: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+pub(super) enum Form {
+    Document,
+    /// Has the constraints of each segment in its strategies. An SDK that does not know segments would ignore them,
+    /// and pass all users.
+    WithoutSegments,
+    /// The data of a server-sent event that replaces all features.
+    Event,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Document<'a> {
+    version: u32,
+    features: Vec<Box<RawValue>>,
+    #[serde(borrow)]
+    segments: Option<Vec<&'a RawValue>>,
+}
+
+#[derive(Deserialize)]
+struct Feature<'a> {
+    #[serde(borrow)]
+    name: Cow<'a, str>,
+    project: Option<Cow<'a, str>>,
+}
+
+#[derive(Deserialize)]
+struct Segment {
+    id: i64,
+    constraints: Vec<Value>,
+}
+
+impl Shape {
+    /// The filter `tag` has no effect, because features do not carry their tags.
+    pub(super) fn new(form: Form, target: &Uri) -> Self {
+        let mut shape = Self { form, projects: BTreeSet::new(), name_prefix: String::new() };
+        for (name, value) in form_urlencoded::parse(target.query().unwrap_or_default().as_bytes()) {
+            match &*name {
+                "project" if !value.is_empty() && value != "*" => shape.projects.extend([value.into_owned()]),
+                "namePrefix" => shape.name_prefix = value.into_owned(),
+                _ => {}
+            }
+        }
+        shape
+    }
+
+    pub(super) async fn cached(
+        &self,
+        renderings: &Renderings,
+        served: &Served,
+        coding: Coding,
+    ) -> Result<Bytes, Refusal> {
+        if self.form == Form::Document && self.projects.is_empty() && self.name_prefix.is_empty() {
+            let load = std::future::ready(Ok(served.document.clone()));
+            return renderings.coded(served.release.digest, coding, load).await;
+        }
+        let variant = Variant::Request(Digest::of(json!(self).to_string().as_bytes()));
+        let shape = self.clone();
+        let text =
+            renderings.foreign(served, variant, coding, move |document| Ok(shape.render(document)?)).await?;
+        if text.is_empty() {
+            let text = "the features are too large for an SDK that does not know segments";
+            let hint = "upgrade the SDK, or send `unleash-client-spec: 4.2.0`";
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, text, hint));
+        }
+        Ok(text)
+    }
+
+    /// Empty if the result would be too large.
+    fn render(&self, document: &[u8]) -> serde_json::Result<Bytes> {
+        let Document { version, mut features, segments } = serde_json::from_slice(document)?;
+        let mut segments = segments.unwrap_or_default();
+        features.retain(|feature| {
+            serde_json::from_str::<Feature<'_>>(feature.get()).is_ok_and(|feature| self.selects(&feature))
+        });
+        match self.form {
+            Form::Document => {}
+            Form::WithoutSegments => {
+                let fits = put_in_place(&std::mem::take(&mut segments), &mut features)?;
+                if !fits {
+                    return Ok(Bytes::new());
+                }
+            }
+            Form::Event => {
+                let features = serde_json::to_string(&features)?;
+                let segments = serde_json::to_string(&segments)?;
+                // SDKs require `eventId`, but resume by the id of the server-sent event.
+                let data = format!(
+                    r#"{{"events":[{{"eventId":1,"type":"hydration","features":{features},"segments":{segments}}}]}}"#
+                );
+                return Ok(event::render(data.as_bytes()));
+            }
+        }
+        Ok(serde_json::to_vec(&Document { version, features, segments: Some(segments) })?.into())
+    }
+
+    fn selects(&self, feature: &Feature<'_>) -> bool {
+        let is_in_project = feature.project.as_deref().is_some_and(|project| self.projects.contains(project));
+        (self.projects.is_empty() || is_in_project) && feature.name.starts_with(&self.name_prefix)
+    }
+}
+
+/// Moves the constraints of segments into the strategies that name them. False if they would add more than a
+/// document's worth of bytes, because one large segment can be named thousands of times.
+fn put_in_place(segments: &[&RawValue], features: &mut [Box<RawValue>]) -> serde_json::Result<bool> {
+    let mut by_id = HashMap::new();
+    for text in segments {
+        let Segment { id, constraints } = serde_json::from_str(text.get())?;
+        by_id.insert(id, (constraints, text.get().len()));
+    }
+    // SDKs pass no user for a segment that they lack.
+    let impossible = json!({"contextName": "userId", "operator": "IN", "values": []});
+    let missing = (vec![impossible.clone()], impossible.to_string().len());
+    let mut added_bytes: usize = 0;
+    for text in features {
+        let mut feature: Value = serde_json::from_str(text.get())?;
+        let strategies = feature.get_mut("strategies").and_then(Value::as_array_mut).into_iter().flatten();
+        for strategy in strategies.filter_map(Value::as_object_mut) {
+            let Some(Value::Array(ids)) = strategy.remove("segments") else { continue };
+            let mut constraints = match strategy.remove("constraints") {
+                Some(Value::Array(own)) => own,
+                _ => Vec::new(),
+            };
+            for id in ids {
+                let (shared, bytes) = id.as_i64().and_then(|id| by_id.get(&id)).unwrap_or(&missing);
+                added_bytes += bytes;
+                if added_bytes > MAX_DOCUMENT_BYTES {
+                    return Ok(false);
+                }
+                constraints.extend_from_slice(shared);
+            }
+            strategy.insert("constraints".to_owned(), constraints.into());
+        }
+        *text = to_raw_value(&feature)?;
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn rendered(form: Form, query: &str, document: &Value) -> Bytes {
+        Shape::new(form, &format!("/?{query}").parse().unwrap())
+            .render(document.to_string().as_bytes())
+            .unwrap()
+    }
+
+    #[test]
+    fn unleash_filters_select_by_project_and_prefix() {
+        let features =
+            json!([{"name": "a b", "project": "web"}, {"name": "b", "project": "app"}, {"name": "a"}]);
+        for (query, expected) in [
+            ("project=*&tag=simple:x", &["a b", "b", "a"][..]),
+            ("project=web&project=app", &["a b", "b"]),
+            ("namePrefix=a%20", &["a b"]),
+            ("namePrefix=a&project=app", &[]),
+        ] {
+            let text = rendered(Form::Document, query, &json!({"version": 2, "features": features}));
+            let document: Value = serde_json::from_slice(&text).unwrap();
+            let names =
+                document["features"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+            assert_eq!(Vec::from_iter(names), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn unleash_segments_move_into_strategies_within_a_bound() {
+        let document = |ids: Value, shared: &str| {
+            let feature = json!({"name": "a", "strategies": [{"segments": ids, "constraints": ["own"]}]});
+            json!({"version": 2, "features": [feature], "segments": [{"id": 1, "constraints": [shared]}]})
+        };
+        let text = rendered(Form::WithoutSegments, "", &document(json!([1, 2]), "shared"));
+        let impossible = json!({"contextName": "userId", "operator": "IN", "values": []});
+        assert_eq!(
+            serde_json::from_slice::<Value>(&text).unwrap()["features"][0]["strategies"],
+            json!([{"constraints": ["own", "shared", impossible]}])
+        );
+        let large = document(vec![1; 100].into(), &"x".repeat(MAX_DOCUMENT_BYTES / 99));
+        assert_eq!(rendered(Form::WithoutSegments, "", &large), "");
+    }
+}

@@ -1,0 +1,111 @@
+//! `GET /api/client/streaming`: server-sent events, each of which replaces all features.
+//!
+//! A stream ends without an event, because the Node SDK counts one named `end` as a second failure, and polls for
+//! good after five in a minute.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http_body::Frame;
+use http_body_util::{BodyStream, StreamBody};
+use meridian_replication::reads::catalog::Served;
+
+use super::position::{Position, Scope};
+use super::render::{Form, Shape};
+use super::{identify, served};
+use crate::admission::MeteredBody;
+use crate::http::{Call, Refusal};
+use crate::reads::access::{Access, AccessError};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::visible::Visible;
+use crate::reads::watch::{Feed, Update, Watch};
+use crate::render::coding::Coding;
+use crate::uptake::ClientId;
+
+/// The Python SDK hangs up after 30 s of silence.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
+
+const COMMENT: &str = ":\n\n";
+
+pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
+    let reader = identify(call).await?;
+    call.charge(&reader).await?;
+    let access = &call.context.access;
+    access.health.service().ready().map_err(AccessError::NotServing)?;
+    let open = access.open_stream(&reader, call.from)?;
+    served(&access.look_now(&reader, 0).await?.0)?;
+    access.events.connected(&reader.environment, call.from);
+
+    let shape = Shape::new(Form::Event, &call.head.uri);
+    let scope = Scope::new(&reader, &shape);
+    let held = Position::read(scope, call.head.headers.get("last-event-id"));
+    let feed = Events { shape, scope, held, has_begun: false };
+    let watch = Watch::new(access.clone(), reader, call.from, open, &Consistency::default(), feed)
+        .tracked(call.from, ClientId::default());
+    let updates = stream::unfold(watch, |mut watch| async { Some((watch.next().await.ok()?, watch)) });
+    let frames = updates.flat_map(|Update { message, document, permit }| {
+        let fields = stream::iter([Ok::<_, Infallible>(Frame::data(message))]);
+        fields.chain(BodyStream::new(MeteredBody::new(document, permit)))
+    });
+    let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
+    // Turns off nginx's response buffering.
+    Ok((headers, [("x-accel-buffering", "no")], Body::new(StreamBody::new(frames))).into_response())
+}
+
+struct Events {
+    shape: Shape,
+    scope: Scope,
+    held: Option<Position>,
+    has_begun: bool,
+}
+
+impl Events {
+    /// A release of another format is no update.
+    fn update<'a>(&self, visible: &'a Visible<'_>) -> Option<&'a Served> {
+        served(visible)
+            .ok()
+            .filter(|served| self.held.is_none_or(|held| !held.is_current(visible, &served.release)))
+    }
+}
+
+impl Feed for Events {
+    /// The fields before an event's data, or a comment.
+    type Message = Bytes;
+    type Document = Bytes;
+    type Error = Refusal;
+
+    fn weigh(&self, visible: &Visible<'_>) -> u64 {
+        self.update(visible).map_or(0, |served| served.release.size_bytes)
+    }
+
+    async fn next(
+        &mut self,
+        visible: &Visible<'_>,
+        _: &Stamp,
+        access: &Access,
+    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        let Some(served) = self.update(visible) else {
+            return Ok(is_first.then(|| (COMMENT.into(), Bytes::new())));
+        };
+        let position = Position::new(self.scope, &served.release);
+        // The Python SDK is ready only after the first of these names.
+        let name =
+            if self.held.replace(position).is_none() { "unleash-connected" } else { "unleash-updated" };
+        let data = self.shape.cached(&access.renderings, served, Coding::Identity).await?;
+        Ok(Some((format!("event: {name}\nid: {}\n", position.written()).into(), data)))
+    }
+
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(HEARTBEAT_INTERVAL)
+    }
+
+    fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
+        Some(COMMENT.into())
+    }
+}

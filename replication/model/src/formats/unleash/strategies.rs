@@ -1,0 +1,130 @@
+//! The rules for strategies and constraints that a schema cannot express.
+
+use super::{ByName, RULES, SEGMENTS, items};
+use crate::formats::json::{Kind, Members, Node, find};
+use crate::formats::path::{Path, Quoted};
+use crate::formats::slips::meant;
+use crate::formats::{Findings, rule};
+
+/// The strategies that SDKs bring along, each with the parameter that selects its users.
+const STRATEGIES: [(&str, Parameter); 8] = [
+    ("default", Parameter::None),
+    ("flexibleRollout", Parameter::Percentage("rollout")),
+    ("gradualRolloutRandom", Parameter::Percentage("percentage")),
+    ("gradualRolloutSessionId", Parameter::Percentage("percentage")),
+    ("gradualRolloutUserId", Parameter::Percentage("percentage")),
+    ("applicationHostname", Parameter::List("hostNames")),
+    ("remoteAddress", Parameter::List("IPs")),
+    ("userWithId", Parameter::List("userIds")),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parameter {
+    None,
+    Percentage(&'static str),
+    List(&'static str),
+}
+
+const OPERATORS_WITH_VALUES: [&str; 6] =
+    ["IN", "NOT_IN", "IN_CIDR", "STR_CONTAINS", "STR_ENDS_WITH", "STR_STARTS_WITH"];
+
+const OPERATORS_WITH_VALUE: [&str; 13] = [
+    "DATE_AFTER",
+    "DATE_BEFORE",
+    "NUM_EQ",
+    "NUM_GT",
+    "NUM_GTE",
+    "NUM_LT",
+    "NUM_LTE",
+    "REGEX",
+    "SEMVER_EQ",
+    "SEMVER_GT",
+    "SEMVER_GTE",
+    "SEMVER_LT",
+    "SEMVER_LTE",
+];
+
+pub(super) fn check(strategy: &Members<'_>, segments: &ByName<'_>, path: &Path<'_>, findings: &mut Findings) {
+    check_parameters(strategy, path, findings);
+    check_constraints(strategy, path, findings);
+    if find(strategy, "disabled").is_some_and(|disabled| disabled.text() == "true") {
+        let text = format_args!("SDKs ignore \"disabled\", so this strategy applies: remove the strategy");
+        findings.warning(RULES.unknown_key, &path.key("disabled"), text);
+    }
+    for (index, segment) in findings.until_cancelled(items(strategy, SEGMENTS)).enumerate() {
+        if let Some(id) = segment.integer().filter(|_| !segments.contains_key(segment.text())) {
+            let text = format_args!("{id} is not in {SEGMENTS}, so this strategy passes no user");
+            findings.warning(rule::OBJECTS_DANGLING, &path.key(SEGMENTS).index(index), text);
+        }
+    }
+}
+
+fn check_parameters(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
+    let Some(name) = find(strategy, "name").and_then(Node::string) else { return };
+    let known = STRATEGIES.iter().find(|(known, _)| *known == name).map(|(_, parameter)| *parameter);
+    if known.is_none() {
+        let advice = advice(&name, STRATEGIES.map(|(name, _)| name));
+        let text =
+            format_args!("{} passes no user unless the application implements it{advice}", Quoted(&name));
+        findings.warning(RULES.unknown_value, &path.key("name"), text);
+    }
+    let (parameter, path) = (known.unwrap_or(Parameter::None), path.key("parameters"));
+    let Some(parameters) = given(strategy, "parameters") else {
+        if parameter != Parameter::None || !items(strategy, "variants").is_empty() {
+            let text = format_args!("required for this strategy, because the Node SDK throws without it");
+            findings.error(RULES.missing_key, &path, text);
+        }
+        return;
+    };
+    let (Parameter::Percentage(key) | Parameter::List(key)) = parameter else { return };
+    let is_percentage = |text: &str| text.parse::<u8>().is_ok_and(|number| number <= 100);
+    match parameters.member(key).map(Node::string) {
+        None => {
+            let text = format_args!("\"{key}\" is missing, so this strategy passes no user");
+            findings.warning(RULES.missing_key, &path.key(key), text);
+        }
+        Some(Some(text)) if matches!(parameter, Parameter::Percentage(_)) && !is_percentage(&text) => {
+            let text =
+                format_args!("{} is not a whole number from 0 to 100, so SDKs may disagree", Quoted(&text));
+            findings.warning(RULES.out_of_range, &path.key(key), text);
+        }
+        Some(_) => {}
+    }
+}
+
+/// `owner` is a strategy or a segment.
+pub(super) fn check_constraints(owner: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
+    let path = path.key("constraints");
+    for (index, constraint) in findings.until_cancelled(items(owner, "constraints")).enumerate() {
+        let (path, constraint) = (path.index(index), constraint.members());
+        for key in ["caseInsensitive", "inverted"] {
+            if find(&constraint, key).is_some_and(|value| value.kind() == Kind::Null) {
+                findings.error(RULES.wrong_type, &path.key(key), format_args!("must be a boolean, is null"));
+            }
+        }
+        let Some(operator) = find(&constraint, "operator").and_then(Node::string) else { continue };
+        if OPERATORS_WITH_VALUES.contains(&&*operator) {
+            if given(&constraint, "values").is_none() {
+                let text = format_args!("required for {operator}, because the Node SDK throws without it");
+                findings.error(RULES.missing_key, &path.key("values"), text);
+            }
+        } else if !OPERATORS_WITH_VALUE.contains(&&*operator) {
+            let advice = advice(&operator, OPERATORS_WITH_VALUES.into_iter().chain(OPERATORS_WITH_VALUE));
+            let text =
+                format_args!("{} is unknown, so no user meets this constraint{advice}", Quoted(&operator));
+            findings.warning(RULES.unknown_value, &path.key("operator"), text);
+        } else if given(&constraint, "value").is_none() {
+            let text = format_args!("{operator} compares with \"value\", which is missing");
+            findings.warning(RULES.missing_key, &path.key("value"), text);
+        }
+    }
+}
+
+/// A member that is not null.
+fn given<'a>(members: &Members<'a>, key: &str) -> Option<Node<'a>> {
+    find(members, key).filter(|value| value.kind() != Kind::Null)
+}
+
+fn advice(written: &str, names: impl IntoIterator<Item = &'static str>) -> String {
+    meant(written, names).map(|name| format!(": write \"{name}\"")).unwrap_or_default()
+}

@@ -110,6 +110,10 @@ reference:
 cdn BINARY="target/release/meridian":
     node/tests/cdn/run.sh {{BINARY}}
 
+# A node behind HAProxy and nginx. Needs Debian's haproxy, nginx and libnginx-mod-stream, else SKIPPED.
+balancers BINARY="target/release/meridian":
+    node/tests/balancers/run.sh {{BINARY}}
+
 # Fuzz each parser, starting from the seeds of the tests. Needs a nightly compiler and cargo-fuzz.
 fuzz SECONDS="10" *TARGETS:
     chaos/fuzz/run.sh {{SECONDS}} {{TARGETS}}

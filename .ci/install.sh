@@ -18,7 +18,7 @@ else
 fi
 
 # One call, because apt-get and dpkg lock what they change.
-packages=(curl e2fsprogs iproute2 jq libfaketime man-db nftables nginx prometheus python3 strace systemd-container)
+packages=(curl e2fsprogs haproxy iproute2 jq libfaketime libnginx-mod-stream man-db nftables nginx prometheus python3 strace systemd-container)
 # GitHub's runners have a browser, and Ubuntu has no package of this name.
 command -v chromium >/dev/null || packages+=(chromium)
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
@@ -29,4 +29,4 @@ export DEBIAN_FRONTEND=noninteractive
 said=$({ apt-get update --quiet && apt-get install --quiet --yes --no-install-recommends "${packages[@]}"; } 2>&1) ||
     echo "SKIPPED installing ${packages[*]}: ${said##*$'\n'}"
 # Their packages start them, and the tests start their own.
-for service in nginx prometheus; do service "$service" stop >/dev/null 2>&1 || true; done
+for service in haproxy nginx prometheus; do service "$service" stop >/dev/null 2>&1 || true; done

@@ -42,7 +42,7 @@ pub(crate) use joining::token_in;
 pub use joining::{Advertise, Join, Role};
 pub use limits::Limits;
 pub use meridian_client::Secret;
-pub use network::{IpFilter, Network};
+pub use network::{ForwardedHeader, IpFilter, Network};
 use parse::TokenHash;
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};

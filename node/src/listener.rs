@@ -4,14 +4,15 @@
 //!
 //! | check | limit | on failure |
 //! |---|---|---|
-//! | network filter | allowed and denied networks | closed |
+//! | PROXY header | required from named proxies, refused from others | closed |
+//! | network filter | allowed and denied networks | closed; 403 behind an HTTP proxy |
 //! | connections of its address | `limits.connections_per_peer` | closed |
 //! | all connections | `limits.connections`, file descriptors | waits in the kernel's queue |
 //! | TLS handshake | timeout, concurrent handshakes | closed |
 //! | first request | timeout, header size | closed |
 //! | further requests | concurrent streams, resets, control frames, header size | closed |
 //! | responses | minimum throughput | stream reset; closed if it was the last stream |
-//! | next request | node in service, connection age | client is told to reconnect |
+//! | next request | node in service, connection age, idle timeout | client is told to reconnect |
 //!
 //! A client can neither stop a listener nor fill the memory, and a misbehaving client loses only its own
 //! connection. Rejections are counted by [`Reason`] and logged as one summary every few seconds.
@@ -31,35 +32,42 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{BoxError, ServiceExt as _};
 
-use crate::config::IpFilter;
+use crate::config::{ForwardedHeader, IpFilter};
 use crate::lifecycle::ServingState;
 use crate::tls::ServerTls;
 
 mod bind;
 mod connection;
 mod connection_limits;
+mod forwarded;
 mod metrics;
+mod proxy_protocol;
 mod request;
 mod socket;
+mod supervision;
 
 pub(crate) use bind::bind;
 pub use connection_limits::ConnectionLimits;
 pub use metrics::{Counts, Metrics, Reason};
 
+use connection_limits::PeerPermit;
 use metrics::Summary;
 
 #[derive(Clone)]
 pub struct Options {
     pub protocol: Protocol,
     pub ip_filter: IpFilter,
+    pub forwarded_header: ForwardedHeader,
     /// Listeners that share these limits are limited together.
     pub places: ConnectionLimits,
     /// `None` for plaintext.
     pub tls: Option<ServerTls>,
-    /// Includes the wait for a handshake permit.
+    /// Includes the wait for a handshake permit. A PROXY header has the same time before that.
     pub handshake_timeout: Duration,
-    /// Time from the handshake or the last response to the end of the next header. Also the grace for a body.
+    /// Time from the handshake to the end of the first header. Also the grace for a body.
     pub header_timeout: Duration,
+    /// Time from an HTTP/1 response to the end of the next header.
+    pub idle_timeout: Duration,
     /// Minimum throughput of request and response bodies.
     pub floor: MinThroughput,
     /// A node that is not ready closes connections after a response, because clients pick a node per
@@ -85,9 +93,12 @@ pub struct Protocol {
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The client, or a proxy in front of it. IPv4 is never mapped into IPv6.
+    /// The client, also behind a named proxy. The port is 0 if the proxy gives none. IPv4 is never mapped
+    /// into IPv6.
     pub address: SocketAddr,
-    /// Whether it presented a trusted client certificate.
+    /// Whether the connection comes from this machine. A proxy's header has no say in that.
+    pub is_local: bool,
+    /// Whether the connection has a trusted client certificate.
     pub certified: bool,
 }
 
@@ -99,6 +110,9 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static> Requ
 pub trait Handler: Clone + Send + Sync + 'static {
     type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static;
 
+    /// For a request that the listener refuses by itself.
+    fn empty_body() -> Self::Body;
+
     fn handle<B: RequestBody>(
         &self,
         from: Origin,
@@ -109,6 +123,10 @@ pub trait Handler: Clone + Send + Sync + 'static {
 /// Handlers find the [`Origin`] in the extensions of the request.
 impl Handler for Router {
     type Body = axum::body::Body;
+
+    fn empty_body() -> Self::Body {
+        axum::body::Body::empty()
+    }
 
     fn handle<B: RequestBody>(
         &self,
@@ -173,13 +191,17 @@ async fn accept<S: Handler>(
             }
         };
         // These checks precede any wait, so that rejected clients do not delay others.
-        if !ip_filter.admits(address.ip()) {
-            counts.rejected(Reason::Denied);
-            continue;
-        }
-        let Some(peer_permit) = places.admit_peer(address.ip()) else {
-            counts.rejected(Reason::Peer);
-            continue;
+        let has_header = ip_filter.sends_proxy_header(address.ip());
+        let admitted = match has_header {
+            true => places.admit_proxy(address.ip()).ok_or(Reason::Peer),
+            false => admit(&context.options, address.ip()),
+        };
+        let peer_permit = match admitted {
+            Ok(peer_permit) => peer_permit,
+            Err(reason) => {
+                counts.rejected_from(reason, address.ip());
+                continue;
+            }
         };
         let slot = match peer_permit.try_slot() {
             Ok(slot) => slot,
@@ -189,7 +211,18 @@ async fn accept<S: Handler>(
                 peer_permit.slot().await
             }
         };
-        connections.spawn(context.clone().serve(socket, address, slot));
+        connections.spawn(context.clone().serve(socket, address, has_header, slot));
+    }
+}
+
+/// Checks the other end of a connection. An HTTP proxy passes, because each of its requests is checked.
+fn admit(options: &Options, address: IpAddr) -> Result<PeerPermit, Reason> {
+    if options.ip_filter.forwards(address) {
+        options.places.admit_proxy(address).ok_or(Reason::Peer)
+    } else if options.ip_filter.admits(address) {
+        options.places.admit_peer(address).ok_or(Reason::Peer)
+    } else {
+        Err(Reason::Denied)
     }
 }
 

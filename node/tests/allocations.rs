@@ -41,7 +41,7 @@ use node::{KEY, Node};
 const MIN_SAVED: u64 = 12;
 
 const FROM: Origin =
-    Origin { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1), certified: false };
+    Origin { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1), is_local: true, certified: false };
 
 /// Returns a fixed response.
 struct Bare(GetConfigResponse);

@@ -26,7 +26,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
         routes(&http::bundle::routes()),
         routes(&crate::protocols::http_routes()),
         routes(&http::events::routes()),
-        routes(&http::health::routes()),
+        routes(&http::health::public_routes()),
     ];
     // The console's other routes are private to its page.
     let console = routes(&http::console::routes()).into_iter().filter(|route| route.ends_with("/console/"));

@@ -1,4 +1,4 @@
-//! The `[network]` table: the addresses that may connect to each listener, and connection timeouts.
+//! The `[network]` table: the addresses that may connect to each listener, its proxies, and connection timeouts.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::parse::ListItem;
+use super::parse::{ListItem, Word};
 use super::reader::Table;
 
 #[derive(Clone, Debug)]
@@ -20,44 +20,103 @@ pub struct Network {
     pub sdk_grpc: IpFilter,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
-    /// From the handshake or the last response to the end of the next header. Also the grace for a request
-    /// body.
+    /// From the handshake to the end of the first header. Also the grace for a request body.
     pub header_timeout: Duration,
+    /// From an HTTP/1 response to the end of the next header.
+    pub idle_timeout: Duration,
+    pub forwarded_header: ForwardedHeader,
 }
 
-/// The addresses that may connect to a listener. The default allows all. Clones share their lists, so that a
-/// reload reaches the listener.
+/// The header in which HTTP proxies name the client. The node reads only one, because a proxy passes the
+/// other one on as the client wrote it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ForwardedHeader {
+    XForwardedFor,
+    Forwarded,
+}
+
+impl Word for ForwardedHeader {
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("x-forwarded-for", Self::XForwardedFor), ("forwarded", Self::Forwarded)];
+    const PROBLEM: &'static str = "is not a header that names clients: write x-forwarded-for or forwarded";
+}
+
+/// The clients that a listener serves, and the proxies that may name them. The default allows all clients and
+/// believes no proxy. Clones share their lists, so that a reload reaches the listener.
 #[derive(Clone, Debug, Default)]
 pub struct IpFilter(Arc<ArcSwap<Lists>>);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Lists {
     allow: Vec<IpNet>,
     deny: Vec<IpNet>,
+    proxy_protocol_from: Vec<IpNet>,
+    forwarded_from: Vec<IpNet>,
 }
 
 impl IpFilter {
     /// An empty `allow` allows all addresses. `deny` overrides it.
     pub fn new(allow: Vec<IpNet>, deny: Vec<IpNet>) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(Lists { allow, deny })))
+        Self(Arc::new(ArcSwap::from_pointee(Lists { allow, deny, ..Lists::default() })))
+    }
+
+    /// The lists are separate, because a proxy of one kind passes on what a client forges for the other.
+    #[must_use]
+    pub fn with_proxies(self, proxy_protocol_from: Vec<IpNet>, forwarded_from: Vec<IpNet>) -> Self {
+        let lists = Lists { proxy_protocol_from, forwarded_from, ..Lists::clone(&self.0.load()) };
+        self.0.store(Arc::new(lists));
+        self
     }
 
     /// Treats an IPv4-mapped IPv6 address as IPv4.
     pub fn admits(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        let holds = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&address));
         let lists = self.0.load();
-        !holds(&lists.deny) && (lists.allow.is_empty() || holds(&lists.allow))
+        !holds(&lists.deny, address) && (lists.allow.is_empty() || holds(&lists.allow, address))
     }
+
+    /// Whether connections from this address begin with a PROXY header.
+    pub fn sends_proxy_header(&self, address: IpAddr) -> bool {
+        holds(&self.0.load().proxy_protocol_from, address)
+    }
+
+    /// Whether requests from this address name their client in the [`ForwardedHeader`].
+    pub fn forwards(&self, address: IpAddr) -> bool {
+        holds(&self.0.load().forwarded_from, address)
+    }
+
+    fn read(table: &mut Table<'_>) -> Self {
+        Self::new(table.or("allow", Vec::new()), table.or("deny", Vec::new()))
+    }
+
+    fn read_with_proxies(mut table: Table<'_>) -> Self {
+        let ip_filter = Self::read(&mut table);
+        let mut proxies = |key| {
+            let networks: Vec<IpNet> = table.or(key, Vec::new());
+            if networks.iter().any(|network| network.prefix_len() == 0) {
+                table.refuse(key, "lets every client choose its own address: list only the proxies");
+            }
+            networks
+        };
+        ip_filter.with_proxies(proxies("proxy_protocol_from"), proxies("forwarded_from"))
+    }
+}
+
+fn holds(networks: &[IpNet], address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    networks.iter().any(|network| network.contains(&address))
 }
 
 /// Less would cut off distant clients. More would let silent clients hold connection slots.
 const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 
+/// Longer than balancers keep an idle connection, which is up to 600 s by default. A request fails if the
+/// node closes the connection while the balancer sends on it.
+const IDLE_TIMEOUT_MS: u64 = 620_000;
+
 impl Network {
     /// Applies the lists of a new configuration. Open connections stay.
     pub(crate) fn reload(&self, new: &Self) {
-        let Self { grpc, peer, http, admin, sdk_grpc, handshake_timeout: _, header_timeout: _ } = new;
+        let Self { grpc, peer, http, admin, sdk_grpc, .. } = new;
         for (own, new) in [
             (&self.grpc, grpc),
             (&self.peer, peer),
@@ -71,18 +130,18 @@ impl Network {
 
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("network");
-        let mut ip_filter = |key| {
-            let mut table = table.table(key);
-            IpFilter::new(table.or("allow", Vec::new()), table.or("deny", Vec::new()))
-        };
+        let grpc = IpFilter::read_with_proxies(table.table("grpc"));
+        let peer = IpFilter::read(&mut table.table("peer"));
         Self {
-            grpc: ip_filter("grpc"),
-            peer: ip_filter("peer"),
-            http: ip_filter("http"),
-            admin: ip_filter("admin"),
-            sdk_grpc: ip_filter("sdk_grpc"),
+            grpc,
+            peer,
+            http: IpFilter::read_with_proxies(table.table("http")),
+            admin: IpFilter::read_with_proxies(table.table("admin")),
+            sdk_grpc: IpFilter::read_with_proxies(table.table("sdk_grpc")),
+            forwarded_header: table.or("forwarded_header", ForwardedHeader::XForwardedFor),
             handshake_timeout: table.ms("handshake_timeout_ms", 10_000, TIMEOUT_MS),
             header_timeout: table.ms("header_timeout_ms", 20_000, TIMEOUT_MS),
+            idle_timeout: table.ms("idle_timeout_ms", IDLE_TIMEOUT_MS, 100..=86_400_000),
         }
     }
 }

@@ -82,7 +82,7 @@ impl Console {
     fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
         let is_required =
             self.0.tls.tls.as_ref().is_some_and(|tls| matches!(tls.clients, Clients::Required(_)));
-        if is_required && !auth::origin(extensions).is_some_and(|from| from.ip().is_loopback()) {
+        if is_required && !extensions.get().is_some_and(|from: &crate::listener::Origin| from.is_local) {
             return Err(Status::permission_denied(
                 "this node requires client certificates, which its admin port does not check: use a tunnel or a proxy on the node's machine",
             ));

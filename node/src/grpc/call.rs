@@ -56,6 +56,10 @@ pub(super) type ResponseFuture =
 impl listener::Handler for Calls {
     type Body = EitherBody<ResponseBody, tonic::body::Body>;
 
+    fn empty_body() -> Self::Body {
+        EitherBody::Right(tonic::body::Body::empty())
+    }
+
     fn handle<B: RequestBody>(
         &self,
         from: Origin,

@@ -1,7 +1,7 @@
-//! `GET /healthz`: whether a client that can choose another region should come here.
+//! `GET /healthz` tells whether a client that can choose another region should come here. `GET /readyz` tells
+//! whether a balancer within the region should send clients here.
 //!
-//! The public listener serves it without a credential, so that a health check outside the region can ask. The
-//! response therefore gives no details.
+//! The public listener serves both without a credential, so the responses give no details.
 
 use axum::Router;
 use axum::extract::State;
@@ -14,6 +14,19 @@ use crate::lifecycle::Health;
 
 pub(crate) fn routes() -> Router<Health> {
     Router::new().route("/healthz", get(check).fallback(super::only_get))
+}
+
+/// The admin listener has its own `/readyz`, which gives the reason.
+pub(crate) fn public_routes() -> Router<Health> {
+    routes().route("/readyz", get(readiness).fallback(super::only_get))
+}
+
+async fn readiness(State(health): State<Health>) -> impl IntoResponse {
+    let (status, text) = match health.ready() {
+        Ok(()) => (StatusCode::OK, "ok\n"),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+    };
+    (status, [(CACHE_CONTROL, "no-store")], text)
 }
 
 async fn check(State(health): State<Health>) -> impl IntoResponse {

@@ -1,14 +1,13 @@
 //! The task of one connection. It runs TLS, HTTP and all HTTP/2 streams of the connection.
 
 use std::error::Error;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Duration;
 use std::{io, mem};
 
 use futures::stream::FuturesUnordered;
@@ -22,15 +21,17 @@ use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::coop::{cooperative, has_budget_remaining};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::connection_limits::Slot;
 use super::metrics::Reason;
+use super::proxy_protocol::{self, HeaderError};
 use super::request::{ConnectionState, handle};
 use super::socket::{CoalescingWriter, GuardedSocket, SocketGuard};
-use super::{Handler, Options, Origin, Protocol};
+use super::supervision::{WhenWoken, first_request_timeout, supervise};
+use super::{Handler, Options, Origin, Protocol, admit, canonical};
 
 /// Shared by all connections of a listener.
 pub(super) struct ConnectionContext<S> {
@@ -48,31 +49,64 @@ const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// Unread bytes per connection. A publish of 4 MB takes a second or two at a round trip of 80 ms.
 const RECEIVE_WINDOW_BYTES: u32 = 256 << 10;
 
-/// Limits requests that are reset before the server sees them (HTTP/2 rapid reset).
-const MAX_PENDING_RESETS: usize = 20;
-
-/// Limits resets that a client causes by protocol errors.
-const MAX_ERROR_RESETS: usize = 128;
-
-/// Time for a client without any request to receive the GOAWAY.
-const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The least limit of resets, as on the peer port. A client resets each call that times out while the node
+/// stalls, and may open another in its place.
+const MIN_RESETS: usize = 1_024;
 
 impl<S: Handler> ConnectionContext<S> {
-    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, address: SocketAddr, slot: Slot) {
+    pub(super) async fn serve(
+        self: Arc<Self>,
+        mut socket: TcpStream,
+        address: SocketAddr,
+        has_proxy_header: bool,
+        mut slot: Slot,
+    ) {
         let _open = self.options.counts.opened();
-        if let Err(reason) = self.handshake(socket, address, &slot).await {
-            self.options.counts.rejected(reason);
+        let mut origin = Origin { address, is_local: address.ip().is_loopback(), certified: false };
+        let served = async {
+            if has_proxy_header && !self.find_client(&mut socket, &mut origin.address, &mut slot).await? {
+                return Ok(());
+            }
+            // Fails only on a broken socket, whose connection ends anyway.
+            let _ = socket.set_nodelay(true);
+            let (socket, guard) = GuardedSocket::new(socket);
+            let served = self.handshake(socket, origin, guard.clone(), &slot).await;
+            if guard.has_seen_proxy_header() { Err(Reason::ProxyUnknown) } else { served }
+        };
+        if let Err(reason) = served.await {
+            self.options.counts.rejected_from(reason, origin.address.ip());
         }
     }
 
-    async fn handshake(&self, socket: TcpStream, address: SocketAddr, slot: &Slot) -> Result<(), Reason> {
-        // Fails only on a broken socket, whose connection ends anyway.
-        let _ = socket.set_nodelay(true);
-        let (socket, guard) = GuardedSocket::new(socket);
+    /// Reads the PROXY header, and checks its client as if that had connected. Returns whether the connection
+    /// goes on.
+    async fn find_client(
+        &self,
+        socket: &mut TcpStream,
+        address: &mut SocketAddr,
+        slot: &mut Slot,
+    ) -> Result<bool, Reason> {
+        let header = timeout(self.options.handshake_timeout, proxy_protocol::read(socket));
+        match self.stopping.run_until_cancelled(header).await {
+            None | Some(Ok(Err(HeaderError::Closed))) => return Ok(false),
+            Some(Err(_) | Ok(Err(HeaderError::Invalid))) => return Err(Reason::ProxyHeader),
+            Some(Ok(Ok(client))) => *address = client.map_or(*address, canonical),
+        }
+        slot.reassign(admit(&self.options, address.ip())?);
+        Ok(true)
+    }
+
+    async fn handshake(
+        &self,
+        socket: GuardedSocket<TcpStream>,
+        origin: Origin,
+        guard: SocketGuard,
+        slot: &Slot,
+    ) -> Result<(), Reason> {
         let Some(tls) = &self.options.tls else {
-            return self.serve_http(socket, Origin { address, certified: false }, guard).await;
+            return self.serve_http(socket, origin, guard, slot).await;
         };
-        let handshake = tokio::time::timeout(self.options.handshake_timeout, async {
+        let handshake = timeout(self.options.handshake_timeout, async {
             let _permit = slot.handshake().await;
             TlsAcceptor::from(tls.current()).accept(socket).await
         });
@@ -84,24 +118,30 @@ impl<S: Handler> ConnectionContext<S> {
         })?;
         self.options.counts.handshake_completed();
         let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-        self.serve_http(stream, Origin { address, certified }, guard).await
+        self.serve_http(stream, Origin { certified, ..origin }, guard, slot).await
     }
 
-    async fn serve_http<T>(&self, stream: T, origin: Origin, guard: SocketGuard) -> Result<(), Reason>
+    async fn serve_http<T>(
+        &self,
+        stream: T,
+        origin: Origin,
+        guard: SocketGuard,
+        slot: &Slot,
+    ) -> Result<(), Reason>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let Options { protocol, header_timeout, floor, .. } = &self.options;
+        let Options { protocol, floor, .. } = &self.options;
         let began = Instant::now();
         let state = Arc::new(ConnectionState::new(&self.options, origin, guard));
         let answering = state.clone();
         let service = service_fn(|request| handle(answering.clone(), &self.service, request));
-        let builder = builder(protocol, *header_timeout, InlineExecutor(state.clone()));
+        let builder = builder(protocol, InlineExecutor(state.clone()));
         let stream = CoalescingWriter::new(stream);
         let connection = builder.serve_connection(TokioIo::new(stream.clone()), service);
         let mut connection = pin!(floor.watch(connection));
-        // `FuturesUnordered` polls the supervision only when it was woken, not on each request.
-        let mut supervision = FuturesUnordered::from_iter([self.supervise(&state)]);
+        let supervision = pin!(supervise(self, &state, slot));
+        let mut supervision = WhenWoken::new(supervision);
         let (mut turns, mut waiting, mut is_last_round) =
             (Turns::default(), PendingStreams::new(state.clone()), false);
         let mut work = |context: &mut Context<'_>| {
@@ -119,7 +159,7 @@ impl<S: Handler> ConnectionContext<S> {
                 if let Poll::Ready(Err(error)) = stream.end_turn(context) {
                     return Poll::Ready(Ok(Err(error.into())));
                 }
-                if let Poll::Ready(Some(reason)) = supervision.poll_next_unpin(context) {
+                if let Poll::Ready(reason) = supervision.poll(context) {
                     return Poll::Ready(Err(reason));
                 }
                 if !state.is_closing() || mem::replace(&mut is_last_round, true) {
@@ -132,14 +172,14 @@ impl<S: Handler> ConnectionContext<S> {
             Ok(ended) => ended,
             Err(reason) => return reason.map_or(Ok(()), Err),
         };
-        let is_late = !state.has_requests() && began.elapsed() >= *header_timeout;
+        let is_late =
+            !state.has_requests() && began.elapsed() >= first_request_timeout(&self.options, &state);
         match ended {
             Ok(()) if is_late => Err(Reason::RequestLate),
             Ok(()) => Ok(()),
             Err(error) => {
                 tracing::debug!(error, "a connection ended early");
-                let timed_out = error.downcast_ref().is_some_and(hyper::Error::is_timeout);
-                match is_late || (timed_out && !state.has_requests()) {
+                match is_late {
                     true => Err(Reason::RequestLate),
                     false if state.guard.is_flooded() || is_abuse(&*error) => Err(Reason::Protocol),
                     false => Ok(()),
@@ -147,47 +187,18 @@ impl<S: Handler> ConnectionContext<S> {
             }
         }
     }
-
-    /// Resolves when the connection must be aborted, with a reason if the client is at fault. May start a
-    /// graceful shutdown before that.
-    async fn supervise(&self, state: &ConnectionState) -> Option<Reason> {
-        let no_request = async {
-            // hyper's timeouts start only after protocol detection, and HTTP/2 has none.
-            sleep(state.header_timeout).await;
-            if !state.has_requests() {
-                state.close();
-                sleep(GOAWAY_TIMEOUT).await;
-            }
-            if state.has_requests() {
-                pending().await
-            }
-        };
-        let stopped = async {
-            self.stopping.cancelled().await;
-            state.close();
-            self.abort.cancelled().await;
-        };
-        tokio::select! {
-            () = no_request => Some(Reason::RequestLate),
-            () = stopped => None,
-            () = state.stalled() => Some(Reason::TooSlow),
-            () = state.close_when_idle() => None,
-            () = state.guard.overdue(&state.floor) => Some(Reason::TooSlow),
-        }
-    }
 }
 
-fn builder(
-    protocol: &Protocol,
-    header_timeout: Duration,
-    streams: InlineExecutor,
-) -> Builder<InlineExecutor> {
+fn builder(protocol: &Protocol, streams: InlineExecutor) -> Builder<InlineExecutor> {
     let Protocol { http1, header_bytes, streams_per_connection, ping_interval, ping_timeout } = *protocol;
+    // Limits both the streams that are reset before the node sees them (rapid reset), and the resets for
+    // protocol errors. Every open stream may meet either at once.
+    let resets = MIN_RESETS.max(streams_per_connection as usize);
     let mut builder = Builder::new(streams);
     builder
         .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(header_timeout)
+        // hyper would make a timer for each request.
+        .header_read_timeout(None)
         .max_buf_size(header_bytes as usize)
         .http2()
         .timer(TokioTimer::new())
@@ -196,8 +207,8 @@ fn builder(
         .max_header_list_size(header_bytes)
         .max_concurrent_streams(streams_per_connection)
         .max_send_buf_size(SEND_BUFFER_BYTES)
-        .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
-        .max_local_error_reset_streams(MAX_ERROR_RESETS)
+        .max_pending_accept_reset_streams(resets)
+        .max_local_error_reset_streams(resets)
         .keep_alive_interval(ping_interval)
         .keep_alive_timeout(ping_timeout);
     if http1 { builder } else { builder.http2_only() }
@@ -250,6 +261,9 @@ impl PendingStreams {
 
     /// Polls woken streams while the task has budget.
     fn poll(&mut self, context: &mut Context<'_>) {
+        if self.streams.is_empty() {
+            return;
+        }
         while has_budget_remaining() {
             if !matches!(self.streams.poll_next_unpin(context), Poll::Ready(Some(()))) {
                 return;
@@ -262,6 +276,9 @@ impl PendingStreams {
     /// Adopts the streams opened in this turn. Returns whether there are any: they need a poll to register
     /// the task's waker.
     fn take_opened(&mut self) -> bool {
+        if !self.state.is_http2() {
+            return false;
+        }
         let opened = self.state.take_opened();
         let any = !opened.is_empty();
         self.streams.extend(opened);
@@ -342,7 +359,8 @@ impl Turns {
             (shared.clone(), shared.into())
         });
         for _ in 0..MAX_ROUNDS {
-            shared.state.store(RUNNING, Ordering::Release);
+            // A swap, so that this round sees the cause of each wake-up that it absorbs.
+            shared.state.swap(RUNNING, Ordering::AcqRel);
             if let Poll::Ready(output) = work(&mut Context::from_waker(waker)) {
                 return Poll::Ready(output);
             }

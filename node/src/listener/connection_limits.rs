@@ -52,6 +52,7 @@ struct Entry {
 #[derive(Debug)]
 pub(super) struct PeerPermit {
     peer: Peer,
+    limit: usize,
     handshakes: Arc<Semaphore>,
     shared: Arc<Shared>,
 }
@@ -101,6 +102,15 @@ impl ConnectionLimits {
 
     /// `None` if the address has reached its limit, which is lower while only reserved slots are left.
     pub(super) fn admit_peer(&self, address: IpAddr) -> Option<PeerPermit> {
+        self.admit(address, self.shared.per_peer)
+    }
+
+    /// A named proxy may take all but the reserved slots, because it stands for many clients.
+    pub(super) fn admit_proxy(&self, address: IpAddr) -> Option<PeerPermit> {
+        self.admit(address, usize::MAX)
+    }
+
+    fn admit(&self, address: IpAddr, limit: usize) -> Option<PeerPermit> {
         let peer = Peer::from(address);
         let mut peers = self.shared.peers.lock();
         let entry = peers.entry(peer).or_insert_with(|| Entry {
@@ -108,18 +118,14 @@ impl ConnectionLimits {
             handshakes: Arc::new(Semaphore::new(MAX_HANDSHAKES_PER_PEER)),
         });
         let is_crowded = self.shared.all.available_permits() < self.shared.reserved;
-        let most = if is_crowded {
-            MAX_CONNECTIONS_WHEN_CROWDED.min(self.shared.per_peer)
-        } else {
-            self.shared.per_peer
-        };
+        let most = if is_crowded { MAX_CONNECTIONS_WHEN_CROWDED.min(limit) } else { limit };
         if entry.connections >= most {
             return None;
         }
         entry.connections += 1;
         let handshakes = entry.handshakes.clone();
         drop(peers);
-        Some(PeerPermit { peer, handshakes, shared: self.shared.clone() })
+        Some(PeerPermit { peer, limit, handshakes, shared: self.shared.clone() })
     }
 }
 
@@ -150,6 +156,19 @@ impl Drop for PeerPermit {
 }
 
 impl Slot {
+    /// Counts the connection for the client that its PROXY header names, instead of for the proxy.
+    pub(super) fn reassign(&mut self, client: PeerPermit) {
+        self.peer_permit = client;
+    }
+
+    /// Whether more than three quarters of all slots, or of those of this address, are taken.
+    pub(super) fn is_scarce(&self) -> bool {
+        let PeerPermit { peer, limit, shared, .. } = &self.peer_permit;
+        let of_peer = shared.peers.lock().get(peer).map_or(0, |entry| entry.connections);
+        shared.all.available_permits() < shared.count.div_ceil(4)
+            || limit - of_peer.min(*limit) < limit.div_ceil(4)
+    }
+
     /// Waits for the permit of the address first, so that one address cannot block the queue of all.
     pub(super) async fn handshake(&self) -> HandshakePermit<'_> {
         const OPEN: &str = "the semaphore is never closed";

@@ -1,8 +1,10 @@
 //! Listener metrics, and the periodic log summary of rejected connections.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -25,10 +27,14 @@ pub enum Reason {
     Protocol,
     /// The client read below the minimum throughput.
     TooSlow,
+    /// An address that is not a named proxy sent a PROXY header.
+    ProxyUnknown,
+    /// A named proxy sent no valid PROXY header.
+    ProxyHeader,
 }
 
 impl Reason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Denied,
         Self::Peer,
         Self::HandshakeFailed,
@@ -37,6 +43,8 @@ impl Reason {
         Self::BodyLate,
         Self::Protocol,
         Self::TooSlow,
+        Self::ProxyUnknown,
+        Self::ProxyHeader,
     ];
 }
 
@@ -95,6 +103,7 @@ impl Metrics {
             accepted: self.accepted.get_or_create_owned(&label),
             refused: Reason::ALL
                 .map(|reason| self.refused.get_or_create_owned(&ReasonLabels { listener, reason })),
+            last_refused: Mutex::default(),
             full: self.full.get_or_create_owned(&label),
             accept_errors: self.accept_errors.get_or_create_owned(&label),
             handshakes: self.handshakes.get_or_create_owned(&label),
@@ -113,6 +122,8 @@ struct Counters {
     accepted: Counter,
     /// In the order of [`Reason::ALL`].
     refused: [Counter; Reason::ALL.len()],
+    /// In the same order.
+    last_refused: Mutex<[Option<IpAddr>; Reason::ALL.len()]>,
     full: Counter,
     accept_errors: Counter,
     handshakes: Counter,
@@ -121,6 +132,12 @@ struct Counters {
 impl Counts {
     pub(super) fn rejected(&self, reason: Reason) {
         self.0.refused[reason as usize].inc();
+    }
+
+    /// The summary names the address.
+    pub(super) fn rejected_from(&self, reason: Reason, address: IpAddr) {
+        self.0.last_refused.lock()[reason as usize] = Some(address);
+        self.rejected(reason);
     }
 
     pub(super) fn full(&self) {
@@ -196,14 +213,21 @@ impl Summary {
             "request body timeouts",
             "protocol violations",
             "too slow readers",
+            "with a PROXY header from an address that proxy_protocol_from lacks: add it if it is your proxy",
+            "without a PROXY header from an address in proxy_protocol_from: let it send one, or remove it",
             "waited for a connection slot",
             "failed accepts",
         ];
         let now = Self::read(&self.counts);
         let logged = std::mem::replace(&mut self.logged, now);
+        let addresses = std::mem::take(&mut *self.counts.0.last_refused.lock());
+        let last = |line: usize| match addresses.get(line) {
+            Some(Some(address)) => format!(" (last from {address})"),
+            Some(None) | None => String::new(),
+        };
         let increments: Vec<String> = (0..Self::LINES)
             .filter(|line| now[*line] > logged[*line])
-            .map(|line| format!("{} {}", now[line] - logged[line], WORDS[line]))
+            .map(|line| format!("{} {}{}", now[line] - logged[line], WORDS[line], last(line)))
             .collect();
         (!increments.is_empty()).then(|| increments.join(", "))
     }
@@ -222,12 +246,12 @@ mod tests {
         }
         assert_eq!(summary.increments(), None);
         counts.rejected(Reason::TooSlow);
-        counts.rejected(Reason::Denied);
+        counts.rejected_from(Reason::Denied, IpAddr::from([192, 0, 2, 7]));
         counts.rejected(Reason::TooSlow);
         counts.accept_failed();
         assert_eq!(
             summary.increments().as_deref(),
-            Some("1 from denied networks, 2 too slow readers, 1 failed accepts")
+            Some("1 from denied networks (last from 192.0.2.7), 2 too slow readers, 1 failed accepts")
         );
         assert_eq!(summary.increments(), None);
     }

@@ -9,9 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::http::header::{CONNECTION, EXPECT};
-use axum::http::{HeaderValue, Request, Response, Version};
+use axum::http::{HeaderValue, Request, Response, StatusCode, Version};
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::{self, Either};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -23,6 +24,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tower::BoxError;
 
 use super::connection::StreamTask;
+use super::forwarded::Forwarding;
 use super::metrics::{Counts, Reason};
 use super::socket::SocketGuard;
 use super::{Handler, Options, Origin, RequestBody};
@@ -38,7 +40,17 @@ pub(super) fn handle<S: Handler>(
     let is_http2 = request.version() >= Version::HTTP_2;
     let expects_continue = request.headers().contains_key(EXPECT);
     let request = request.map(|body| DrainOnDrop::new(TimedBody::new(body, state.clone()), expects_continue));
-    let response = service.handle(state.origin, request);
+    let origin = match &state.forwarding {
+        None => Some(state.origin),
+        Some(forwarding) => forwarding.client(state.origin, request.headers()),
+    };
+    let response = match origin {
+        Some(origin) => Either::Left(service.handle(origin, request)),
+        None => {
+            state.counts.rejected(Reason::Denied);
+            Either::Right(future::lazy(|_| forbidden::<S>()))
+        }
+    };
     async move {
         let mut response = response.await;
         if !is_http2 && state.is_expired() {
@@ -50,6 +62,13 @@ pub(super) fn handle<S: Handler>(
             began: is_http2.then(Instant::now),
         }))
     }
+}
+
+/// The connection stays open, because the proxy's other clients share it.
+fn forbidden<S: Handler>() -> Response<S::Body> {
+    let mut response = Response::new(S::empty_body());
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    response
 }
 
 pub(super) struct ResponseBody<B> {
@@ -83,6 +102,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
 
 impl<B> Drop for ResponseBody<B> {
     fn drop(&mut self) {
+        self.state.is_answering.store(false, Relaxed);
         if let Some(began) = self.began {
             self.state.on_response_end(began);
         }
@@ -97,6 +117,8 @@ const MAX_IDLE_CHECKS: usize = 25;
 /// State shared by a connection and its requests.
 pub(super) struct ConnectionState {
     pub(super) origin: Origin,
+    /// Set if the origin is a named HTTP proxy.
+    pub(super) forwarding: Option<Forwarding>,
     pub(super) guard: SocketGuard,
     pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
@@ -105,6 +127,9 @@ pub(super) struct ConnectionState {
     expires_at: Instant,
     tls: Option<ServerTls>,
     requests: AtomicU64,
+    /// From a request to the end of its response. Has a meaning for HTTP/1 only.
+    is_answering: AtomicBool,
+    is_http2: AtomicBool,
     /// Requests a close at the next idle moment.
     close_requested: Notify,
     is_closing: AtomicBool,
@@ -119,6 +144,7 @@ impl ConnectionState {
     pub(super) fn new(options: &Options, origin: Origin, guard: SocketGuard) -> Self {
         Self {
             origin,
+            forwarding: Forwarding::of(options, origin),
             guard,
             floor: options.floor,
             header_timeout: options.header_timeout,
@@ -127,6 +153,8 @@ impl ConnectionState {
             expires_at: Instant::now() + meridian_ratelimit::age::draw(options.age),
             tls: options.tls.clone(),
             requests: AtomicU64::new(0),
+            is_answering: AtomicBool::new(false),
+            is_http2: AtomicBool::new(false),
             close_requested: Notify::new(),
             is_closing: AtomicBool::new(false),
             open_streams: AtomicUsize::new(0),
@@ -138,7 +166,18 @@ impl ConnectionState {
 
     pub(super) fn on_request(&self) {
         self.requests.fetch_add(1, Relaxed);
+        self.is_answering.store(true, Relaxed);
         self.guard.on_request();
+    }
+
+    /// The number of requests so far, unless an HTTP/1 response is under way.
+    pub(super) fn idle_after(&self) -> Option<u64> {
+        (!self.is_answering.load(Relaxed)).then(|| self.requests.load(Relaxed))
+    }
+
+    /// Known from the first request on.
+    pub(super) fn is_http2(&self) -> bool {
+        self.is_http2.load(Relaxed)
     }
 
     pub(super) fn has_requests(&self) -> bool {
@@ -196,6 +235,7 @@ impl ConnectionState {
     }
 
     pub(super) fn stream_opened(&self) {
+        self.is_http2.store(true, Relaxed);
         self.open_streams.fetch_add(1, Relaxed);
     }
 

@@ -8,6 +8,7 @@
 //! and sent data, which the client has to acknowledge, reduce it.
 
 use std::io::{self, IoSlice};
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,8 +19,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::proxy_protocol;
+
 /// About 60,000 pings, or four receive windows.
 const MAX_CONTROL_BYTES: u64 = 1 << 20;
+
+/// Above this count, each read is followed by a pause. HTTP/2 hands over requests only when it cannot read, so
+/// the headers of thousands of streams that a proxy opens at once would otherwise count as a flood.
+const PAUSE_BYTES: u64 = MAX_CONTROL_BYTES / 4;
 
 /// Decay per second. A client that pings once a second uses a thousandth of it.
 const CONTROL_BYTES_PER_S: u64 = 16 << 10;
@@ -36,6 +43,8 @@ const SENT_PER_CONTROL_BYTE: u64 = 64;
 pub(super) struct GuardedSocket<S> {
     socket: S,
     guard: SocketGuard,
+    is_first_read: bool,
+    must_pause: bool,
 }
 
 /// Detects a stalled reader and a flood of control frames. Cheap to clone.
@@ -56,6 +65,7 @@ struct Traffic {
     /// Sent bytes that are not yet credited.
     sent: u64,
     is_flooded: bool,
+    has_seen_proxy_header: bool,
 }
 
 impl<S> GuardedSocket<S> {
@@ -66,9 +76,10 @@ impl<S> GuardedSocket<S> {
             control_at: Instant::now(),
             sent: 0,
             is_flooded: false,
+            has_seen_proxy_header: false,
         };
         let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
-        (Self { socket, guard: guard.clone() }, guard)
+        (Self { socket, guard: guard.clone(), is_first_read: true, must_pause: false }, guard)
     }
 }
 
@@ -90,6 +101,11 @@ impl SocketGuard {
     /// Whether the client exceeded [`MAX_CONTROL_BYTES`]. Reads fail from then on.
     pub(super) fn is_flooded(&self) -> bool {
         self.traffic.lock().is_flooded
+    }
+
+    /// Whether the client began with a PROXY header. That read fails.
+    pub(super) fn has_seen_proxy_header(&self) -> bool {
+        self.traffic.lock().has_seen_proxy_header
     }
 
     /// Resolves at most half a grace period after the reader became too slow.
@@ -116,18 +132,25 @@ impl SocketGuard {
 impl Traffic {
     /// Returns whether the connection is flooded.
     fn received(&mut self, bytes: usize) -> bool {
-        let now = Instant::now();
-        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
-        let forgotten = passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000;
-        if forgotten > 0 {
-            self.control_at = now;
-        }
+        // Spares an ordinary request the clock.
+        let is_small = self.control_bytes + (bytes as u64) < CONTROL_BYTES_PER_S;
+        let forgotten = if is_small { 0 } else { self.decay() };
         let answered = self.sent / SENT_PER_CONTROL_BYTE;
         self.sent %= SENT_PER_CONTROL_BYTE;
         self.control_bytes =
             self.control_bytes.saturating_sub(forgotten.saturating_add(answered)) + bytes as u64;
         self.is_flooded |= self.control_bytes > MAX_CONTROL_BYTES;
         self.is_flooded
+    }
+
+    /// The bytes that are forgotten since the last call.
+    fn decay(&mut self) -> u64 {
+        let now = Instant::now();
+        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
+        if passed_ms > 0 {
+            self.control_at = now;
+        }
+        passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000
     }
 
     fn sent(&mut self, bytes: usize) {
@@ -151,11 +174,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let Self { socket, guard, is_first_read, must_pause } = &mut *self;
+        if mem::take(must_pause) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
-        if self.guard.traffic.lock().received(buffer.filled().len() - before) {
+        ready!(Pin::new(socket).poll_read(context, buffer))?;
+        let read = &buffer.filled()[before..];
+        let mut traffic = guard.traffic.lock();
+        traffic.has_seen_proxy_header |= mem::take(is_first_read) && proxy_protocol::is_header(read);
+        if traffic.received(read.len()) || traffic.has_seen_proxy_header {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
+        *must_pause = traffic.control_bytes > PAUSE_BYTES;
         Poll::Ready(Ok(()))
     }
 }
@@ -218,6 +250,8 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
 /// call costs more than the node's own work on a response.
 ///
+/// HTTP/1 bypasses the buffer, because hyper already sends its header and body in one call.
+///
 /// hyper and the connection task each hold a handle. The lock is never contended.
 #[derive(Debug)]
 pub(super) struct CoalescingWriter<T>(Arc<Mutex<WriteBuffer<T>>>);
@@ -230,6 +264,9 @@ struct WriteBuffer<T> {
     /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
     last_bytes: usize,
     sent: usize,
+    /// Known from the first write on.
+    is_http1: Option<bool>,
+    needs_flush: bool,
 }
 
 impl<T> Clone for CoalescingWriter<T> {
@@ -240,13 +277,20 @@ impl<T> Clone for CoalescingWriter<T> {
 
 impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
     pub(super) fn new(stream: T) -> Self {
-        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0 };
+        let inner = WriteBuffer {
+            stream,
+            buffer: Vec::new(),
+            last_bytes: 0,
+            sent: 0,
+            is_http1: None,
+            needs_flush: false,
+        };
         Self(Arc::new(Mutex::new(inner)))
     }
 
     pub(super) fn end_turn(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        if inner.buffer.is_empty() { Poll::Ready(Ok(())) } else { inner.poll_send(context) }
+        if inner.needs_flush { inner.poll_send(context) } else { Poll::Ready(Ok(())) }
     }
 }
 
@@ -261,7 +305,9 @@ impl<T: AsyncWrite + Unpin> WriteBuffer<T> {
         }
         self.last_bytes = self.buffer.len();
         (self.buffer, self.sent) = (Vec::new(), 0);
-        Pin::new(&mut self.stream).poll_flush(context)
+        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+        self.needs_flush = false;
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -288,12 +334,18 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
         let bytes = slices.iter().map(|slice| slice.len()).sum();
-        if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
+        let is_http1 =
+            *inner.is_http1.get_or_insert_with(|| slices.iter().any(|slice| slice.starts_with(b"HTTP/1")));
+        if !inner.buffer.is_empty() && inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
             ready!(inner.poll_send(context))?;
         }
-        if bytes > MAX_BUFFER_BYTES {
-            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        if is_http1 || bytes > MAX_BUFFER_BYTES {
+            let written = Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+            // A flush after a blocked write would end the backlog.
+            inner.needs_flush = written.is_ready();
+            return written;
         }
+        inner.needs_flush = true;
         if inner.buffer.is_empty() {
             inner.buffer = Vec::with_capacity(inner.last_bytes.max(bytes));
         }

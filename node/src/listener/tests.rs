@@ -15,6 +15,8 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
+mod proxies;
+
 const HEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 const GET: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
@@ -27,7 +29,11 @@ struct Served {
 }
 
 pub(super) const ORIGIN: Origin =
-    Origin { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1), certified: false };
+    Origin { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1), is_local: true, certified: false };
+
+pub(super) fn networks(text: &str) -> Vec<ipnet::IpNet> {
+    text.split_whitespace().map(|network| network.parse().unwrap()).collect()
+}
 
 pub(super) fn options() -> Options {
     Options {
@@ -37,6 +43,8 @@ pub(super) fn options() -> Options {
         tls: None,
         handshake_timeout: Duration::from_secs(10),
         header_timeout: HEADER_TIMEOUT,
+        idle_timeout: Duration::from_secs(620),
+        forwarded_header: ForwardedHeader::XForwardedFor,
         floor: MinThroughput { bytes_per_s: 16 << 10, grace: Duration::from_secs(20) },
         service: ServingState::default(),
         age: Duration::from_secs(3_600),

@@ -235,7 +235,7 @@ impl Frontend {
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))
             .layer(admission.http_layer())
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
-            .merge(http::health::routes().with_state(self.health.clone()));
+            .merge(http::health::public_routes().with_state(self.health.clone()));
         let router = http::cors::allow(&config.http.allowed_origins, router);
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
@@ -294,10 +294,12 @@ impl Frontend {
         listener::Options {
             protocol,
             ip_filter: ip_filter.clone(),
+            forwarded_header: config.network.forwarded_header,
             places,
             tls,
             handshake_timeout: config.network.handshake_timeout,
             header_timeout: config.network.header_timeout,
+            idle_timeout: config.network.idle_timeout,
             floor: config.limits.floor,
             service: self.health.service().clone(),
             age: self.admission.connection_age(),

@@ -68,6 +68,7 @@ fn need_restart<'a>(old: &'a [Setting], new: &'a [Setting]) -> BTreeSet<&'a str>
 fn is_reloaded(key: &str) -> bool {
     matches!(
         key.split(['.', '_']).collect::<Vec<_>>()[..],
-        ["network", .., "allow" | "deny"] | ["limits", "total" | "peer" | "project" | "key" | "streams", ..]
+        ["network", .., "allow" | "deny" | "from"]
+            | ["limits", "total" | "peer" | "project" | "key" | "streams", ..]
     )
 }

@@ -29,7 +29,7 @@ use tower::service_fn;
 use super::material::provider;
 use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Template, write, year};
 use super::*;
-use crate::config::{Clients, IpFilter};
+use crate::config::{Clients, ForwardedHeader, IpFilter};
 use crate::lifecycle::ServingState;
 use crate::listener::{self, ConnectionLimits};
 
@@ -258,6 +258,8 @@ async fn serve(
         tls: Some(tls),
         handshake_timeout: DEADLINE,
         header_timeout: DEADLINE,
+        idle_timeout: DEADLINE,
+        forwarded_header: ForwardedHeader::XForwardedFor,
         floor: MinThroughput { bytes_per_s: 16 << 10, grace: DEADLINE },
         service: ServingState::default(),
         age: DEADLINE,

@@ -169,12 +169,12 @@ async fn tiny_frame_flood_is_disconnected() {
 async fn rapid_reset_is_disconnected() {
     let target = Target::start(&[], DOCUMENT);
     let before = target.resident_bytes();
-    let (key, cancel) = (target.key.clone(), 8_u32.to_be_bytes());
-    let pairs = (0..100_000_u32).map(move |n| {
-        let stream = 2 * n + 1;
-        [call(stream, &key, END_STREAM), frame(RST_STREAM, 0, stream, &cancel)].concat()
+    // `GET http:///` in HPACK. All pairs come in one write, because a node that keeps up sees mere requests.
+    let pairs = (0..100_000_u32).map(|n| 2 * n + 1).flat_map(|stream| {
+        let request = frame(HEADERS, END_HEADERS | END_STREAM, stream, &[0x82, 0x86, 0x84]);
+        [request, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
     });
-    let flood = send(target.grpc(), std::iter::once(hello(65_535)).chain(pairs));
+    let flood = send(target.grpc(), [hello(65_535), pairs.collect()].into_iter());
     check(&target, "grpc", "Protocol", 1, flood).await;
     assert!(target.resident_bytes() < before + NOISE_BYTES);
 }

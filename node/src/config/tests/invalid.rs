@@ -26,6 +26,9 @@ fn config_invalid_value_is_refused_with_remedy() {
     for percent in ["100", "49.9", "-1", "NaN", "inf", "99,9", "many"] {
         refused("slo.reads_percent", percent, "must be 50 to 99.999 percent");
     }
+    refused("network.http.forwarded_from", "0.0.0.0/0", "list only the proxies");
+    refused("network.grpc.proxy_protocol_from", "::/0", "list only the proxies");
+    refused("network.forwarded_header", "x-real-ip", "write x-forwarded-for or forwarded");
     refused("slo.latency_ms", "0", "must be 1 to 60000 milliseconds");
     refused("slo.propagation_ms", "9", "must be 10 to 3600000 milliseconds");
     refused("drain.window_ms", "600001", "must be 0 to 600000 milliseconds");

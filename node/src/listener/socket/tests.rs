@@ -140,6 +140,14 @@ async fn writer_coalesces_writes_of_one_turn() {
 }
 
 #[tokio::test]
+async fn writer_does_not_copy_http1() {
+    let mut writer = CoalescingWriter::new(Recorder { max_write: 1_000, ..Recorder::default() });
+    writer.write_all(b"HTTP/1.1 200 OK").await.unwrap();
+    writer.write_all(b"more").await.unwrap();
+    assert_eq!(writer.0.lock().stream.writes, [15, 4]);
+}
+
+#[tokio::test]
 async fn writer_flushes_on_shutdown() {
     let writer = CoalescingWriter::new(Recorder { max_write: 10, ..Recorder::default() });
     let mut stream = writer.clone();

@@ -1,0 +1,115 @@
+//! Ends a connection that is silent, idle, stalled, or still open when its listener stops.
+//!
+//! A request sets no timer and does not poll this code. One timer for the connection samples its counters.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::Options;
+use super::connection::ConnectionContext;
+use super::connection_limits::Slot;
+use super::metrics::Reason;
+use super::request::ConnectionState;
+
+/// Time for a client without any request to receive the GOAWAY.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Resolves when the connection must be aborted, with a reason if the client is at fault. May start a
+/// graceful shutdown before that.
+pub(super) async fn supervise<S>(
+    context: &ConnectionContext<S>,
+    state: &ConnectionState,
+    slot: &Slot,
+) -> Option<Reason> {
+    let silent = async {
+        sleep(first_request_timeout(&context.options, state)).await;
+        if !state.has_requests() {
+            state.close();
+            sleep(GOAWAY_TIMEOUT).await;
+        }
+        if state.has_requests() {
+            close_idle_http1(&context.options, state, slot).await;
+            pending().await
+        }
+    };
+    let stopped = async {
+        context.stopping.cancelled().await;
+        state.close();
+        context.abort.cancelled().await;
+    };
+    tokio::select! {
+        () = silent => Some(Reason::RequestLate),
+        () = stopped => None,
+        () = state.stalled() => Some(Reason::TooSlow),
+        () = state.close_when_idle() => None,
+        () = state.guard.overdue(&state.floor) => Some(Reason::TooSlow),
+    }
+}
+
+/// A proxy may open a connection long before it has a request for it.
+pub(super) fn first_request_timeout(options: &Options, state: &ConnectionState) -> Duration {
+    match state.forwarding {
+        Some(_) => options.idle_timeout.max(options.header_timeout),
+        None => options.header_timeout,
+    }
+}
+
+/// Closes an HTTP/1 connection that has had no request under way for the idle timeout, or for the header
+/// timeout while slots are scarce. Returns at once for HTTP/2, whose pings find a vanished client.
+///
+/// A header that trickles in counts as idle time, because it holds no more than an idle connection does.
+async fn close_idle_http1(options: &Options, state: &ConnectionState, slot: &Slot) {
+    let interval = options.header_timeout.min(options.idle_timeout) / 2;
+    // Adds up intervals instead of reading the clock, so that a stall of the node does not count.
+    let mut idle = Duration::ZERO;
+    while !state.is_http2() {
+        let before = state.idle_after();
+        sleep(interval).await;
+        let has_rested = before.is_some() && before == state.idle_after();
+        idle = if has_rested { idle + interval } else { Duration::ZERO };
+        if idle >= options.idle_timeout || (idle >= options.header_timeout && slot.is_scarce()) {
+            return state.close();
+        }
+    }
+}
+
+/// Polls a future only after its own waker was used. All polls must come with the same waker.
+pub(super) struct WhenWoken<'a, F> {
+    future: Pin<&'a mut F>,
+    flag: Option<Arc<WakeFlag>>,
+}
+
+struct WakeFlag {
+    is_set: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for WakeFlag {
+    fn wake(self: Arc<Self>) {
+        self.is_set.store(true, Ordering::Release);
+        self.task.wake_by_ref();
+    }
+}
+
+impl<'a, F: Future> WhenWoken<'a, F> {
+    pub(super) fn new(future: Pin<&'a mut F>) -> Self {
+        Self { future, flag: None }
+    }
+
+    pub(super) fn poll(&mut self, context: &Context<'_>) -> Poll<F::Output> {
+        let flag = self.flag.get_or_insert_with(|| {
+            Arc::new(WakeFlag { is_set: AtomicBool::new(true), task: context.waker().clone() })
+        });
+        // The load spares each request the cost of the swap.
+        if !flag.is_set.load(Ordering::Relaxed) || !flag.is_set.swap(false, Ordering::AcqRel) {
+            return Poll::Pending;
+        }
+        self.future.as_mut().poll(&mut Context::from_waker(&flag.clone().into()))
+    }
+}

@@ -14,7 +14,7 @@ resource "aws_lb" "this" {
   name                             = "${var.cluster_id}-clients"
   load_balancer_type               = "network"
   subnets                          = local.balancer_subnet_ids
-  security_groups                  = [aws_security_group.balancer.id]
+  security_groups                  = concat([aws_security_group.balancer.id], aws_security_group.cdn[*].id)
   enable_cross_zone_load_balancing = var.cross_zone
   enable_deletion_protection       = !var.may_be_destroyed
   tags                             = local.tags
@@ -31,7 +31,15 @@ resource "aws_lb_target_group" "this" {
   deregistration_delay = 30
   tags                 = local.tags
 
+  # A draining node fails its checks, and the default would then reset all streams that it is ending one by one.
+  # The margin covers stalled streams and the last requests.
+  target_health_state {
+    enable_unhealthy_connection_termination = false
+    unhealthy_draining_interval             = ceil(try(var.settings.drain.window_ms, 10000) / 1000) + 20
+  }
+
   # Ready does not mean fresh: a region that is cut off goes on serving what it has.
+  # The admin port answers, because clients can use up the connections of the HTTP port.
   health_check {
     protocol            = "HTTPS"
     port                = local.ports.admin

@@ -31,6 +31,16 @@ resource "aws_security_group" "balancer" {
   tags        = local.tags
 }
 
+# A group of its own, because CloudFront's prefix list counts as 55 of the 60 rules that a group takes.
+resource "aws_security_group" "cdn" {
+  #checkov:skip=CKV2_AWS_5:It is attached to the load balancer.
+  count       = var.cdn_prefix_list_id == null ? 0 : 1
+  name        = "${var.cluster_id}-cdn"
+  description = "Load balancer: CDN"
+  vpc_id      = local.vpc_id
+  tags        = local.tags
+}
+
 resource "aws_security_group" "endpoints" {
   name        = "${var.cluster_id}-endpoints"
   description = "Services of AWS: nodes"
@@ -185,8 +195,9 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   tags              = local.tags
 }
 
+# Open beside a CDN too, because that passes no ID lists, events, long polls or streams.
 resource "aws_vpc_security_group_ingress_rule" "http_clients" {
-  for_each          = toset(var.cdn_prefix_list_id == null ? var.client_networks : [])
+  for_each          = toset(var.http_client_networks == null ? var.client_networks : var.http_client_networks)
   security_group_id = aws_security_group.balancer.id
   description       = "Clients, HTTP"
   cidr_ipv4         = each.value
@@ -198,7 +209,7 @@ resource "aws_vpc_security_group_ingress_rule" "http_clients" {
 
 resource "aws_vpc_security_group_ingress_rule" "cdn" {
   count             = var.cdn_prefix_list_id == null ? 0 : 1
-  security_group_id = aws_security_group.balancer.id
+  security_group_id = aws_security_group.cdn[0].id
   description       = "CDN"
   prefix_list_id    = var.cdn_prefix_list_id
   ip_protocol       = "tcp"

@@ -50,6 +50,11 @@ data "aws_secretsmanager_secret" "token_must_exist" {
   arn      = each.value
 }
 
+data "aws_ec2_managed_prefix_list" "cdn" {
+  count = var.trust_cdn ? 1 : 0
+  id    = var.cdn_prefix_list_id
+}
+
 data "aws_subnet" "given" {
   count = local.own_vpc ? 0 : 3
   id    = var.vpc.node_subnet_ids[count.index]

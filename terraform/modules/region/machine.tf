@@ -8,6 +8,16 @@ locals {
     "MERIDIAN_NETWORK__SDK_GRPC__${upper(list)}=${join(",", networks)}" if length(networks) > 0 && !can(var.settings.network.sdk_grpc)
   ])
 
+  # The load balancer keeps the addresses of clients, so the CDN is the only proxy. Voters do not get its addresses,
+  # because those change.
+  cdn_settings = [for list in data.aws_ec2_managed_prefix_list.cdn : {
+    network = merge(try(var.settings.network, {}), {
+      http = merge(try(var.settings.network.http, {}), {
+        forwarded_from = concat(try(var.settings.network.http.forwarded_from, []), sort(list.entries[*].cidr))
+      })
+    })
+  }]
+
   machines = merge(
     { for name, voter in local.voters : name => {
       configuration = jsonencode(module.configuration.voters[name])
@@ -15,7 +25,7 @@ locals {
       verbs         = ["logs", "start"]
     } },
     { for kind, group in local.readers : kind => {
-      configuration = jsonencode({ learner = module.configuration.learners, edge = module.configuration.edges }[kind][var.region])
+      configuration = jsonencode(merge({ learner = module.configuration.learners, edge = module.configuration.edges }[kind][var.region], one(local.cdn_settings)))
       settings      = { ROLE = kind, GROUP = group.name, OPERATOR_PORT = local.ports.operator, SDK_FILTERS = local.sdk_filters }
       verbs         = ["logs", "start", "join", "watch"]
     } },

@@ -210,10 +210,27 @@ variable "client_networks" {
   default     = ["0.0.0.0/0"]
 }
 
+variable "http_client_networks" {
+  description = "Replaces `client_networks` for the HTTP port. `[]` leaves it to the CDN, which passes no ID lists, events, long polls or streams."
+  type        = list(string)
+  default     = null
+}
+
 variable "cdn_prefix_list_id" {
-  description = "Prefix list of the CDN in this region (`com.amazonaws.global.cloudfront.origin-facing`): then config over HTTP is open to it alone."
+  description = "Prefix list of the CDN in this region (`com.amazonaws.global.cloudfront.origin-facing`): the HTTP port is then open to it too."
   type        = string
   default     = null
+}
+
+variable "trust_cdn" {
+  description = "Whether limits and address lists go by the client that the CDN names. This trusts the distributions of all AWS accounts, because they share the prefix list."
+  type        = bool
+  default     = false
+
+  validation {
+    condition     = !var.trust_cdn || var.cdn_prefix_list_id != null
+    error_message = "trust_cdn needs the addresses of the CDN: set cdn_prefix_list_id."
+  }
 }
 
 variable "operator_networks" {

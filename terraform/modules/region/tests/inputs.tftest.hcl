@@ -73,6 +73,43 @@ run "a_given_vpc_is_used_as_it_is" {
   }
 }
 
+run "a_cdn_leaves_the_http_port_open_and_names_its_clients" {
+  command = plan
+  variables {
+    cdn_prefix_list_id = "pl-1"
+    trust_cdn          = true
+    settings           = { drain = { window_ms = 90500 }, network = { http = { deny = ["203.0.113.0/24"] } } }
+  }
+  override_data {
+    target = data.aws_ec2_managed_prefix_list.cdn[0]
+    values = { entries = [{ cidr = "198.51.100.0/24", description = "" }, { cidr = "192.0.2.0/24", description = "" }] }
+  }
+  assert {
+    condition     = keys(aws_vpc_security_group_ingress_rule.http_clients) == ["0.0.0.0/0"] && length(aws_security_group.cdn) == 1
+    error_message = "clients still reach the HTTP port, for ID lists and events"
+  }
+  assert {
+    condition     = jsondecode(local.machines.learner.configuration).network.http == { deny = ["203.0.113.0/24"], forwarded_from = ["192.0.2.0/24", "198.51.100.0/24"] }
+    error_message = "learners believe the CDN, and keep their other settings"
+  }
+  assert {
+    condition     = alltrue([for group in aws_lb_target_group.this : !group.target_health_state[0].enable_unhealthy_connection_termination && group.target_health_state[0].unhealthy_draining_interval == 111])
+    error_message = "the load balancer keeps the connections of a node for the whole drain"
+  }
+}
+
+run "the_http_port_can_be_left_to_the_cdn" {
+  command = plan
+  variables {
+    cdn_prefix_list_id   = "pl-1"
+    http_client_networks = []
+  }
+  assert {
+    condition     = length(aws_vpc_security_group_ingress_rule.http_clients) == 0 && length(aws_vpc_security_group_ingress_rule.cdn) == 1 && !can(jsondecode(local.machines.learner.configuration).network)
+    error_message = "only the CDN reaches the HTTP port, and nodes do not believe it unasked"
+  }
+}
+
 run "no_pager_and_a_shared_authority_give_warnings" {
   command = plan
   variables {

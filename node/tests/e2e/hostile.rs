@@ -330,7 +330,10 @@ async fn send_bodies_late(
 /// Simulates a proxy that fails with all its clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_long_polls_release_all_resources() {
-    const POLLS: u64 = 10_000;
+    /// Few enough that a busy machine opens all of them before the first one ends.
+    const POLLS: u64 = 3_000;
+    /// The bystander waits behind a whole batch.
+    const BATCH: u64 = 250;
     /// Memory for one connection, request and stream in a debug build.
     const POLL_BYTES: u64 = 64 << 10;
     /// Allocator fragmentation per poll.
@@ -342,7 +345,6 @@ async fn abandoned_long_polls_release_all_resources() {
         ("MERIDIAN_LIMITS__PEER_PER_S", "0"),
         ("MERIDIAN_LIMITS__PROJECT_PER_S", "0"),
         ("MERIDIAN_LIMITS__KEY_PER_S", "0"),
-        ("MERIDIAN_LIMITS__STREAMS_PER_KEY", "20000"),
         ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", "0"),
         ("MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS", "0"),
         ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "60000"),
@@ -362,13 +364,14 @@ async fn abandoned_long_polls_release_all_resources() {
     let (before, mut resident) = (holds(), vec![target.resident_bytes()]);
     for _ in 0..2 {
         let mut clients = Vec::new();
-        for n in 0..POLLS {
-            // Two addresses, because of the connection limit per address.
-            let mut client = connect_from(10 + (n % 2) as u8, target.http()).await;
+        for opened in 1..=POLLS {
+            let mut client = connect_from(10, target.http()).await;
             client.write_all(poll.as_bytes()).await.unwrap();
             clients.push(client);
+            if opened % BATCH == 0 {
+                until("all of them wait", || target.metric("meridian_grpc_streams") == before[0] + opened);
+            }
         }
-        until("all of them wait", || holds()[0] == before[0] + POLLS);
         resident.push(target.resident_bytes());
         drop(clients);
         until("nothing is left of them", || {

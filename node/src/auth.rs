@@ -40,6 +40,7 @@ pub struct Auth {
     last_use: LastUse,
     /// An agent knows one key, so it cannot tell whether the cluster knows another.
     is_agent: bool,
+    hides_names: bool,
 }
 
 /// A valid credential.
@@ -102,12 +103,22 @@ impl Auth {
             denials,
             last_use,
             is_agent: false,
+            hides_names: false,
         }
     }
 
     /// Lets visitors of the console read the whole cluster without a token.
     pub fn with_anonymous_console(self) -> Self {
         Self { anonymous: Some(Operator::anonymous()), ..self }
+    }
+
+    pub(crate) fn hiding_names(self, hides_names: bool) -> Self {
+        Self { hides_names, ..self }
+    }
+
+    /// Whether the configuration keeps the names of projects and upstreams from clients without a token.
+    pub(crate) fn hides_names(&self) -> bool {
+        self.hides_names
     }
 
     pub(crate) fn of_agent(self) -> Self {

@@ -70,6 +70,8 @@ pub struct Config {
     pub operator_token_hashes: Vec<[u8; 32]>,
     /// Whether the console needs no token. Allowed only with a loopback admin listener.
     pub console_is_open: bool,
+    /// Whether project names on the admin listener, and an edge's upstream, need an operator token.
+    pub hides_names: bool,
     pub timing: Timing,
     pub max_state_version: u32,
     pub log: Log,
@@ -190,7 +192,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         [table.find("grpc"), table.find("peer")]
     };
     let join = Join::read(&mut root, directory);
-    let operator_token_hashes = read_auth(&mut root);
+    let AuthTable { operator_token_hashes, hides_names } = read_auth(&mut root);
     let console_is_open = root.table("console").or("open", false);
     let timing = read_timing(&mut root);
     let newest = meridian_proto::formats::STATE.into();
@@ -250,6 +252,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         listen,
         operator_token_hashes,
         console_is_open,
+        hides_names,
         timing,
         max_state_version,
         log,
@@ -286,9 +289,16 @@ impl Listen {
     }
 }
 
-fn read_auth(root: &mut Table<'_>) -> Vec<[u8; 32]> {
-    let hashes = root.table("auth").or("operator_token_sha256", Vec::<TokenHash>::new());
-    hashes.into_iter().map(|hash| hash.0).collect()
+struct AuthTable {
+    operator_token_hashes: Vec<[u8; 32]>,
+    hides_names: bool,
+}
+
+fn read_auth(root: &mut Table<'_>) -> AuthTable {
+    let mut table = root.table("auth");
+    let hashes = table.or("operator_token_sha256", Vec::<TokenHash>::new());
+    let operator_token_hashes = hashes.into_iter().map(|hash| hash.0).collect();
+    AuthTable { operator_token_hashes, hides_names: table.or("hide_names", false) }
 }
 
 fn read_bundle(root: &mut Table<'_>, directory: &Path) -> Option<PathBuf> {

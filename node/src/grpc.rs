@@ -169,8 +169,8 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
                 .add_service(InterceptedService::new(bodies.guard(growing), interceptor))
         }
         Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
-            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed)),
+            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone(), access.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed, access.clone())),
     };
 
     Ok(Calls(Arc::new(call::CallContext {

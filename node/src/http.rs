@@ -26,6 +26,7 @@ pub mod events;
 mod gateway;
 pub mod health;
 mod metrics;
+pub mod names;
 pub mod negotiation;
 mod no_content;
 pub(crate) mod objects;

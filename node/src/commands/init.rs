@@ -225,6 +225,7 @@ impl Cluster {
             join_token: self.join_token.clone(),
             // Relative paths, so that the directory can be copied anywhere.
             tls: (!no_tls).then(|| (NodeFiles::within(Path::new("")), *client_certificates)),
+            hides_names: true,
             extra_tables: profile.iter().map(|name| format!("\n[raft]\nprofile = \"{name}\"\n")).collect(),
         }
     }

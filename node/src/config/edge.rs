@@ -41,7 +41,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     let data_dir = root.required("data_dir");
     let serving = read_serving(&mut root, directory);
     let upstream = read_upstream(&mut root, directory);
-    let operator_token_hashes = read_auth(&mut root);
+    let super::AuthTable { operator_token_hashes, hides_names } = read_auth(&mut root);
     let event_sink = EventSink::read(&mut root);
     let bundle_key_file = read_bundle(&mut root, directory);
     drop(root);
@@ -60,6 +60,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
         zone,
         data_dir: data_dir?,
         operator_token_hashes,
+        hides_names,
         event_sink,
         bundle_key_file,
         ..serving
@@ -74,6 +75,7 @@ pub(super) fn read_serving(root: &mut Table<'_>, directory: &Path) -> Config {
     let (counts_requests, metrics_push) = MetricsPush::read(root);
     Config {
         insecure: root.or("insecure", false),
+        hides_names: false,
         tls: Tls::read(root, directory),
         listen: read_listen(root),
         freshness: Freshness::read(root),

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::http::{Request, Response};
@@ -13,10 +14,12 @@ use tonic::server::NamedService;
 use tower::Service;
 
 use super::{reason, status};
+use crate::auth::bearer;
+use crate::reads::access::Access;
 
 /// For this major version of the admin contract.
 #[derive(Clone)]
-pub(super) struct EdgeAdminStub<const VERSION: u8>(pub(super) Witness);
+pub(super) struct EdgeAdminStub<const VERSION: u8>(pub(super) Witness, pub(super) Arc<Access>);
 
 impl NamedService for EdgeAdminStub<1> {
     const NAME: &'static str = admin::admin_service_server::SERVICE_NAME;
@@ -35,8 +38,11 @@ impl<B, const VERSION: u8> Service<Request<B>> for EdgeAdminStub<VERSION> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, _: Request<B>) -> Self::Future {
-        let such_as = self.0.endpoint().map(|endpoint| format!(", such as {endpoint}")).unwrap_or_default();
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let Self(upstream, access) = self;
+        let is_operator = bearer(request.headers()).and_then(|token| access.auth.identify(token)).is_some();
+        let endpoint = upstream.endpoint().filter(|_| is_operator || !access.auth.hides_names());
+        let such_as = endpoint.map(|endpoint| format!(", such as {endpoint}")).unwrap_or_default();
         let text =
             format!("this is an edge or an agent, which serves only reads: ask a cluster member{such_as}");
         ready(Ok(status::because(Code::FailedPrecondition, reason::EDGE, text).into_http()))

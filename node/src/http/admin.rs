@@ -17,6 +17,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::names::Names;
 use super::{console, health, objects, rollout, runbooks};
 use crate::lifecycle::{Health, HealthError};
 use crate::listener;
@@ -42,6 +43,7 @@ const INDEX: &str = "/console/ a page about the cluster, for people\n\
 pub(crate) struct Node {
     health: Health,
     metrics: Arc<Metrics>,
+    names: Names,
     /// The serving runtime. Peer connections live there and must not move to this thread.
     runtime: runtime::Handle,
 }
@@ -59,12 +61,13 @@ pub fn spawn(
     listener: platform::Bound,
     health: Health,
     metrics: Arc<Metrics>,
+    names: Names,
     console: console::Source,
     options: listener::Options,
     stopping: CancellationToken,
 ) -> Result<impl Future<Output = Result<(), Error>> + Send + 'static, io::Error> {
     let (ended, end) = oneshot::channel();
-    let node = Node { health, metrics, runtime: runtime::Handle::current() };
+    let node = Node { health, metrics, names, runtime: runtime::Handle::current() };
     platform::spawn_apart("admin", async move {
         let served = async {
             let listener = platform::adopt(listener)?;
@@ -89,9 +92,9 @@ pub(crate) fn routes() -> Router<Node> {
         .route("/freshz", get(|State(node): State<Node>| async move { freshness(&node.health) }))
         .route(
             "/metrics",
-            get(|State(node): State<Node>, headers: HeaderMap| async move { page(&node.metrics, &headers) }),
+            get(|State(node): State<Node>, headers: HeaderMap| async move { page(&node, &headers) }),
         )
-        .route("/slo", get(|State(node): State<Node>| levels(node)))
+        .route("/slo", get(levels))
         .route("/runbooks/{page}", get(runbooks::page))
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
 }
@@ -133,12 +136,12 @@ fn freshness(health: &Health) -> impl IntoResponse + use<> {
     (if fresh { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(shown))
 }
 
-fn page(metrics: &Metrics, headers: &HeaderMap) -> impl IntoResponse + use<> {
+fn page(node: &Node, headers: &HeaderMap) -> impl IntoResponse + use<> {
     let format = Format::of(headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()));
-    ([(CONTENT_TYPE, format.content_type())], metrics.text(format))
+    ([(CONTENT_TYPE, format.content_type())], node.names.viewer(headers).metrics(&node.metrics.text(format)))
 }
 
-async fn levels(node: Node) -> Response {
+async fn levels(State(node): State<Node>, headers: HeaderMap) -> Response {
     let starting =
         || (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", HealthError::Starting)).into_response();
     let Some(handle) = node.health.handle().cloned() else {
@@ -151,6 +154,8 @@ async fn levels(node: Node) -> Response {
     };
     let asked = node.runtime.spawn(async move { slo::of_cluster(&handle).await });
     // Fails only when the runtime shuts down.
-    let Ok(levels) = asked.await else { return starting() };
+    let Ok(mut levels) = asked.await else { return starting() };
+    let viewer = node.names.viewer(&headers);
+    levels.levels.retain(|level| level.project.is_empty() || viewer.sees(&level.project));
     ([(CONTENT_TYPE, "application/json")], meridian_ctl::service_levels(levels)).into_response()
 }

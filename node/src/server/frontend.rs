@@ -51,6 +51,7 @@ pub struct Frontend {
     listener_metrics: listener::Metrics,
     rollout_metrics: rollout::Metrics,
     denials: Denials,
+    names: http::names::Names,
     objects: Objects,
     payload_metrics: payloads::Metrics,
     renderings: Renderings,
@@ -84,6 +85,7 @@ impl Frontend {
             pushes: Pushes::register(registry),
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
+            names: http::names::Names::new(config.hides_names),
             objects: Objects::register(registry),
             payload_metrics: payloads::Metrics::register(registry),
             rollout_metrics: rollout::Metrics::register(registry),
@@ -115,7 +117,15 @@ impl Frontend {
         };
         let (health, stopping) = (self.health.clone(), CancellationToken::new());
         let guard = stopping.clone().drop_guard();
-        let ended = http::admin::spawn(listener, health, metrics.clone(), console.clone(), options, stopping);
+        let ended = http::admin::spawn(
+            listener,
+            health,
+            metrics.clone(),
+            self.names.clone(),
+            console.clone(),
+            options,
+            stopping,
+        );
         Ok((ended.context("cannot start the admin thread")?, guard))
     }
 
@@ -138,7 +148,8 @@ impl Frontend {
         let replica = state.replica();
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
-        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
+        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone())
+            .hiding_names(config.hides_names);
         let (auth, upstream) = match state {
             Backend::Agent(_, upstream) => (auth.of_agent(), Some(upstream.clone())),
             Backend::Member(_) if config.console_is_open => (auth.with_anonymous_console(), None),
@@ -184,6 +195,7 @@ impl Frontend {
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
+        self.names.open(access);
         let admin = self.start_rollouts(state.clone(), access, tasks).map(grpc::Admin::new);
         let services = grpc::Services {
             state,

@@ -38,6 +38,56 @@ fn http_read_with_consistency_requirement_is_not_cacheable() {
     }
 }
 
+#[test]
+fn hidden_names_need_a_token_that_may_read_them() {
+    const HIDDEN: [(&str, &str); 1] = [("MERIDIAN_AUTH__HIDE_NAMES", "true")];
+    let cluster = ManualCluster::new(1).start_with(&HIDDEN);
+    cluster.seed_release("1");
+    cluster.meridian(&["project", "create", "blog"]).ok();
+    let create =
+        |line: &[&str]| cluster.meridian(&[&["operator", "create"], line].concat()).ok().trim().to_owned();
+    let of_shop = create(&["ann", "--role", "reader", "--project", "shop"]);
+    let of_blog = create(&["bob", "--role", "admin", "--project", "blog"]);
+
+    let admin = cluster.nodes[0].listen.admin.to_string();
+    for request in ["GET /slo", "GET /metrics"] {
+        let names_shop = |token: &str| {
+            let header = format!("authorization: Bearer {token}");
+            let headers = if token.is_empty() { "accept: */*" } else { &header };
+            let response = http_exchange(&admin, request, &[headers], "").unwrap();
+            assert!(response.contains(" 200 ") && response.contains("\"reads\""), "{response}");
+            response.contains("shop")
+        };
+        until("the project is among the busiest", || {
+            cluster.meridian(&["get", "shop/live"]).ok();
+            names_shop(OPERATOR_TOKEN)
+        });
+        let named = [&of_shop, &of_blog, "unknown", ""].map(names_shop);
+        assert_eq!(named, [true, false, false, false], "{request}");
+    }
+    assert!(cluster.meridian(&["slo", "--output", "json"]).ok().contains("shop"));
+
+    let ann = cluster.meridian(&["whoami", "--token", &of_shop, "--output", "json"]).ok();
+    let ann: serde_json::Value = serde_json::from_str(&ann).unwrap();
+    let refused = cluster.meridian(&["operator", "revoke", ann["id"].as_str().unwrap(), "--token", &of_blog]);
+    assert!(
+        refused.stderr.contains("may not read") && !refused.stderr.contains("shop"),
+        "{}",
+        refused.stderr
+    );
+
+    let upstream = cluster.nodes[0].listen.grpc.to_string();
+    let mut edge = cluster.edge(0, &upstream, &create(&["edge", "--role", "edge"]));
+    edge.start_with(&HIDDEN);
+    edge.wait_ready();
+    let names_upstream = |token: &str| {
+        let refused = edge.meridian(&["project", "list", "--token", token, "--deadline", "3s"]);
+        assert!(refused.stderr.contains("this is an edge"), "{}", refused.stderr);
+        refused.stderr.contains(&upstream)
+    };
+    assert_eq!([&of_shop, "unknown"].map(names_upstream), [true, false]);
+}
+
 /// Starts a node that trusts both authorities, with a certificate from one of them.
 fn start(node: &mut Node, directory: &Path, authority: &str) {
     let path = |file: &str| directory.join(file).display().to_string();

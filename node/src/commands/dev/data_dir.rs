@@ -128,6 +128,7 @@ impl DataDir {
             operator_token: &self.record.operator_token,
             join_token: Some(self.join_token()),
             tls: self.certificates().map(|folder| (folder.node(site.id), clients)),
+            hides_names: false,
             extra_tables:
                 "\n[console]\nopen = true\n\n[drain]\nwindow_ms = 3000\n\n[http]\nallowed_origins = [\"*\"]\n"
                     .to_owned(),

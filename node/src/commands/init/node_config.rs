@@ -20,6 +20,7 @@ pub(crate) struct NodeConfig<'a> {
     pub(crate) operator_token: &'a str,
     pub(crate) join_token: Option<String>,
     pub(crate) tls: Option<(NodeFiles, ClientCertificates)>,
+    pub(crate) hides_names: bool,
     pub(crate) extra_tables: String,
 }
 
@@ -41,6 +42,9 @@ impl NodeConfig<'_> {
             writeln!(text, "{key} = \"{address}\"")?;
         }
         writeln!(text, "\n[auth]\noperator_token_sha256 = [\"{}\"]", token::hash(self.operator_token))?;
+        if self.hides_names {
+            writeln!(text, "hide_names = true")?;
+        }
         if let Some((files, clients)) = &self.tls {
             write!(text, "\n{}", files.to_toml(*clients))?;
         }

@@ -145,6 +145,7 @@ impl Caller {
         };
         let has = |projects: &[Name]| match projects {
             [] => self.has(role, None),
+            projects if !projects.iter().all(|project| self.sees(project)) => Err(self.of_other_project()),
             projects => projects.iter().try_for_each(|project| self.has(role, Some(project))),
         };
         if self.operator.of_whole_cluster() {
@@ -162,6 +163,15 @@ impl Caller {
             Some(projects) => has(&projects),
             None => Ok(()),
         }
+    }
+
+    /// Does not name the project, because the caller gave only an id.
+    fn of_other_project(&self) -> Status {
+        self.shared.access.auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
+        Status::permission_denied(format!(
+            "this id belongs to a project that {} may not read: ask an admin of the whole cluster",
+            self.operator
+        ))
     }
 
     fn has_somewhere(&self, role: Role) -> Result<(), Status> {

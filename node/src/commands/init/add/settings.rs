@@ -33,8 +33,9 @@ pub(super) fn of_edge(addition: &Addition<'_>) -> anyhow::Result<Table> {
     let model = addition.model();
     let mut settings = common(addition)?;
     let known = schema::of_edges();
+    settings.retain(|key, _| known.iter().any(|it| it.key.split('.').next() == Some(key)));
     // An edge needs no first token, because it takes no commands.
-    settings.retain(|key, _| key != "auth" && known.iter().any(|it| it.key.split('.').next() == Some(key)));
+    table(&mut settings, "auth").remove("operator_token_sha256");
     table(&mut settings, "listen").remove("peer");
     let has_tls = model.settings.contains_key("tls");
     let scheme = if has_tls { "https" } else { "http" };

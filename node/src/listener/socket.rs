@@ -143,7 +143,7 @@ impl Traffic {
         self.is_flooded
     }
 
-    /// The bytes that are forgotten since the last call.
+    /// The bytes that time has excused since the last call.
     fn decay(&mut self) -> u64 {
         let now = Instant::now();
         let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
@@ -222,7 +222,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        let socket = Pin::new(&mut self.socket);
+        let written = match slices {
+            // `send` skips the file layer that `writev` passes.
+            [only] => socket.poll_write(context, only),
+            _ => socket.poll_write_vectored(context, slices),
+        };
         self.written(written)
     }
 
@@ -250,7 +255,7 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
 /// call costs more than the node's own work on a response.
 ///
-/// HTTP/1 bypasses the buffer, because hyper already sends its header and body in one call.
+/// HTTP/1 bypasses the buffer, because hyper writes such a response in one call and without a copy.
 ///
 /// hyper and the connection task each hold a handle. The lock is never contended.
 #[derive(Debug)]
@@ -264,9 +269,8 @@ struct WriteBuffer<T> {
     /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
     last_bytes: usize,
     sent: usize,
-    /// Known from the first write on.
+    /// Known from the first write.
     is_http1: Option<bool>,
-    needs_flush: bool,
 }
 
 impl<T> Clone for CoalescingWriter<T> {
@@ -277,20 +281,13 @@ impl<T> Clone for CoalescingWriter<T> {
 
 impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
     pub(super) fn new(stream: T) -> Self {
-        let inner = WriteBuffer {
-            stream,
-            buffer: Vec::new(),
-            last_bytes: 0,
-            sent: 0,
-            is_http1: None,
-            needs_flush: false,
-        };
+        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0, is_http1: None };
         Self(Arc::new(Mutex::new(inner)))
     }
 
     pub(super) fn end_turn(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        if inner.needs_flush { inner.poll_send(context) } else { Poll::Ready(Ok(())) }
+        if inner.buffer.is_empty() { Poll::Ready(Ok(())) } else { inner.poll_send(context) }
     }
 }
 
@@ -305,9 +302,7 @@ impl<T: AsyncWrite + Unpin> WriteBuffer<T> {
         }
         self.last_bytes = self.buffer.len();
         (self.buffer, self.sent) = (Vec::new(), 0);
-        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        self.needs_flush = false;
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_flush(context)
     }
 }
 
@@ -333,19 +328,17 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
+        let is_status_line = || slices.first().is_some_and(|slice| slice.starts_with(b"HTTP/1."));
+        if *inner.is_http1.get_or_insert_with(is_status_line) {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        }
         let bytes = slices.iter().map(|slice| slice.len()).sum();
-        let is_http1 =
-            *inner.is_http1.get_or_insert_with(|| slices.iter().any(|slice| slice.starts_with(b"HTTP/1")));
-        if !inner.buffer.is_empty() && inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
+        if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
             ready!(inner.poll_send(context))?;
         }
-        if is_http1 || bytes > MAX_BUFFER_BYTES {
-            let written = Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
-            // A flush after a blocked write would end the backlog.
-            inner.needs_flush = written.is_ready();
-            return written;
+        if bytes > MAX_BUFFER_BYTES {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
         }
-        inner.needs_flush = true;
         if inner.buffer.is_empty() {
             inner.buffer = Vec::with_capacity(inner.last_bytes.max(bytes));
         }
@@ -357,9 +350,13 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         true
     }
 
-    /// Deferred to [`CoalescingWriter::end_turn`].
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    /// HTTP/2's flushes wait for [`CoalescingWriter::end_turn`].
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        match inner.is_http1 {
+            Some(true) => Pin::new(&mut inner.stream).poll_flush(context),
+            Some(false) | None => Poll::Ready(Ok(())),
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -97,7 +97,7 @@ impl<'a> Call<'a> {
     /// What the path has in the place of the route's `{name}`, decoded. Empty if the route has no such place.
     pub(crate) fn segment(&self, name: &str) -> Cow<'a, str> {
         match self.segments.get(name).unwrap_or_default() {
-            encoded if encoded.contains('%') => percent_decode_str(encoded).decode_utf8_lossy(),
+            encoded if encoded.as_bytes().contains(&b'%') => percent_decode_str(encoded).decode_utf8_lossy(),
             plain => plain.into(),
         }
     }

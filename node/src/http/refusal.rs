@@ -7,6 +7,7 @@ use axum::Json;
 use axum::http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures::FutureExt as _;
 use meridian_proto::config;
 use meridian_ratelimit::LimitError;
 use serde_json::json;
@@ -89,12 +90,14 @@ impl Refusal {
     }
 
     /// Ensures that Statsig's forward proxy takes only a denial for a refused key. The JSON stays equal.
-    pub(crate) async fn unmistakable(mut self) -> Self {
+    pub(crate) fn unmistakable(mut self) -> Self {
         let may_name_numbers =
             [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::PRECONDITION_FAILED];
         if !may_name_numbers.contains(&self.status()) {
             let body = self.0.response.body_mut();
-            let json = axum::body::to_bytes(std::mem::take(body), usize::MAX).await.unwrap_or_default();
+            // The body of a refusal is in memory.
+            let json = axum::body::to_bytes(std::mem::take(body), usize::MAX).now_or_never();
+            let json = json.and_then(Result::ok).unwrap_or_default();
             *body = meridian_ratelimit::http::without_denial_codes(&String::from_utf8_lossy(&json)).into();
         }
         self

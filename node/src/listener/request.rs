@@ -384,8 +384,8 @@ impl<B: RequestBody> Body for DrainOnDrop<B> {
 
 impl<B: RequestBody> Drop for DrainOnDrop<B> {
     fn drop(&mut self) {
-        let rest = self.body.take().filter(|rest| self.more_follows && !rest.is_end_stream());
-        let (Some(rest), Ok(runtime)) = (rest, Handle::try_current()) else { return };
+        let Some(rest) = self.body.take_if(|rest| self.more_follows && !rest.is_end_stream()) else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
         let mut rest = Box::pin(drain(rest));
         // The rest has usually arrived already. Otherwise the task ends with the connection at the latest.
         if rest.as_mut().now_or_never().is_none() {

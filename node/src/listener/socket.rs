@@ -38,6 +38,9 @@ const CONTROL_BYTES_PER_FRAME: u64 = 128;
 /// Sent bytes per byte of credit. Clients acknowledge 16 KiB with 26 bytes.
 const SENT_PER_CONTROL_BYTE: u64 = 64;
 
+/// The headers of an HTTP/1 response, and a body such as "no updates".
+const MAX_JOINED_BYTES: usize = 1 << 10;
+
 /// Reports the traffic of a socket to its [`SocketGuard`].
 #[derive(Debug)]
 pub(super) struct GuardedSocket<S> {
@@ -223,9 +226,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let socket = Pin::new(&mut self.socket);
+        // `send` skips the file layer that `writev` passes, which costs more than copying a short response.
         let written = match slices {
-            // `send` skips the file layer that `writev` passes.
             [only] => socket.poll_write(context, only),
+            [head, body] if head.len() + body.len() <= MAX_JOINED_BYTES => {
+                let mut buffer = [0; MAX_JOINED_BYTES];
+                let joined = &mut buffer[..head.len() + body.len()];
+                joined[..head.len()].copy_from_slice(head);
+                joined[head.len()..].copy_from_slice(body);
+                socket.poll_write(context, joined)
+            }
             _ => socket.poll_write_vectored(context, slices),
         };
         self.written(written)

@@ -17,6 +17,8 @@ pub(crate) struct Visible<'a> {
     view: Arc<View>,
     at: &'a EnvironmentRef,
     kind: KeyKind,
+    /// The release that this node serves to the reader: a payload if the key is bound.
+    served: Option<Arc<Served>>,
     /// `None` for a reader of whole documents.
     bound: Option<Box<Bound<'a>>>,
 }
@@ -38,7 +40,7 @@ pub(crate) enum Kept {
 
 impl<'a> Visible<'a> {
     pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef, kind: KeyKind) -> Self {
-        Self { view, at, kind, bound: None }
+        Self { served: view.served_to(at, kind).cloned(), view, at, kind, bound: None }
     }
 
     pub(super) async fn bound(
@@ -58,6 +60,7 @@ impl<'a> Visible<'a> {
             view,
             at,
             kind,
+            served: payload.as_ref().map(|payload| payload.served.clone()),
             bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })),
         })
     }
@@ -84,12 +87,8 @@ impl<'a> Visible<'a> {
         self.kind == KeyKind::Canary
     }
 
-    /// The release that this node serves to the reader.
     pub(crate) fn served(&self) -> Option<&Arc<Served>> {
-        match &self.bound {
-            None => self.view.served_to(self.at, self.kind),
-            Some(bound) => bound.payload.as_ref().map(|payload| &payload.served),
-        }
+        self.served.as_ref()
     }
 
     /// The running rollout, if it has not reached the reader.

@@ -14,6 +14,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::TryFutureExt as _;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Format;
 use meridian_replication::reads::catalog::Served;
@@ -56,28 +57,22 @@ pub(super) const fn specs_v2(path: &'static str) -> Route {
         methods: Methods::GetOrPost,
         waits: Waits::Never,
         name: "download_config_specs",
-        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V2)),
+        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V2).map_err(Refusal::unmistakable)),
     }
 }
 
 pub(super) const fn specs_v1(path: &'static str) -> Route {
     Route {
         methods: Methods::Any,
-        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V1)),
+        answer: |call, body| Box::pin(specs(call, body, SpecVersion::V1).map_err(Refusal::unmistakable)),
         ..specs_v2(path)
     }
 }
 
 async fn specs(call: &Call<'_>, body: Body, version: SpecVersion) -> Result<Response, Refusal> {
-    let result = async {
-        let reader = admit(call).await?;
-        let request = SpecsRequest { head: call.head, version, since_ms: since_ms(call.head, body).await? };
-        polling::respond(call, &reader, &Consistency::default(), &request).await
-    };
-    match result.await {
-        Ok(response) => Ok(response),
-        Err(refusal) => Err(refusal.unmistakable().await),
-    }
+    let reader = admit(call).await?;
+    let request = SpecsRequest { head: call.head, version, since_ms: since_ms(call.head, body).await? };
+    polling::respond(call, &reader, &Consistency::default(), &request).await
 }
 
 pub(super) async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {

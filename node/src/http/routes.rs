@@ -81,6 +81,10 @@ impl Service {
 impl Handler for Service {
     type Body = Body;
 
+    fn empty_body() -> Body {
+        Body::empty()
+    }
+
     fn handle<B: RequestBody>(
         &self,
         from: Origin,

@@ -74,6 +74,8 @@ impl Class {
     /// The class of a gRPC path that is not an SDK method. An unknown path is limited like a fetch.
     pub(crate) fn of_grpc(path: &str) -> Self {
         match path.trim_start_matches('/').split_once('/') {
+            // Has no credential, so it must not count for a service level.
+            Some(("meridian.admin.v2.SignInService", _)) => Self::Health,
             Some((service, _)) if service.starts_with("meridian.admin.") => Self::Operators,
             Some((service, _)) if service.starts_with("meridian.relay.") => Self::Edge,
             Some((service, _)) if service.starts_with("grpc.") => Self::Health,

@@ -26,6 +26,7 @@ mod origin;
 
 pub use denials::{Denials, Reason};
 pub(crate) use last_use::LastUse;
+pub(crate) use operator::actor;
 pub use operator::{Operator, PermissionError};
 pub use origin::origin;
 

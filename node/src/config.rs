@@ -102,17 +102,23 @@ pub struct Listen {
     pub admin: SocketAddr,
     /// A second gRPC port, without the services of operators and edges.
     pub sdk_grpc: Option<SocketAddr>,
+    /// The console and its routes, without metrics.
+    pub console: Option<SocketAddr>,
 }
 
 impl Listen {
     pub(crate) fn consecutive(ip: IpAddr, base_port: u16) -> Self {
         let [grpc, peer, http, admin] = [0, 1, 2, 3].map(|offset| SocketAddr::new(ip, base_port + offset));
-        Self { grpc, peer, http, admin, sdk_grpc: None }
+        Self { grpc, peer, http, admin, sdk_grpc: None, console: None }
     }
 
     pub fn by_key(&self) -> Vec<(&'static str, SocketAddr)> {
         let always = [("grpc", self.grpc), ("peer", self.peer), ("http", self.http), ("admin", self.admin)];
-        always.into_iter().chain(self.sdk_grpc.map(|address| ("sdk_grpc", address))).collect()
+        let optional = [("sdk_grpc", self.sdk_grpc), ("console", self.console)];
+        always
+            .into_iter()
+            .chain(optional.into_iter().filter_map(|(key, address)| Some((key, address?))))
+            .collect()
     }
 }
 
@@ -282,6 +288,7 @@ impl Listen {
             http: address("http", 7402),
             admin: address("admin", 7403),
             sdk_grpc: table.find("sdk_grpc"),
+            console: table.find("console"),
         }
     }
 }

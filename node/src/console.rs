@@ -31,6 +31,7 @@ use crate::tls::settings::Settings;
 mod forward;
 mod messages;
 mod session;
+pub(crate) mod sign_in;
 
 pub use session::Session;
 
@@ -55,6 +56,8 @@ struct Inner {
     interceptor: OperatorsOnly,
     pages: Arc<Semaphore>,
     sessions: Shares<session::Account>,
+    /// Bounds the calls to issuers, which a request without a token can cause.
+    code_exchanges: Semaphore,
     /// The gRPC ports of the other members are assumed to match.
     tls: Settings,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
@@ -115,6 +118,7 @@ impl Console {
             admin,
             pages: Arc::new(Semaphore::new(MAX_PAGES)),
             sessions: Shares::new(),
+            code_exchanges: Semaphore::new(sign_in::MAX_CODE_EXCHANGES),
             tls,
             cluster: Mutex::default(),
             stopping,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use meridian_client::Witness;
 use meridian_proto::admin::admin_service_server::{self, AdminServiceServer};
 use meridian_proto::admin_v2::admin_service_server as admin_v2_server;
+use meridian_proto::admin_v2::sign_in_service_server::{self, SignInServiceServer};
 use meridian_proto::relay::relay_service_server::{self, RelayServiceServer};
 use meridian_replication::edge::EdgeReplica;
 use meridian_replication::{Handle, Replica};
@@ -114,9 +115,10 @@ pub const PROTOCOL: Protocol = Protocol {
 };
 
 /// The services besides those of SDKs. The descriptors also hold the peer contract, which this port lacks.
-const OTHER_SERVICES: [&str; 6] = [
+const OTHER_SERVICES: [&str; 7] = [
     admin_service_server::SERVICE_NAME,
     admin_v2_server::SERVICE_NAME,
+    sign_in_service_server::SERVICE_NAME,
     relay_service_server::SERVICE_NAME,
     health_server::SERVICE_NAME,
     "grpc.reflection.v1.ServerReflection",
@@ -161,16 +163,20 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
             let released = AdminServiceServer::new(admin.clone())
                 .max_decoding_message_size(MAX_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
+            let sign_in =
+                SignInServiceServer::new(admin.clone()).max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
             let growing = admin_v2_server::AdminServiceServer::new(admin)
                 .max_decoding_message_size(MAX_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             routes
                 .add_service(InterceptedService::new(bodies.guard(released), interceptor.clone()))
                 .add_service(InterceptedService::new(bodies.guard(growing), interceptor))
+                .add_service(sign_in)
         }
         Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
             .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed)),
+            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<{ edge_admin_stub::SIGN_IN }>(followed)),
     };
 
     Ok(Calls(Arc::new(call::CallContext {

@@ -33,6 +33,7 @@ mod openapi;
 mod refusal;
 pub(crate) mod rollout;
 pub mod runbooks;
+mod sign_in;
 
 pub use metrics::Metrics;
 pub(crate) use refusal::Refusal;

@@ -17,6 +17,7 @@
 //! | [`backup`] | scheduled and manual backups |
 //! | [`admission`] | load shedding, quotas and the byte budget |
 //! | `shares` | what each operator and project holds of a bounded resource |
+//! | `identity` | identity tokens of people and pipelines, and the calls to their issuers |
 //! | [`auth`] | SDK keys and operator tokens |
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
@@ -39,6 +40,7 @@ mod counters;
 pub mod events;
 pub mod grpc;
 pub mod http;
+mod identity;
 mod intake;
 pub mod lifecycle;
 pub mod listener;

@@ -96,6 +96,8 @@ pub struct Listeners {
     pub admin: platform::Bound,
     /// SDKs and proxies only.
     pub sdk_grpc: Option<platform::Bound>,
+    /// Browsers only.
+    pub console: Option<platform::Bound>,
 }
 
 #[cfg(not(feature = "simulation"))]
@@ -107,6 +109,7 @@ impl Listeners {
             http: bind("http", listen.http)?,
             admin: bind("admin", listen.admin)?,
             sdk_grpc: listen.sdk_grpc.map(|address| bind("sdk_grpc", address)).transpose()?,
+            console: listen.console.map(|address| bind("console", address)).transpose()?,
         })
     }
 }
@@ -232,6 +235,9 @@ async fn run_with(
     tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<FatalError>(stopping.clone(), failed));
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
+    if let Some(listener) = listeners.console {
+        frontend.start_console_listener(&config, listener, &console, &tasks)?;
+    }
     tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(probe_keys, stopping.clone()));
@@ -343,8 +349,15 @@ mod tests {
     fn listen_backlog_holds_connection_burst() {
         const HERD: usize = 500;
         let any = "127.0.0.1:0".parse().unwrap();
-        let bound =
-            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
+        let bound = Listeners::bind(&Listen {
+            grpc: any,
+            peer: any,
+            http: any,
+            admin: any,
+            sdk_grpc: None,
+            console: None,
+        })
+        .unwrap();
         for listener in [bound.grpc, bound.peer, bound.http, bound.admin] {
             let address = listener.local_addr().unwrap();
             let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10));
@@ -365,6 +378,7 @@ mod tests {
                 http: address(2),
                 admin: address(3),
                 sdk_grpc: None,
+                console: None,
             };
             let key = listen.by_key()[index].0;
             let error = format!("{:#}", Listeners::bind(&listen).unwrap_err());

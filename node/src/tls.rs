@@ -168,6 +168,11 @@ impl Tls {
         far.map(|listeners| listeners.admin.clone())
     }
 
+    /// Like the admin listener, the console's asks for no client certificate.
+    pub fn console(&self) -> Option<ServerTls> {
+        self.listeners.as_ref().map(|listeners| listeners.admin.clone())
+    }
+
     pub fn peers(&self) -> Option<PeerTls> {
         self.peers.clone()
     }

@@ -100,6 +100,7 @@ pub(crate) async fn run(node: usize, file: PathBuf) -> turmoil::Result {
         http: bind(HTTP).await?,
         admin: bind(ADMIN).await?,
         sdk_grpc: None,
+        console: None,
     };
     let ended = server::run(loaded.config, listeners, std::future::pending()).await;
     if disk::crashed_at(node).is_some() {

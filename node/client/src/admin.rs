@@ -8,6 +8,7 @@ mod deletions;
 pub(crate) mod events;
 mod expired;
 pub(crate) mod id_lists;
+mod issuers;
 mod objects;
 pub(crate) mod operators;
 pub(crate) mod publish_options;

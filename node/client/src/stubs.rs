@@ -2,6 +2,7 @@
 
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient as AdminV2Client;
+use meridian_proto::admin_v2::sign_in_service_client::SignInServiceClient;
 use meridian_proto::codec::Prost;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{WatchConfigRequest, WatchConfigUpdate};
@@ -34,6 +35,10 @@ impl Stubs {
 
     pub(crate) fn admin_v2(self) -> AdminV2Client<Channel> {
         AdminV2Client::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    pub(crate) fn sign_in(self) -> SignInServiceClient<Channel> {
+        SignInServiceClient::new(self.connection.channel)
     }
 
     pub(crate) fn config(self) -> ConfigServiceClient<Channel> {

@@ -50,6 +50,8 @@ impl Operator {
             created_at_ms: 0,
             expires_at_ms: None,
             first_token: None,
+            keeps_end: false,
+            signed_in: None,
         };
         Self { token: Arc::new(token), configured: true }
     }
@@ -118,14 +120,18 @@ impl Operator {
 /// The actor in audit records. A configured operator's name contains its id already.
 impl fmt::Display for Operator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Audit records cut texts at 256 bytes, and a long name must not push out the id.
-        const NAME_BYTES: usize = 200;
-        let name = &self.token.name[..self.token.name.floor_char_boundary(NAME_BYTES)];
         match self.configured {
-            true => f.write_str(name),
-            false => write!(f, "{name} ({})", self.id()),
+            true => f.write_str(&self.token.name),
+            false => f.write_str(&actor(&self.token.name, self.id())),
         }
     }
+}
+
+/// How audit records name the holder of a token.
+pub(crate) fn actor(name: &str, id: KeyId) -> String {
+    /// Audit records cut texts at 256 bytes, and a long name must not push out the id.
+    const NAME_BYTES: usize = 200;
+    format!("{} ({id})", &name[..name.floor_char_boundary(NAME_BYTES)])
 }
 
 impl fmt::Debug for Operator {
@@ -170,6 +176,8 @@ mod tests {
             created_at_ms: 1_000,
             expires_at_ms: None,
             first_token: None,
+            keeps_end: false,
+            signed_in: None,
         })
     }
 

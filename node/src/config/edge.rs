@@ -125,6 +125,7 @@ fn read_listen(root: &mut Table<'_>) -> Listen {
         http,
         admin,
         sdk_grpc: table.find("sdk_grpc"),
+        console: None,
         peer: SocketAddr::from(([127, 0, 0, 1], 0)),
     }
 }

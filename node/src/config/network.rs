@@ -18,6 +18,7 @@ pub struct Network {
     pub http: IpFilter,
     pub admin: IpFilter,
     pub sdk_grpc: IpFilter,
+    pub console: IpFilter,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
     /// From the handshake or the last response to the end of the next header. Also the grace for a request
@@ -57,13 +58,15 @@ const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 impl Network {
     /// Applies the lists of a new configuration. Open connections stay.
     pub(crate) fn reload(&self, new: &Self) {
-        let Self { grpc, peer, http, admin, sdk_grpc, handshake_timeout: _, header_timeout: _ } = new;
+        let Self { grpc, peer, http, admin, sdk_grpc, console, handshake_timeout: _, header_timeout: _ } =
+            new;
         for (own, new) in [
             (&self.grpc, grpc),
             (&self.peer, peer),
             (&self.http, http),
             (&self.admin, admin),
             (&self.sdk_grpc, sdk_grpc),
+            (&self.console, console),
         ] {
             own.0.store(new.0.load_full());
         }
@@ -81,6 +84,7 @@ impl Network {
             http: ip_filter("http"),
             admin: ip_filter("admin"),
             sdk_grpc: ip_filter("sdk_grpc"),
+            console: ip_filter("console"),
             handshake_timeout: table.ms("handshake_timeout_ms", 10_000, TIMEOUT_MS),
             header_timeout: table.ms("header_timeout_ms", 20_000, TIMEOUT_MS),
         }

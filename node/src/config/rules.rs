@@ -39,6 +39,12 @@ pub(super) fn encryption(reader: &mut Reader, listen: &Listen, tls: bool, peer_t
 }
 
 pub(super) fn open_console(reader: &mut Reader, listen: &Listen) {
+    if listen.console.is_some() {
+        reader.refuse(
+            "console.open",
+            "would let every visitor of listen.console read without a token: leave one of the two out",
+        );
+    }
     if !listen.admin.ip().is_loopback() {
         reader.refuse(
             "console.open",

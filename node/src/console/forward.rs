@@ -13,7 +13,11 @@ use crate::grpc::status;
 use crate::tls::settings::{PeerTls, Settings};
 
 /// Makes a client for one change, so that the node keeps no token and notices renewed certificates.
-pub(super) async fn client(handle: &Handle, settings: Settings, token: Secret) -> Result<Client, Status> {
+pub(super) async fn client(
+    handle: &Handle,
+    settings: Settings,
+    token: Option<Secret>,
+) -> Result<Client, Status> {
     let (mut voters, leader) = (handle.members(), handle.leader());
     voters.retain(|listed| listed.voter);
     voters.sort_by_key(|listed| Some(listed.node_id) != leader);
@@ -23,7 +27,7 @@ pub(super) async fn client(handle: &Handle, settings: Settings, token: Secret) -
         let endpoints = voters
             .iter()
             .filter_map(|it| format!("{scheme}://{}", it.member.grpc_address).parse::<Endpoint>().ok());
-        Client::new(Options { token: Some(token), tls, ..Options::new(endpoints) })
+        Client::new(Options { token, tls, ..Options::new(endpoints) })
     });
     made.await.map_err(|_| status::stopping())?.map_err(into_status)
 }

@@ -6,6 +6,8 @@ use meridian_model::pin::names;
 use meridian_model::{EnvironmentRef, Role};
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::SignOutRequest;
+use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use serde_json::{Value, json};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
@@ -79,7 +81,7 @@ impl Console {
     }
 
     /// The admin listener asks for no client certificate, and must not be a way around a required one.
-    fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
+    pub(super) fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
         let is_required =
             self.0.tls.tls.as_ref().is_some_and(|tls| matches!(tls.clients, Clients::Required(_)));
         if is_required && !auth::origin(extensions).is_some_and(|from| from.ip().is_loopback()) {
@@ -177,6 +179,16 @@ impl Session {
         self.caller.additions_to(answer)
     }
 
+    pub async fn sign_out(&self) -> Result<(), Status> {
+        let asked = SignOutRequest::default();
+        match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                self.leader().await?.sign_out(asked).await.map(drop).map_err(forward::into_status)
+            }
+            answer => answer.map(drop),
+        }
+    }
+
     /// Whether no rollout runs in the environment.
     pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
         let (project, environment) = (project.to_owned(), environment.to_owned());
@@ -185,7 +197,7 @@ impl Session {
     }
 
     async fn leader(&self) -> Result<Client, Status> {
-        forward::client(self.caller.handle(), self.console.0.tls.clone(), self.token.clone()).await
+        forward::client(self.caller.handle(), self.console.0.tls.clone(), Some(self.token.clone())).await
     }
 
     fn request<T>(&self, asked: T) -> Request<T> {

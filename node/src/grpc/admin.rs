@@ -17,6 +17,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::status;
 use crate::auth::{self, Reason};
+use crate::identity::Issuers;
 use crate::reads::access::Access;
 use crate::writes::Writes;
 
@@ -42,6 +43,7 @@ mod projects;
 mod quotas;
 mod releases;
 mod rollout;
+pub(crate) mod sign_in;
 mod targets;
 mod v2;
 mod write_headers;
@@ -64,11 +66,16 @@ pub(crate) struct Shared {
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
     tails: Arc<Semaphore>,
+    pub(crate) issuers: Issuers,
+    /// Bounds the sign-ins that wait for the log, so that they leave its room to changes.
+    sign_ins: Semaphore,
 }
 
 const MAX_BACKUPS: usize = 2;
 
 const MAX_TAILS: usize = 32;
+
+const MAX_PENDING_SIGN_INS: usize = 16;
 
 /// The number of items in a page, for a request's `limit`. 0 means the default.
 fn page_size(limit: u32) -> usize {
@@ -95,6 +102,8 @@ impl Admin {
             writes,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             tails: Arc::new(Semaphore::new(MAX_TAILS)),
+            issuers: Issuers::new(),
+            sign_ins: Semaphore::new(MAX_PENDING_SIGN_INS),
         };
         Self { shared: Arc::new(shared) }
     }

@@ -14,6 +14,9 @@ use tower::Service;
 
 use super::{reason, status};
 
+/// Stands for the service of sign-ins among the versions.
+pub(super) const SIGN_IN: u8 = 0;
+
 /// For this major version of the admin contract.
 #[derive(Clone)]
 pub(super) struct EdgeAdminStub<const VERSION: u8>(pub(super) Witness);
@@ -24,6 +27,10 @@ impl NamedService for EdgeAdminStub<1> {
 
 impl NamedService for EdgeAdminStub<2> {
     const NAME: &'static str = admin_v2::admin_service_server::SERVICE_NAME;
+}
+
+impl NamedService for EdgeAdminStub<SIGN_IN> {
+    const NAME: &'static str = admin_v2::sign_in_service_server::SERVICE_NAME;
 }
 
 impl<B, const VERSION: u8> Service<Request<B>> for EdgeAdminStub<VERSION> {

@@ -48,6 +48,7 @@ meridian_model::names! {
     UNACCEPTED_CHANGE = "unaccepted-change";
     UNKNOWN_ENVIRONMENT = "unknown-environment";
     UNKNOWN_ID_LIST = "unknown-id-list";
+    UNKNOWN_ISSUER = "unknown-issuer";
     UNKNOWN_KEY = "unknown-key";
     UNKNOWN_NODE = "unknown-node";
     UNKNOWN_OBJECT = "unknown-object";

@@ -220,10 +220,11 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         Refusal::Reserved(_) => (Code::FailedPrecondition, reason::NAME_RESERVED, 0),
         Refusal::NotDeleted(_) => (Code::FailedPrecondition, reason::NOT_DELETED, 0),
         Refusal::DeletesRollout(_) => (Code::FailedPrecondition, reason::ROLLOUT_RUNNING, 0),
-        Refusal::ProjectInUse { .. } | Refusal::SharedToken { .. } => {
+        Refusal::ProjectInUse { .. } | Refusal::SharedToken { .. } | Refusal::ProjectInRule { .. } => {
             (Code::FailedPrecondition, reason::PROJECT_IN_USE, 0)
         }
         Refusal::PolicyOfDeleted { .. } => (Code::FailedPrecondition, reason::POLICY_IN_USE, 0),
+        Refusal::UnknownIssuer(_) => (Code::NotFound, reason::UNKNOWN_ISSUER, 0),
         Refusal::UnknownKey(_) => (Code::NotFound, reason::UNKNOWN_KEY, 0),
         Refusal::UnknownOperator(_) => (Code::NotFound, reason::UNKNOWN_OPERATOR, 0),
         Refusal::UnknownVersion { .. } => (Code::NotFound, reason::UNKNOWN_VERSION, 0),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use meridian_replication::platform;
@@ -17,7 +17,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{console, health, objects, rollout, runbooks};
+use super::{console, health, runbooks};
 use crate::lifecycle::{Health, HealthError};
 use crate::listener;
 use crate::observability::metrics::{Format, Metrics};
@@ -69,7 +69,7 @@ pub fn spawn(
         let served = async {
             let listener = platform::adopt(listener)?;
             let healthz = health::routes().with_state(node.health.clone());
-            let calls = console::routes().merge(objects::routes()).merge(rollout::routes());
+            let calls = console::routes();
             let router = routes().with_state(node).merge(healthz).merge(calls.with_state(console));
             let Ok(()) = listener::serve(listener, router, options, stopping).await;
             io::Result::Ok(())
@@ -100,7 +100,7 @@ pub(crate) fn routes() -> Router<Node> {
 async fn index(headers: HeaderMap) -> Response {
     let accepted = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok());
     match accepted.is_some_and(|accepted| accepted.contains("text/html")) {
-        true => Redirect::to("/console/").into_response(),
+        true => console::to_console().into_response(),
         false => INDEX.into_response(),
     }
 }

@@ -6,7 +6,6 @@
 
 use std::convert::Infallible;
 
-use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -15,6 +14,7 @@ use axum::http::{Extensions, HeaderMap};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
+use axum::{Router, middleware};
 use futures::stream;
 use meridian_model::Role;
 use tokio::runtime;
@@ -22,7 +22,9 @@ use tonic::Status;
 
 pub use super::gateway::Source;
 use super::gateway::{self, CONNECTION_CLOSE, http_status, refused};
+use super::{health, objects, rollout, sign_in};
 use crate::console::{Message, Page};
+use crate::lifecycle::Health;
 
 /// Name, media type and text of each file of the page.
 const FILES: &[(&str, &str, &str)] = &[
@@ -42,6 +44,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("api.js", SCRIPT, include_str!("console/api.js")),
     ("colours.js", SCRIPT, include_str!("console/colours.js")),
     ("sign-in.js", SCRIPT, include_str!("console/sign-in.js")),
+    ("signed-in.html", "text/html; charset=utf-8", include_str!("console/signed-in.html")),
+    ("signed-in.js", SCRIPT, include_str!("console/signed-in.js")),
     ("rollouts.js", SCRIPT, include_str!("console/rollouts.js")),
     ("flags.js", SCRIPT, include_str!("console/flags.js")),
     ("flags/compare.js", SCRIPT, include_str!("console/flags/compare.js")),
@@ -60,10 +64,27 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// The page at `/console/`, and what it reads.
+/// For the listener of the console alone. A browser holds up to six for a moment.
+pub const CONNECTIONS: usize = 256;
+
+/// Relative, because a proxy may serve the console below a path.
+pub(super) fn to_console() -> Redirect {
+    Redirect::to("console/")
+}
+
+/// The routes of `listen.console`. Each of them needs a token, or tells nothing about the cluster but its issuers and health.
+pub(crate) fn alone(source: Source, health: Health) -> Router {
+    let router = routes().route("/", get(|| async { to_console() })).with_state(source);
+    router.merge(health::routes().with_state(health))
+}
+
+/// The page at `/console/`, and what it reads and changes.
 pub(crate) fn routes() -> Router<Source> {
     let mut router = Router::new()
-        .route("/console", get(|| async { Redirect::to("/console/") }))
+        .merge(objects::routes())
+        .merge(rollout::routes())
+        .merge(sign_in::routes())
+        .route("/console", get(|| async { to_console() }))
         .route("/console/session", get(session))
         .route("/console/events", get(|source, headers, from| events(source, headers, from, None)))
         .route(
@@ -74,7 +95,7 @@ pub(crate) fn routes() -> Router<Source> {
         router =
             router.route(&format!("/console/{name}"), get(move || async move { file(media_type, text) }));
     }
-    router
+    router.layer(middleware::map_request(sign_in::use_session))
 }
 
 fn file(media_type: &'static str, text: &'static str) -> impl IntoResponse {

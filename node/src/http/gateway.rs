@@ -11,6 +11,7 @@ use axum::Json;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, X_CONTENT_TYPE_OPTIONS};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -40,13 +41,33 @@ impl Source {
     }
 
     pub(super) fn backend(&self, headers: &HeaderMap) -> Result<(Console, runtime::Handle), Status> {
-        let Some(backend) = self.0.get() else {
-            return Err(Status::unavailable("this node is starting, or it is an edge, which has no console"));
-        };
+        let backend = self.opened()?;
         if auth::bearer(headers).is_none() && !is_local(headers) {
             return Err(Status::unauthenticated("send an operator token as `authorization: Bearer …`"));
         }
-        Ok(backend.clone())
+        Ok(backend)
+    }
+
+    fn opened(&self) -> Result<(Console, runtime::Handle), Status> {
+        let closed = || Status::unavailable("this node is starting, or it is an edge, which has no console");
+        self.0.get().cloned().ok_or_else(closed)
+    }
+
+    /// Runs a step of a sign-in.
+    pub(super) async fn serve_without_token<F>(
+        &self,
+        request: Request,
+        call: impl FnOnce(Console, Parts, Body) -> F,
+    ) -> Response
+    where
+        F: Future<Output = Result<Response, Status>> + Send + 'static,
+    {
+        let (head, body) = request.into_parts();
+        let served = match self.opened() {
+            Ok((console, runtime)) => runtime.spawn(call(console, head, body)),
+            Err(status) => return refused(&status),
+        };
+        served.await.map_err(interrupted).flatten().unwrap_or_else(|status| refused(&status))
     }
 
     /// Runs `call` for a sender who has the role. It runs to its end even if the sender disconnects.

@@ -119,6 +119,28 @@ impl Frontend {
         Ok((ended.context("cannot start the admin thread")?, guard))
     }
 
+    /// Has connections of its own, so that browsers take none from probes or SDKs.
+    pub(super) fn start_console_listener(
+        &self,
+        config: &Config,
+        listener: platform::Bound,
+        console: &http::console::Source,
+        tasks: &Supervisor,
+    ) -> anyhow::Result<()> {
+        let places = ConnectionLimits::new(http::console::CONNECTIONS, http::console::CONNECTIONS);
+        let is_loopback = config.listen.console.is_some_and(|address| address.ip().is_loopback());
+        let tls = self.tls.console().filter(|_| !is_loopback);
+        let options = listener::Options {
+            // Operators are served while the node drains.
+            service: ServingState::default(),
+            ..self.options(config, "console", http::PROTOCOL, &config.network.console, places, tls)
+        };
+        let router = http::console::alone(console.clone(), self.health.clone());
+        let serving = listener::serve(adopted(listener)?, router, options, tasks.stopping().clone());
+        tasks.spawn("console listener", Policy::Essential, serving);
+        Ok(())
+    }
+
     /// Starts the metrics push if it is configured.
     pub(super) fn push_metrics(
         &self,

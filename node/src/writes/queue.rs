@@ -8,6 +8,7 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Origin};
 use meridian_model::formats::change::Accepted;
+use meridian_model::issuer::Principal;
 use meridian_model::objects::{Id, Index, ObjectValue, Shown};
 use meridian_model::pin::Maker;
 use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
@@ -206,8 +207,10 @@ impl Writes {
         change: &QueuedChange,
     ) -> Result<Option<String>, WriteError> {
         let directory = &view.directory;
-        // A token that has only expired or was rotated has made its change in good standing.
-        let is_revoked = self.access().auth.operator(&change.token).is_none()
+        // A token that has only expired or was rotated has made its change in good standing. The log itself drops the
+        // changes of a revoked sign-in.
+        let is_revoked = !Principal::is_meant_by(&change.principal)
+            && self.access().auth.operator(&change.token).is_none()
             && !directory.has_expired(&change.token)
             && !directory.operators().any(|operator| operator.principal() == change.principal);
         if is_revoked {

@@ -18,3 +18,11 @@ if [ -e "$target/sdk-flagd-node/installed" ]; then export FLAGD_MODULES=$target/
 
 # Node looks for packages from the script upwards, and this one is elsewhere.
 DRIVER=$driver/node_modules/playwright-core/index.mjs SDK_PYTHON=$sdk node "$here/console.mjs" "$binary" "$browser" "$screenshots"
+
+provider=$target/console-provider
+reason=$(install_packages npm "$provider" oidc-provider@9.16.1) || skip "$reason"
+configure_node
+console=127.0.0.1:$(free_port)
+start_node --set "listen.console=$console"
+DRIVER=$driver/node_modules/playwright-core/index.mjs PROVIDER=$provider/node_modules/oidc-provider/lib/index.js \
+    node "$here/sign-in.mjs" "$binary" "$browser" "$console" "$work"

@@ -68,8 +68,15 @@ impl Cluster {
         let bound: Vec<Listeners> = regions
             .iter()
             .map(|_| {
-                Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None })
-                    .unwrap()
+                Listeners::bind(&Listen {
+                    grpc: any,
+                    peer: any,
+                    http: any,
+                    admin: any,
+                    sdk_grpc: None,
+                    console: None,
+                })
+                .unwrap()
             })
             .collect();
         let founders: String = regions

@@ -39,8 +39,15 @@ impl Edge {
 
     pub(crate) fn start_in(region: &str, upstream: &[SocketAddr], settings: &[(&str, &str)]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listeners =
-            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
+        let listeners = Listeners::bind(&Listen {
+            grpc: any,
+            peer: any,
+            http: any,
+            admin: any,
+            sdk_grpc: None,
+            console: None,
+        })
+        .unwrap();
         let listen = Listen {
             grpc: listeners.grpc.local_addr().unwrap(),
             http: listeners.http.local_addr().unwrap(),

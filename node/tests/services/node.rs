@@ -78,8 +78,15 @@ impl Node {
     async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {
         let data_dir = tempfile::tempdir().unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let bound =
-            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
+        let bound = Listeners::bind(&Listen {
+            grpc: any,
+            peer: any,
+            http: any,
+            admin: any,
+            sdk_grpc: None,
+            console: None,
+        })
+        .unwrap();
         let (address, http) = (bound.grpc.local_addr().unwrap(), bound.http.local_addr().unwrap());
         let own = founder(1, "here", bound.peer.local_addr().unwrap(), address);
         let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));

@@ -20,7 +20,7 @@ pub struct Command {
     pub facts: ::core::option::Option<Facts>,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42, 46, 47, 48, 49"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -91,6 +91,14 @@ pub mod command {
         Undelete(super::Owner),
         #[prost(message, tag = "42")]
         Purge(super::Owner),
+        #[prost(message, tag = "46")]
+        SetIssuer(super::SetIssuer),
+        #[prost(message, tag = "47")]
+        SetIssuerRule(super::SetIssuerRule),
+        #[prost(message, tag = "48")]
+        SignIn(super::SignIn),
+        #[prost(message, tag = "49")]
+        SignOut(super::RevokeOperator),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -634,6 +642,96 @@ pub struct CreateOperator {
     #[prost(uint64, optional, tag = "6")]
     pub valid_for_ms: ::core::option::Option<u64>,
 }
+/// Also the row of an issuer. See `model::issuer::Issuer`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Issuer {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub audience: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub people: ::core::option::Option<issuer::People>,
+    #[prost(uint64, tag = "4")]
+    pub valid_for_ms: u64,
+    #[prost(string, tag = "5")]
+    pub contact: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Issuer`.
+pub mod issuer {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct People {
+        #[prost(string, repeated, tag = "1")]
+        pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(string, repeated, tag = "2")]
+        pub consoles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// Also the row of a rule. See `model::issuer::Rule`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct IssuerRule {
+    #[prost(message, repeated, tag = "1")]
+    pub conditions: ::prost::alloc::vec::Vec<issuer_rule::Condition>,
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    #[prost(string, repeated, tag = "3")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `IssuerRule`.
+pub mod issuer_rule {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Condition {
+        #[prost(string, tag = "1")]
+        pub claim: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub pattern: ::prost::alloc::string::String,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetIssuer {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "2")]
+    pub issuer: ::core::option::Option<Issuer>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetIssuerRule {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "3")]
+    pub rule: ::core::option::Option<IssuerRule>,
+}
+/// See `model::issuer::SignIn`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignIn {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub hash: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub issuer_name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub issuer: ::core::option::Option<Issuer>,
+    #[prost(message, repeated, tag = "7")]
+    pub rules: ::prost::alloc::vec::Vec<sign_in::Matched>,
+}
+/// Nested message and enum types in `SignIn`.
+pub mod sign_in {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Matched {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "2")]
+        pub rule: ::core::option::Option<super::IssuerRule>,
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeOperator {
     /// First 8 bytes of the token's hash.
@@ -1083,6 +1181,22 @@ pub struct OperatorRow {
     /// From state version 4 on: the id of the token from which this one comes by rotations.
     #[prost(bytes = "bytes", tag = "7")]
     pub first_token: ::prost::bytes::Bytes,
+    /// From state version 4 on: no rotation moves `expires_at_ms` to a later time.
+    #[prost(bool, tag = "11")]
+    pub keeps_end: bool,
+    /// From state version 4 on, for a token from a sign-in.
+    #[prost(message, optional, tag = "12")]
+    pub signed_in: ::core::option::Option<SignedIn>,
+}
+/// See `model::issuer::SignedIn`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignedIn {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub principal: ::prost::bytes::Bytes,
+    #[prost(string, repeated, tag = "3")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A key or token that has expired and can be reinstated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -57,6 +57,8 @@ pub mod action {
         REINSTATE = "reinstate";
         RELEASE_QUEUED = "release-queued";
         REMOVE_PINS = "remove-pins";
+        REMOVE_ISSUER = "remove-issuer";
+        REMOVE_ISSUER_RULE = "remove-issuer-rule";
         REMOVE_QUEUED = "remove-queued";
         REMOVE_ROLLOUT_POLICY = "remove-rollout-policy";
         RESUME_QUEUE = "resume-queue";
@@ -70,11 +72,15 @@ pub mod action {
     ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
+        SET_ISSUER = "set-issuer";
+        SET_ISSUER_RULE = "set-issuer-rule";
         SET_LIMIT = "set-limit";
         SET_PIN_MODE = "set-pin-mode";
         SET_PLACEMENT = "set-placement";
         SET_ROLLOUT_POLICY = "set-rollout-policy";
         SETTLE = "settle";
+        SIGN_IN = "sign-in";
+        SIGN_OUT = "sign-out";
         SKIP_VERSIONS = "skip-versions";
         SUPERSEDE_ROLLOUT = "supersede-rollout";
         UNDELETE_ENVIRONMENT = "undelete-environment";

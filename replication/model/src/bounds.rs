@@ -29,6 +29,22 @@ pub const MAX_TARGET_NAME_BYTES: usize = 64;
 /// One token per person and pipeline of a large company, doubled for rotation.
 pub const MAX_OPERATORS: usize = 10_000;
 
+/// A company has one provider for people, and a few services for pipelines.
+pub const MAX_ISSUERS: usize = 16;
+
+/// The rules of all issuers. The leader holds each sign-in against those of its issuer, and one response lists all.
+pub const MAX_ISSUER_RULES: usize = 1_000;
+
+/// The longest life of a token from a sign-in, because the provider cannot end it.
+pub const MAX_SIGN_IN_MS: u64 = 24 * 3_600 * 1_000;
+
+/// The valid tokens from sign-ins: twice what 10,000 sign-ins a day leave at the longest life. They take no room
+/// from [`MAX_OPERATORS`].
+pub const MAX_SIGN_INS: usize = 20_000;
+
+/// A further sign-in ends the principal's oldest token, so that a looping pipeline cannot lock others out.
+pub const MAX_SIGN_INS_PER_PRINCIPAL: usize = 100;
+
 /// An operator who needs more gets access to all projects.
 pub const MAX_PROJECTS_PER_OPERATOR: usize = 64;
 

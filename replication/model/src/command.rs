@@ -7,6 +7,7 @@ use crate::facts::Facts;
 use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
+use crate::issuer::{Issuer, Rule, SignIn};
 use crate::pin::PinMode;
 use crate::queue::QueuedChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
@@ -107,6 +108,23 @@ pub enum Mutation {
         prefix: String,
         overlap_ms: u64,
         valid_for_ms: Option<u64>,
+    },
+    SetIssuer {
+        name: Name,
+        /// `None` removes it with its rules and tokens.
+        issuer: Option<Box<Issuer>>,
+    },
+    /// Ends the tokens that came from another content of this rule.
+    SetIssuerRule {
+        issuer: Name,
+        name: Name,
+        /// `None` removes it.
+        rule: Option<Rule>,
+    },
+    SignIn(Box<SignIn>),
+    /// Ends a token from a sign-in. Unlike a revocation, it leaves the principal's queued changes.
+    SignOut {
+        id: KeyId,
     },
     /// Makes an expired key or token valid again.
     Reinstate {
@@ -270,6 +288,7 @@ impl Mutation {
     pub fn state_version(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
+            Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,

@@ -10,6 +10,7 @@
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
+//! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`bounds`] | fixed sizes |
@@ -34,6 +35,7 @@ pub mod fleet;
 pub mod formats;
 pub mod id_list;
 pub mod ids;
+pub mod issuer;
 mod names;
 pub mod objects;
 pub mod outcome;

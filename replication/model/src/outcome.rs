@@ -105,6 +105,13 @@ pub enum Refusal {
          frees it"
     )]
     PolicyOfDeleted { policy: String, environment: String },
+    #[error("{0} does not exist: `meridian issuer list` lists the issuers and their rules")]
+    UnknownIssuer(String),
+    #[error(
+        "rule {rule} of issuer {issuer} names the project: change it with `meridian issuer allow`, or run `meridian \
+         issuer remove {issuer} --rule {rule}`"
+    )]
+    ProjectInRule { issuer: String, rule: String },
     /// The outcome under the ticket of a queued change.
     #[error("the queued change was dropped, because {0}")]
     QueueDropped(String),

@@ -39,6 +39,8 @@ use crate::quota::QuotaTarget;
 /// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
 /// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
+/// | 33 | issuer | per issuer | by hand | name |
+/// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,9 @@ pub enum RowKey {
     Deleted(Owner, Box<RowKey>),
     Purged(EnvironmentRef),
     PurgedFloor,
+    Issuer(Name),
+    /// The issuer, and the rule.
+    IssuerRule(Name, Name),
 }
 
 /// The bytes are not a row key that this version knows.
@@ -107,6 +112,8 @@ const QUEUED: u8 = 26;
 const DELETED: u8 = 27;
 const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
+const ISSUER: u8 = 33;
+const ISSUER_RULE: u8 = 34;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -161,6 +168,10 @@ impl RowKey {
             Self::Deleted(owner, key) => deleted(owner, &key.encode()),
             Self::Purged(at) => environment(PURGED, at, &[]),
             Self::PurgedFloor => vec![PURGED_FLOOR],
+            Self::Issuer(name) => [&[ISSUER], name.as_str().as_bytes()].concat(),
+            Self::IssuerRule(issuer, name) => {
+                [&[ISSUER_RULE], issuer.as_str().as_bytes(), &[0], name.as_str().as_bytes()].concat()
+            }
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
@@ -247,6 +258,11 @@ impl RowKey {
             }
             PURGED => Self::Purged(environment(rest)?),
             PURGED_FLOOR if rest.is_empty() => Self::PurgedFloor,
+            ISSUER => Self::Issuer(name(rest)?),
+            ISSUER_RULE => {
+                let (issuer, rule) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+                Self::IssuerRule(issuer.parse().ok()?, rule.parse().ok()?)
+            }
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
             POLICY => Self::Policy(name(rest)?),
@@ -299,6 +315,8 @@ mod tests {
             (RowKey::deleted(&(&at).into(), RowKey::Pinning(at.clone())), b"\x1bweb\0prod\0\x19web\0prod"),
             (RowKey::Purged(at.clone()), b"\x1cweb\0prod"),
             (RowKey::PurgedFloor, b"\x1d"),
+            (RowKey::Issuer("okta".parse().unwrap()), b"\x21okta"),
+            (RowKey::IssuerRule("okta".parse().unwrap(), "web".parse().unwrap()), b"\x22okta\0web"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),

@@ -81,6 +81,7 @@ impl State {
             .iter()
             .map(|((at, number), change)| (RowKey::Queued(at.clone(), *number), wire::queued_row(change)));
         let deletions = directory.deletion_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
+        let issuers = directory.issuer_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
         clock
             .into_iter()
             .chain(projects)
@@ -107,6 +108,7 @@ impl State {
             .chain(pinnings)
             .chain(queue)
             .chain(deletions)
+            .chain(issuers)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -179,6 +181,8 @@ impl Directory {
             RowKey::Deleted(owner, key) => self.deleted(owner)?.rows.row(key),
             RowKey::Purged(at) => self.purged.get(at).copied().map(wire::purged_row),
             RowKey::PurgedFloor => self.purged_floor.map(wire::purged_row),
+            RowKey::Issuer(name) => self.issuer(name).map(|issuer| wire::issuer_row(issuer)),
+            RowKey::IssuerRule(issuer, name) => self.issuer_rule(issuer, name).map(wire::rule_row),
             RowKey::Request(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
@@ -210,7 +214,11 @@ impl Directory {
             RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
             RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
-            RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
+            RowKey::Operator(hash) => self.remove_operator(hash),
+            RowKey::Issuer(name) => drop(self.issuers.by_name.remove_mut(name)),
+            RowKey::IssuerRule(issuer, name) => {
+                self.issuers.rules.remove_mut(&(issuer.clone(), name.clone()));
+            }
             RowKey::IdList(at) => drop(self.id_lists.remove_mut(at)),
             RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
@@ -284,8 +292,12 @@ impl Directory {
             RowKey::Event(sequence) => {
                 self.fleet.events.insert_mut(*sequence, Arc::new(wire::read_event_row(row)?));
             }
-            RowKey::Operator(hash) => {
-                self.operators.insert_mut(*hash, Arc::new(wire::read_operator_row(*hash, row)?));
+            RowKey::Operator(hash) => self.insert_operator(wire::read_operator_row(*hash, row)?),
+            RowKey::Issuer(name) => {
+                self.issuers.by_name.insert_mut(name.clone(), Arc::new(wire::read_issuer_row(row)?));
+            }
+            RowKey::IssuerRule(issuer, name) => {
+                self.issuers.rules.insert_mut((issuer.clone(), name.clone()), wire::read_rule_row(row)?);
             }
             RowKey::IdList(at) => self.id_lists.insert_mut(at.clone(), wire::read_id_list_row(row)?),
             RowKey::IdListChunk(at, index) => {

@@ -26,6 +26,7 @@ mod facts;
 mod fleet;
 mod history;
 mod id_lists;
+mod issuers;
 mod keys;
 mod pins;
 mod policies;
@@ -214,6 +215,8 @@ impl State {
                     created_at_ms,
                     expires_at_ms,
                     first_token: None,
+                    keeps_end: false,
+                    signed_in: None,
                 };
                 self.create_operator(operator, changes)
             }
@@ -223,6 +226,13 @@ impl State {
                 changes,
             ),
             Mutation::RevokeOperator { id } => self.revoke_operator(id, changes),
+            Mutation::SetIssuer { name, issuer: Some(issuer) } => self.set_issuer(name, *issuer, changes),
+            Mutation::SetIssuer { name, issuer: None } => self.remove_issuer(&name, changes),
+            Mutation::SetIssuerRule { issuer, name, rule } => {
+                self.set_issuer_rule(issuer, name, rule, changes)
+            }
+            Mutation::SignIn(sign_in) => self.sign_in(*sign_in, time_ms, changes),
+            Mutation::SignOut { id } => self.sign_out(id, changes),
             Mutation::ChangeIdList { list, change } => self.change_id_list(list, &change, time_ms, changes),
             Mutation::DeleteIdList { list, accept_removal } => {
                 self.delete_id_list(list, accept_removal, changes)

@@ -15,6 +15,7 @@ use crate::quota::{QuotaOverride, QuotaTarget};
 mod deletions;
 mod facts;
 mod id_lists;
+mod issuers;
 mod outcomes;
 mod rollouts;
 mod rows;
@@ -23,6 +24,7 @@ pub(crate) use deletions::{deletion_row, purged_row, read_deletion_row, read_pur
 pub use facts::facts_bytes;
 pub(crate) use facts::{pin_row, pinning_row, queued_row, read_pin_row, read_pinning_row, read_queued_row};
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
+pub(crate) use issuers::{issuer_row, read_issuer_row, read_rule_row, rule_row};
 pub(crate) use rollouts::{policy_row, read_policy_row, read_rollout_row, rollout_row};
 pub(crate) use rows::*;
 pub use rows::{audit_head_row, audit_row, read_audit_head_row, read_audit_row};
@@ -140,6 +142,10 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateOperator { .. }
         | Mutation::RevokeOperator { .. }
         | Mutation::RotateOperator { .. }
+        | Mutation::SetIssuer { .. }
+        | Mutation::SetIssuerRule { .. }
+        | Mutation::SignIn(_)
+        | Mutation::SignOut { .. }
         | Mutation::ChangeIdList { .. }
         | Mutation::DeleteIdList { .. }
         | Mutation::Reinstate { .. }
@@ -210,6 +216,17 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
             })
         }
+        Mutation::SetIssuer { name, issuer } => To::SetIssuer(pb::SetIssuer {
+            name: name.to_string(),
+            issuer: issuer.as_deref().map(issuers::issuer_to_proto),
+        }),
+        Mutation::SetIssuerRule { issuer, name, rule } => To::SetIssuerRule(pb::SetIssuerRule {
+            issuer: issuer.to_string(),
+            name: name.to_string(),
+            rule: rule.as_ref().map(issuers::rule_to_proto),
+        }),
+        Mutation::SignIn(sign_in) => To::SignIn(issuers::sign_in_to_proto(sign_in)),
+        Mutation::SignOut { id } => To::SignOut(pb::RevokeOperator { id: Bytes::copy_from_slice(&id.0) }),
         Mutation::ChangeIdList { list, change } => To::ChangeIdList(id_lists::change_to_proto(list, change)),
         Mutation::DeleteIdList { list, accept_removal } => To::DeleteIdList(pb::DeleteIdList {
             list: Some(id_lists::ref_to_proto(list)),
@@ -345,6 +362,17 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             overlap_ms: m.overlap_ms,
             valid_for_ms: m.valid_for_ms,
         },
+        From::SetIssuer(m) => Mutation::SetIssuer {
+            name: m.name.parse()?,
+            issuer: m.issuer.map(issuers::issuer_from_proto).map(Box::new),
+        },
+        From::SetIssuerRule(m) => Mutation::SetIssuerRule {
+            issuer: m.issuer.parse()?,
+            name: m.name.parse()?,
+            rule: m.rule.map(issuers::rule_from_proto).transpose()?,
+        },
+        From::SignIn(m) => Mutation::SignIn(Box::new(issuers::sign_in_from_proto(m)?)),
+        From::SignOut(m) => Mutation::SignOut { id: KeyId(array(&m.id, "id")?) },
         From::ChangeIdList(m) => id_lists::change_from_proto(m)?,
         From::DeleteIdList(m) => Mutation::DeleteIdList {
             list: id_lists::ref_from_proto(m.list)?,

@@ -111,6 +111,8 @@ impl AppliedState {
                         | Mutation::Delete { .. }
                         | Mutation::Undelete { .. }
                         | Mutation::Purge { .. }
+                        | Mutation::SetIssuer { .. }
+                        | Mutation::SetIssuerRule { .. }
                 );
                 let apply = || self.state.apply(command);
                 Ok(Some(if is_slow { block_in_place(apply) } else { apply() }))

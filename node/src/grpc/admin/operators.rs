@@ -133,7 +133,7 @@ impl Caller {
 }
 
 /// Parses, sorts and deduplicates project names.
-fn projects(given: &[String]) -> Result<Vec<Name>, Status> {
+pub(super) fn projects(given: &[String]) -> Result<Vec<Name>, Status> {
     let mut projects =
         given.iter().map(|project| lookup::name("project", project)).collect::<Result<Vec<_>, _>>()?;
     projects.sort();

@@ -8,8 +8,9 @@ use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
     self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
-    HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest,
-    PassCheckRequest, PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
+    HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest,
+    ListKeyKindsRequest, PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest,
+    SetPolicyRequest, SignOutRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -107,6 +108,11 @@ table! {
     ReinstateRequest => |request| OfCredential(Admin, &request.id);
     RevokeOperatorRequest => |request| OfOperator(Admin, &request.id);
     RotateOperatorRequest => |request| OfOperator(Admin, &request.id);
+
+    SetIssuerRequest => |_| Cluster(Admin);
+    SetIssuerRuleRequest => |_| Cluster(Admin);
+    ListIssuersRequest => |_| Cluster(Admin);
+    SignOutRequest => |_| Somewhere(Reader);
 
     // A project's quota protects the other projects, so only a cluster admin sets it. A project's admin may
     // divide it among the keys.

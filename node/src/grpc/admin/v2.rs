@@ -12,6 +12,7 @@ mod deletions;
 mod environments;
 mod history;
 mod in_use;
+pub(super) mod issuers;
 mod wire;
 mod write;
 
@@ -45,9 +46,13 @@ calls! {
     undelete(UndeleteRequest) -> UndeleteResponse;
     purge(PurgeRequest) -> PurgeResponse;
     list_deleted(ListDeletedRequest) -> ListDeletedResponse;
+    set_issuer(SetIssuerRequest) -> SetIssuerResponse;
+    set_issuer_rule(SetIssuerRuleRequest) -> SetIssuerRuleResponse;
+    list_issuers(ListIssuersRequest) -> ListIssuersResponse;
+    sign_out(SignOutRequest) -> SignOutResponse;
 }
 
-fn check_revision(needs: u32) -> Result<(), Status> {
+pub(super) fn check_revision(needs: u32) -> Result<(), Status> {
     if needs <= REVISION {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-// Requests to the node. The operator's token stays in this tab and travels in a header, so other sites cannot use it.
+// Requests to the node. A pasted token stays in this tab, and a sign-in's token in a cookie that scripts cannot read.
+// The node takes either only with a header that other sites cannot send.
 
 const TOKEN = "operator-token";
 
@@ -15,6 +16,28 @@ export const token = () => sessionStorage.getItem(TOKEN);
 export const keepToken = (secret) => sessionStorage.setItem(TOKEN, secret);
 export const forgetToken = () => sessionStorage.removeItem(TOKEN);
 
+const hasSession = () => /(^|; )meridian-signed-in=/.test(document.cookie);
+export const isSignedIn = () => Boolean(token()) || hasSession();
+
+/**
+ * The headers of every request.
+ * @param {string | null} secret A pasted token, which wins over the session.
+ * @returns {Record<string, string>}
+ */
+export const credentials = (secret) => ({ "meridian-console": "1", ...(secret ? { authorization: `Bearer ${secret}` } : {}) });
+
+/**
+ * Forgets the pasted token, and ends the session of all tabs.
+ * @returns {Promise<void>} Rejects if the cluster may still accept the session's token.
+ */
+export async function signOut() {
+  forgetToken();
+  if (!hasSession()) return;
+  await ask("sign-out", { body: "{}" }).catch((error) => {
+    if (error.status !== 401) throw new Error(`the cluster has not ended your session: ${error.message}`);
+  });
+}
+
 /** A UUID without hyphens. `crypto.randomUUID` does not exist on plain HTTP. */
 export function requestId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -22,7 +45,7 @@ export function requestId() {
 
 /** Sends a GET, or a POST of the JSON text `body`. An error has the node's `status`, `reason` and `findings`, if it answered. */
 export async function ask(path, { body, secret = token() } = {}) {
-  const headers = secret ? { authorization: `Bearer ${secret}` } : {};
+  const headers = credentials(secret);
   let response, json;
   try {
     response = await fetch(path, { method: body ? "POST" : "GET", headers, body, signal: AbortSignal.timeout(TIMEOUT_MS) });

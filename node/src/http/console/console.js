@@ -1,6 +1,6 @@
 // The console's entry point: renders the node's messages as they arrive.
 
-import { ask, forgetToken, keepToken, token } from "./api.js";
+import { ask, forgetToken, isSignedIn, keepToken, signOut, token } from "./api.js";
 import { leadership, showCluster, verdict } from "./cluster.js";
 import "./colours.js";
 import { announce, find, mark, write } from "./dom.js";
@@ -8,7 +8,7 @@ import { showLevels } from "./levels.js";
 import { Link } from "./link.js";
 import { forgetEvents, showEvents, showProject, showProjects } from "./project.js";
 import { showRollouts, summary } from "./rollouts.js";
-import { signIn } from "./sign-in.js";
+import { offerIssuers, signIn } from "./sign-in.js";
 import { clock, span } from "./words.js";
 
 /** Service levels change slowly, and each refresh queries every node. */
@@ -89,7 +89,7 @@ function showState() {
   mark(document.documentElement, "link", state);
   find("shown").hidden = state === "refused";
   find("sign-in").hidden = state !== "refused";
-  find("sign-out").hidden = state === "refused" || !token();
+  find("sign-out").hidden = state === "refused" || !isSignedIn();
   write(find("pause"), state === "paused" ? "Resume updates" : "Pause updates");
   if (state === "lost") {
     const old = node ? " What you see is from then." : "";
@@ -104,8 +104,11 @@ function notice(text) {
 }
 
 function refuse({ status, message }) {
-  const tried = token();
+  const tried = isSignedIn();
+  // An ended session would keep an open console from being read.
+  if (status === 401 && !token()) signOut().catch(() => {});
   forgetToken();
+  offerIssuers(find("issuers"), find("refusal"));
   told = {};
   notice("");
   write(find("refusal"), tried || status !== 401 ? `Refused: ${message}.` : "");
@@ -155,10 +158,10 @@ find("become-publisher").addEventListener("click", async () => {
   open();
 });
 
-find("sign-out").addEventListener("click", () => {
+find("sign-out").addEventListener("click", async () => {
   link.close();
-  forgetToken();
-  turn("refused", { status: 401 });
+  const failure = await signOut().catch((error) => error);
+  turn("refused", failure ?? { status: 401 });
 });
 
 find("pause").addEventListener("click", () => {

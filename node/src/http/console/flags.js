@@ -1,6 +1,6 @@
 // The entry point of the flags page: chooses the environment, and watches for newer versions.
 
-import { ask, forgetToken, token } from "./api.js";
+import { ask, forgetToken, isSignedIn, signOut, token } from "./api.js";
 import "./colours.js";
 import { announce, find, make, write } from "./dom.js";
 import { environment, own, project, query } from "./flags/environment.js";
@@ -21,8 +21,8 @@ function addressOf(name) {
 /** Shows the operator and the environments that they may read, and returns those. */
 async function showSession() {
   const { operator, may_publish, environments } = await ask("session");
-  write(find("operator"), token() ? `${operator}${may_publish ? "" : ", may not publish"}` : "");
-  write(find("sign"), token() ? "Sign out" : "Sign in");
+  write(find("operator"), isSignedIn() ? `${operator}${may_publish ? "" : ", may not publish"}` : "");
+  write(find("sign"), isSignedIn() ? "Sign out" : "Sign in");
   find("environment").replaceChildren(...environments.map((name) => make("option", {}, name)));
   find("environment").value = `${project}/${environment}`;
   find("environment").hidden = environments.length === 0;
@@ -67,9 +67,13 @@ async function showNews() {
 }
 
 async function sign() {
-  if (token()) forgetToken();
-  else if (!(await signIn("Sign in"))) return;
-  location.reload();
+  try {
+    if (isSignedIn()) await signOut();
+    else if (!(await signIn("Sign in"))) return;
+    location.reload();
+  } catch (error) {
+    write(find("problem"), sentence(error.message));
+  }
 }
 
 find("sign").addEventListener("click", sign);
@@ -95,10 +99,11 @@ async function start() {
   try {
     await showPage();
   } catch (error) {
-    write(find("problem"), error.status === 401 && !token() ? "Sign in to see the flags." : sentence(error.message));
+    write(find("problem"), error.status === 401 && !isSignedIn() ? "Sign in to see the flags." : sentence(error.message));
     if (error.status !== 401 && error.status !== 403) return setTimeout(start, POLL_INTERVAL_MS);
+    if (error.status === 401 && !token()) await signOut().catch(() => {});
     forgetToken();
-    sign();
+    if (await signIn("Sign in")) location.reload();
   }
 }
 

@@ -1,5 +1,7 @@
 // The node's server-sent events, read with `fetch` because `EventSource` cannot send a token.
 
+import { credentials } from "./api.js";
+
 /** A node sends a message every second. After this much silence, the connection counts as lost. */
 const SILENT_AFTER_MS = 3_500;
 
@@ -48,7 +50,7 @@ export class Link {
     let timer = setTimeout(silent, SILENT_AFTER_MS);
     try {
       const path = project ? `events/${encodeURIComponent(project)}` : "events";
-      const headers = token ? { authorization: `Bearer ${token}` } : {};
+      const headers = credentials(token);
       const signal = AbortSignal.any([closing, silence.signal]);
       const answer = await fetch(path, { headers, signal, cache: "no-store" });
       if (!answer.ok) throw await refusal(answer);

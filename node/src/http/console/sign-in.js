@@ -1,18 +1,46 @@
-// The dialog that asks for an operator token.
+// The ways to sign in: at an issuer, or with an operator token.
 
-import { ask, keepToken } from "./api.js";
+import { ask, forgetToken, keepToken } from "./api.js";
 import { make, write } from "./dom.js";
 import { sentence } from "./words.js";
+
+/**
+ * Fills `place` with a button for each issuer. A button leaves the page, and the issuer sends the browser back to it.
+ * @param {HTMLElement} place
+ * @param {HTMLElement} refusal Shows why a sign-in cannot start.
+ * @returns {Promise<void>}
+ */
+export async function offerIssuers(place, refusal) {
+  const { issuers } = await ask("issuers").catch(() => ({ issuers: [] }));
+  const buttons = issuers.map((issuer) => {
+    const button = make("button", { type: "button", class: "main" }, `Sign in with ${issuer}`);
+    button.addEventListener("click", async () => {
+      try {
+        const started = await ask("sign-in", { body: JSON.stringify({ issuer, page: location.href }) });
+        forgetToken();
+        location.assign(started.location);
+      } catch (error) {
+        write(refusal, sentence(error.message));
+      }
+    });
+    return button;
+  });
+  place.replaceChildren(...buttons);
+  place.hidden = buttons.length === 0;
+}
 
 /** Resolves to whether the person gave a token that the node knows. */
 export function signIn(title) {
   const field = make("input", { type: "password", autocomplete: "off", required: "", pattern: "[ -~]+", "aria-describedby": "token-help" });
   const refusal = make("p", { class: "refusal", role: "alert" });
   const cancel = make("button", { type: "button" }, "Cancel");
+  const issuers = make("div", { class: "issuers", hidden: "" });
+  offerIssuers(issuers, refusal);
   const form = make(
     "form",
     { "aria-label": title },
     make("h2", {}, title),
+    issuers,
     make("label", { class: "field" }, "Operator token", field),
     make("small", { id: "token-help" }, "An administrator of Meridian gives you a token. It stays in this tab."),
     refusal,

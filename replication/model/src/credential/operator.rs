@@ -1,9 +1,11 @@
 //! Operators stored in the cluster, and their roles. A node's configuration can name further operators.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::bounds;
 use crate::ids::{KeyHash, KeyId, Name, beginning_of};
+use crate::issuer::SignedIn;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
@@ -59,12 +61,18 @@ pub struct Operator {
     pub expires_at_ms: Option<u64>,
     /// The token from which this one comes by rotations since state version 4.
     pub first_token: Option<KeyId>,
+    /// No rotation moves the expiry to a later time.
+    pub keeps_end: bool,
+    pub signed_in: Option<Arc<SignedIn>>,
 }
 
 impl Operator {
-    /// Names the operator across the rotations of its token.
+    /// Names the operator across the rotations of its token, and across sign-ins.
     pub fn principal(&self) -> String {
-        self.first_token.unwrap_or(self.hash.id()).to_string()
+        match &self.signed_in {
+            Some(signed_in) => signed_in.principal.to_string(),
+            None => self.first_token.unwrap_or(self.hash.id()).to_string(),
+        }
     }
 
     /// Whether the operator has `role` in `project`. `None` means the cluster, which requires an operator
@@ -110,6 +118,8 @@ mod tests {
             created_at_ms: 0,
             expires_at_ms: None,
             first_token: None,
+            keeps_end: false,
+            signed_in: None,
         };
         let check = |operator: &Operator, role, project, expected| {
             assert_eq!(operator.may(role, project), expected, "{operator:?} as {role} in {project:?}");

@@ -19,6 +19,9 @@ use crate::wire;
 /// The actor of an expiry.
 const CLOCK: &str = "clock";
 
+/// Leaves room for the subject in the record of a sign-in.
+const RULES_BYTES: usize = 64;
+
 impl Changes {
     /// Adds a record for a consequence of the command.
     pub(super) fn audit(&mut self, action: &str, environment: &EnvironmentRef, detail: String) {
@@ -155,6 +158,33 @@ impl State {
                 )
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
+            Mutation::SetIssuer { name, issuer: Some(issuer) } => {
+                let whom = if issuer.people.is_some() { "people" } else { "pipelines" };
+                let consoles = issuer.people.as_ref().map(|it| it.consoles.join(", ")).unwrap_or_default();
+                let validity = validity(Some(issuer.valid_for_ms));
+                let detail = joined([whom, &validity, &issuer.url, &issuer.audience, &consoles]);
+                plain(action::SET_ISSUER, name.to_string(), detail)
+            }
+            Mutation::SetIssuer { name, issuer: None } => plain(action::REMOVE_ISSUER, name.to_string(), ""),
+            Mutation::SetIssuerRule { issuer, name, rule: Some(rule) } => {
+                let conditions = Vec::from_iter(rule.conditions.iter().map(ToString::to_string)).join(", ");
+                let detail = operator_detail(rule.role, "", name.as_str(), &rule.projects);
+                plain(action::SET_ISSUER_RULE, format!("{issuer}/{name}"), joined([&conditions, &detail]))
+            }
+            Mutation::SetIssuerRule { issuer, name, rule: None } => {
+                plain(action::REMOVE_ISSUER_RULE, format!("{issuer}/{name}"), "")
+            }
+            Mutation::SignIn(sign_in) => {
+                let role = sign_in.grant().map_or("", |(role, _)| role.as_str());
+                let rules = Vec::from_iter(sign_in.rules.keys().map(Name::as_str)).join(", ");
+                let detail = joined([
+                    &validity(Some(sign_in.issuer.valid_for_ms)),
+                    &format!("{role} by {}: {}", sign_in.issuer_name, audit::truncate(rules, RULES_BYTES)),
+                    &format!("subject {}", sign_in.subject),
+                ]);
+                plain(action::SIGN_IN, sign_in.hash.id().to_string(), detail)
+            }
+            Mutation::SignOut { id } => self.about_operator(action::SIGN_OUT, *id, ""),
             Mutation::ChangeIdList { list, change } => {
                 at(action::CHANGE_ID_LIST, &list.environment, joined([list.name.as_str(), &change.message]))
             }

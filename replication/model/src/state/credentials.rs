@@ -123,7 +123,7 @@ impl State {
             self.directory.find_project(project)?;
         }
         self.refuse_taken(&operator.hash)?;
-        within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+        self.make_room_for(&operator, changes)?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -138,11 +138,12 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+            self.make_room_for(&old, changes)?;
         }
+        let kept_end_ms = old.expires_at_ms.filter(|_| old.keeps_end);
         let new = Operator {
             hash: successor.hash,
-            expires_at_ms: successor.expires_at_ms(),
+            expires_at_ms: successor.expires_at_ms().into_iter().chain(kept_end_ms).min(),
             prefix: successor.prefix,
             created_at_ms: successor.time_ms,
             first_token: (self.directory.state_version() >= 4).then(|| old.first_token.unwrap_or(id)),
@@ -172,9 +173,25 @@ impl State {
             return Ok(Outcome::Done);
         }
         let operator = self.require_operator(id)?;
-        self.drop_operator(&operator, changes);
-        self.touch_readable(&[operator], changes);
+        self.revoke_operators(&[operator], changes);
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn revoke_operators(&mut self, operators: &[Arc<Operator>], changes: &mut Changes) {
+        for operator in operators {
+            self.drop_operator(operator, changes);
+        }
+        self.touch_readable(operators, changes);
+        self.drop_queued_of(operators, changes);
+    }
+
+    /// Tokens from sign-ins have bounds of their own, so that they cannot keep an administrator from making a token.
+    fn make_room_for(&mut self, operator: &Operator, changes: &mut Changes) -> Result<(), Refusal> {
+        if operator.signed_in.is_some() {
+            return self.make_room_for_sign_in(operator, changes);
+        }
+        let created = self.directory.held(|rows| rows.operators.size() - rows.sign_in_count());
+        within(created, bounds::MAX_OPERATORS, "operators")
     }
 
     /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,
@@ -207,7 +224,7 @@ impl State {
         known.ok_or_else(|| Refusal::UnknownKey(id.to_string()))
     }
 
-    fn require_operator(&self, id: KeyId) -> Result<Arc<Operator>, Refusal> {
+    pub(super) fn require_operator(&self, id: KeyId) -> Result<Arc<Operator>, Refusal> {
         let known = self.directory.operators.range(id.hashes()).next().map(|(_, operator)| operator.clone());
         known.ok_or_else(|| Refusal::UnknownOperator(id.to_string()))
     }
@@ -235,9 +252,7 @@ impl State {
         let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));
-        self.edit_row(RowKey::Operator(hash), changes, |directory| {
-            directory.operators.insert_mut(hash, Arc::new(operator));
-        });
+        self.edit_row(RowKey::Operator(hash), changes, |directory| directory.insert_operator(operator));
     }
 
     /// The caller must also call [`State::touch_readable`].

@@ -85,6 +85,12 @@ impl Directory {
             let count = 1 + environments.count() as u64;
             return Err(Refusal::ProjectInUse { environment: first.to_string(), count });
         }
+        // The rule would give its role in the next project of this name.
+        if let Some(((issuer, rule), _)) =
+            self.issuer_rules().find(|(_, rule)| rule.projects.contains(project))
+        {
+            return Err(Refusal::ProjectInRule { issuer: issuer.to_string(), rule: rule.to_string() });
+        }
         let expired = self.expired(None).filter_map(|credential| match credential {
             ExpiredCredential::Operator(token) => Some(token),
             ExpiredCredential::Key(..) => None,
@@ -127,6 +133,7 @@ impl Directory {
             deleted_credentials: _,
             purged: _,
             purged_floor: _,
+            issuers: _,
             fleet: _,
             audit: _,
         } = self;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
 use super::Deleted;
+use super::issuers::Issuers;
 use super::keys::Keys;
 use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
@@ -56,6 +57,7 @@ pub struct Directory {
     pub(crate) purged: RedBlackTreeMapSync<EnvironmentRef, Purged>,
     /// Stands for all names that `purged` had no room for.
     pub(crate) purged_floor: Option<Purged>,
+    pub(crate) issuers: Issuers,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }

@@ -40,6 +40,7 @@ impl Directory {
             deleted_credentials: _,
             purged: _,
             purged_floor: _,
+            issuers: _,
             fleet: _,
             audit: _,
         } = self;
@@ -94,6 +95,8 @@ impl Directory {
             | RowKey::Deleted(..)
             | RowKey::Purged(_)
             | RowKey::PurgedFloor
+            | RowKey::Issuer(_)
+            | RowKey::IssuerRule(..)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)
@@ -135,6 +138,8 @@ impl Directory {
             | RowKey::Deleted(..)
             | RowKey::Purged(_)
             | RowKey::PurgedFloor
+            | RowKey::Issuer(_)
+            | RowKey::IssuerRule(..)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)

@@ -137,8 +137,12 @@ impl State {
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(credential) = self.expiring.next_due(clock_ms) else { break };
             let record = self.draft_expiry_record(credential, clock_ms);
-            operators.extend(self.end_credential(credential, clock_ms, changes));
-            self.record(record, &Outcome::Done, changes);
+            let operator = self.end_credential(credential, clock_ms, changes);
+            // The record of a sign-in has told its end already.
+            if operator.as_ref().is_none_or(|operator| operator.signed_in.is_none()) {
+                self.record(record, &Outcome::Done, changes);
+            }
+            operators.extend(operator);
         }
         self.touch_readable(&operators, changes);
     }
@@ -172,7 +176,10 @@ impl State {
             Credential::Operator(hash) => {
                 let operator = self.directory.operators.get(&hash)?.clone();
                 self.drop_operator(&operator, changes);
-                self.keep_expired(ExpiredCredential::Operator((*operator).clone()), clock_ms, changes);
+                // A person signs in again, and thousands of these a day would displace the other expired ones.
+                if operator.signed_in.is_none() {
+                    self.keep_expired(ExpiredCredential::Operator((*operator).clone()), clock_ms, changes);
+                }
                 Some(operator)
             }
         }

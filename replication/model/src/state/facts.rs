@@ -11,6 +11,9 @@ use crate::rollout::RolloutState;
 impl State {
     /// Whether the leader has checked a write against a state that has changed in a way that matters.
     pub(super) fn is_stale(&self, command: &Command) -> bool {
+        if let Mutation::SignIn(sign_in) = &command.mutation {
+            return !self.directory.still_admits(sign_in);
+        }
         let Some(at) = command.mutation.written_environment() else { return false };
         let directory = &self.directory;
         // The pins of lists stop only sources, whose checksum notices a change.

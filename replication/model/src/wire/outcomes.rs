@@ -82,6 +82,8 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
         Refusal::DeletesRollout(environment) => refused(35, environment, 0, 0),
         Refusal::ProjectInUse { environment, count } => refused(36, environment, *count, 0),
         Refusal::SharedToken { project, id } => refused(37, &format!("{project} {id}"), 0, 0),
+        Refusal::UnknownIssuer(what) => refused(42, what, 0, 0),
+        Refusal::ProjectInRule { issuer, rule } => refused(43, &format!("{issuer} {rule}"), 0, 0),
         Refusal::PolicyOfDeleted { policy, environment } => {
             refused(38, &format!("{policy} {environment}"), 0, 0)
         }
@@ -148,6 +150,11 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         38 => {
             let (policy, environment) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
             Refusal::PolicyOfDeleted { policy: policy.into(), environment: environment.into() }
+        }
+        42 => Refusal::UnknownIssuer(subject),
+        43 => {
+            let (issuer, rule) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
+            Refusal::ProjectInRule { issuer: issuer.into(), rule: rule.into() }
         }
         _ => return Err(DecodeError::Field("reason")),
     })

@@ -8,6 +8,7 @@ use meridian_proto::raft as pb;
 use prost::Message as _;
 
 use super::facts::{changed_from_proto, changed_to_proto, optional_array, optional_bytes, origin};
+use super::issuers::{signed_in_from_proto, signed_in_to_proto};
 use super::outcomes::{outcome_from_proto, outcome_to_proto};
 use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
@@ -177,6 +178,8 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
         created_at_ms: operator.created_at_ms,
         expires_at_ms: operator.expires_at_ms,
         first_token: optional_bytes(operator.first_token.map(|id| id.0)),
+        keeps_end: operator.keeps_end,
+        signed_in: operator.signed_in.as_deref().map(signed_in_to_proto),
     }
     .encode_to_vec()
 }
@@ -188,6 +191,8 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         role: role_from_proto(row.role())?,
         projects: names(&row.projects)?,
         first_token: optional_array(&row.first_token, "first_token")?.map(KeyId),
+        keeps_end: row.keeps_end,
+        signed_in: row.signed_in.map(signed_in_from_proto).transpose()?.map(Arc::new),
         name: row.name,
         prefix: row.prefix,
         created_at_ms: row.created_at_ms,

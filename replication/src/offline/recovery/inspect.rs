@@ -197,6 +197,16 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::CreateOperator { name, hash, .. } => format!("create operator {name}, token {}", hash.id()),
         Mutation::RotateOperator { id, hash, .. } => format!("rotate operator's token {id} to {}", hash.id()),
         Mutation::RevokeOperator { id } => format!("revoke operator's token {id}"),
+        Mutation::SetIssuer { name, issuer: Some(_) } => format!("set issuer {name}"),
+        Mutation::SetIssuer { name, issuer: None } => format!("remove issuer {name}"),
+        Mutation::SetIssuerRule { issuer, name, rule: Some(_) } => {
+            format!("set rule {name} of issuer {issuer}")
+        }
+        Mutation::SetIssuerRule { issuer, name, rule: None } => {
+            format!("remove rule {name} of issuer {issuer}")
+        }
+        Mutation::SignIn(it) => format!("sign in {}, token {}", it.name, it.hash.id()),
+        Mutation::SignOut { id } => format!("sign out token {id}"),
         Mutation::Reinstate { id, .. } => format!("reinstate key or token {id}"),
         Mutation::SkipVersions { floor } => format!("continue versions at {floor}"),
         Mutation::SetQuota { target, quota: Some(quota) } => format!("limit {target} to {quota}"),

@@ -73,9 +73,16 @@ fn common(addition: &Addition<'_>) -> anyhow::Result<Table> {
     let of_model = |listen: &Table, key: &str| listen.get(key)?.as_str()?.parse::<SocketAddr>().ok();
     let mut own = site.listen();
     // On a shared machine, the model holds that port.
-    let sdk_grpc = of_model(listen, "sdk_grpc").filter(|_| !site.host.is_loopback());
-    own.sdk_grpc = sdk_grpc.map(|address| SocketAddr::new(own.grpc.ip(), address.port()));
+    let ip = own.grpc.ip();
+    let optional = |listen: &Table, key| {
+        of_model(listen, key).filter(|_| !site.host.is_loopback()).map(|it| SocketAddr::new(ip, it.port()))
+    };
+    own.sdk_grpc = optional(listen, "sdk_grpc");
+    own.console = optional(listen, "console");
     listen.remove("sdk_grpc");
+    if own.console.is_none() {
+        listen.remove("console");
+    }
     for (key, mut address) in own.by_key() {
         // A listener that the operator has closed to the network stays closed.
         let closed = of_model(listen, key).filter(|it| it.ip().is_loopback() && !site.host.is_loopback());

@@ -1,6 +1,6 @@
 // The review dialog: resolves conflicts, shows a dry run, publishes, and undoes.
 
-import { ask, commit, requestId, token } from "../api.js";
+import { ask, commit, isSignedIn, requestId } from "../api.js";
 import { announce, find, make, write } from "../dom.js";
 import { signIn } from "../sign-in.js";
 import { person, sentence } from "../words.js";
@@ -196,7 +196,7 @@ dialog.addEventListener("close", () => {
 });
 find("decision").addEventListener("submit", async (event) => {
   event.preventDefault();
-  if (!token() && !(await becomePublisher())) return;
+  if (!isSignedIn() && !(await becomePublisher())) return;
   setSent({ plan, route: "objects", body: body(reason.value.trim(), { request_id: requestId() }) });
   send(false);
 });

@@ -1,0 +1,88 @@
+//! The claims of an identity token.
+
+use meridian_model::bounds::MAX_OPERATOR_NAME_CHARACTERS;
+use meridian_model::credential::parse_operator_name;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// They describe the token, and not its holder.
+pub(super) const OF_THE_TOKEN: [&str; 12] =
+    ["iss", "aud", "azp", "exp", "iat", "nbf", "jti", "nonce", "at_hash", "s_hash", "auth_time", "sid"];
+
+/// The claims that can name an operator, best first.
+const NAMES: [&str; 4] = ["email", "preferred_username", "name", "sub"];
+
+/// A refusal travels in a gRPC header of at most 8 KiB, where a byte may take three.
+const MAX_SHOWN_BYTES: usize = 2_000;
+
+/// Leaves room for other claims beside a long list of groups.
+const MAX_SHOWN_VALUE_BYTES: usize = 500;
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Claims(Map<String, Value>);
+
+impl Claims {
+    pub(crate) fn text(&self, claim: &str) -> Option<&str> {
+        self.get(claim)?.as_str()
+    }
+
+    pub(super) fn number(&self, claim: &str) -> Option<f64> {
+        self.get(claim)?.as_f64()
+    }
+
+    /// The value of a claim as text, or the elements of a list.
+    pub(super) fn values(&self, claim: &str) -> Vec<String> {
+        let text = |value: &Value| match value {
+            Value::String(text) => Some(text.clone()),
+            Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+            Value::Null | Value::Array(_) | Value::Object(_) => None,
+        };
+        match self.get(claim) {
+            Some(Value::Array(values)) => values.iter().filter_map(text).collect(),
+            value => Vec::from_iter(value.and_then(text)),
+        }
+    }
+
+    /// The operator's name in the history and the audit log.
+    pub(crate) fn name(&self) -> String {
+        let name = |claim: &&str| {
+            let start = String::from_iter(self.text(claim)?.chars().take(MAX_OPERATOR_NAME_CHARACTERS));
+            parse_operator_name(start.trim()).ok()
+        };
+        NAMES.iter().find_map(name).unwrap_or_else(|| "unnamed".to_owned())
+    }
+
+    /// One claim as JSON, for a message.
+    pub(super) fn shown(&self, claim: &str) -> String {
+        cut(self.0.get(claim).unwrap_or(&Value::Null).to_string(), MAX_SHOWN_VALUE_BYTES)
+    }
+
+    /// All claims about the holder, for a message.
+    pub(super) fn all_shown(&self) -> String {
+        let claims = self.0.keys().filter(|claim| !OF_THE_TOKEN.contains(&claim.as_str()));
+        let shown =
+            Vec::from_iter(claims.map(|claim| format!("{}={}", claim.escape_debug(), self.shown(claim))));
+        cut(shown.join(", "), MAX_SHOWN_BYTES)
+    }
+
+    /// A dot leads into an object, unless a claim has the whole name.
+    fn get(&self, claim: &str) -> Option<&Value> {
+        // At many issuers a person may enter any address.
+        if claim == "email" && self.values("email_verified") == ["false"] {
+            return None;
+        }
+        self.0.get(claim).or_else(|| {
+            let mut path = claim.split('.');
+            let first = self.0.get(path.next()?)?;
+            path.try_fold(first, |object, name| object.get(name))
+        })
+    }
+}
+
+pub(super) fn cut(mut text: String, max_bytes: usize) -> String {
+    if text.len() > max_bytes {
+        text.truncate(text.floor_char_boundary(max_bytes));
+        text.push('…');
+    }
+    text
+}

@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 fn meridian(endpoint: &Endpoint, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
     command.env("MERIDIAN_ENDPOINTS", endpoint.to_string()).env("MERIDIAN_TOKEN", "t");
+    command.env("XDG_CONFIG_HOME", "/dev/null").env_remove("MERIDIAN_CONTEXT");
     command.args(line.split(' ')).args(["--deadline", "900ms"]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command

@@ -16,11 +16,13 @@ use crate::Error;
 use crate::attempts::Call;
 use crate::backpressure::{Pause, RetryAfter, Scope, Throttle};
 use crate::budget::Budget;
+use crate::credential::Credential;
 use crate::handshake_error::HandshakeFailure;
 use crate::patch;
 use crate::peer::{Connection, Peer};
 use crate::pool::Pool;
 use crate::retry_policy::{AttemptError, classify};
+use crate::stream::elsewhere;
 use crate::stubs::{Messages, Stubs};
 
 /// The node's timeout ends this long after the client's, so that the two never race.
@@ -29,7 +31,7 @@ const NODE_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 /// The state that all calls of a client share.
 pub(crate) struct Caller {
     pub(crate) pool: Pool,
-    pub(crate) authorization: Option<MetadataValue<Ascii>>,
+    pub(crate) credential: Arc<Credential>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
@@ -95,12 +97,31 @@ impl Caller {
     /// Connects to a node. After an error it is certain that no request was sent.
     pub(crate) async fn stubs(&self, peer: &Peer) -> Result<Stubs, AttemptError> {
         let connection = peer.connect().await?;
-        let (authorization, traceparent) = (self.authorization.clone(), self.traceparent.clone());
+        let (authorization, traceparent) = (self.credential.header(), self.traceparent.clone());
         Ok(Stubs { connection, authorization, traceparent })
     }
 
-    /// Makes one attempt, and records in the node's health whether it responded.
+    /// Makes one attempt. A denied request had no effect, so it is sent again if there is a new token.
     pub(crate) async fn attempt(
+        &self,
+        peer: &Peer,
+        until: Instant,
+        request: &AnyRequest,
+    ) -> Result<AnyResponse, AttemptError> {
+        let token = self.credential.header();
+        let time = until.saturating_duration_since(Instant::now());
+        let failure = match self.send(peer, until, request).await {
+            Err(failure) if self.credential.may_mend(&failure) => failure,
+            answer => return answer,
+        };
+        match self.credential.replace(token).await {
+            true => Box::pin(self.send(peer, Instant::now() + time, request)).await,
+            false => Err(failure),
+        }
+    }
+
+    /// Sends a request, and records in the node's health whether it responded.
+    async fn send(
         &self,
         peer: &Peer,
         until: Instant,
@@ -160,6 +181,7 @@ impl Caller {
         };
         let stubs = stubs?;
         let connection = stubs.connection.clone();
+        let token = stubs.authorization.clone();
         let request = stubs.request(message);
         peer.asked();
         let failure = match timeout_at(until, send(stubs, request)).await {
@@ -179,6 +201,9 @@ impl Caller {
             }
             AttemptError::Silent => peer.timed_out(connection.number, sent, "no answer in time"),
             _ => peer.heard(),
+        }
+        if self.credential.may_mend(&failure) && self.credential.replace(token).await {
+            return Err(elsewhere("the token was replaced"));
         }
         Err(failure)
     }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::MetadataValue;
 
 use crate::backpressure::Throttle;
 use crate::budget::Budget;
 use crate::call::{Caller, Counters};
+use crate::credential::{Credential, Renew};
 use crate::health::Circuit;
 use crate::pool::Pool;
 use crate::read::ReadMode;
@@ -34,6 +35,19 @@ impl Client {
     /// Fails with [`Error::Options`] for no or too many endpoints, or a token or trace that is not a valid
     /// header. Fails with [`Error::Tls`] for an unusable certificate or key.
     pub fn new(options: Options) -> Result<Self, Error> {
+        Self::build(options, None)
+    }
+
+    /// Like [`Client::new`], for a token that expires. When a node denies the token, the client calls `renew`. If that
+    /// gives another token, the call or the stream goes on with it. The time in `renew` can exceed a call's deadline.
+    pub fn renewing<F>(options: Options, renew: impl Fn() -> F + Send + Sync + 'static) -> Result<Self, Error>
+    where
+        F: Future<Output = Result<Secret, Error>> + Send + 'static,
+    {
+        Self::build(options, Some(Box::new(move || Box::pin(renew()))))
+    }
+
+    fn build(options: Options, renew: Option<Renew>) -> Result<Self, Error> {
         if options.endpoints.is_empty() {
             return Err(Error::Options("no endpoint was given"));
         }
@@ -42,13 +56,13 @@ impl Client {
         }
         let dialer = options.dialer()?;
         let Options { endpoints, region, token, deadline, attempt_timeout, resolver, .. } = options;
-        let authorization = token.as_ref().map(bearer).transpose()?;
+        let credential = Credential::new(token.as_ref(), renew)?;
         let traceparent = options.traceparent.map(|text| text.parse()).transpose();
         let traceparent = traceparent
             .map_err(|_| Error::Options("the traceparent holds characters that cannot be sent"))?;
         let caller = Caller {
             pool: Pool::new(endpoints, region.as_deref(), dialer, &resolver),
-            authorization,
+            credential,
             traceparent,
             deadline: deadline.min(Options::MAX_DEADLINE),
             attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),
@@ -209,12 +223,4 @@ pub struct Counts {
     pub patches: u64,
     /// Patches that did not apply, so that the client fetched the whole document.
     pub misfits: u64,
-}
-
-fn bearer(token: &Secret) -> Result<MetadataValue<Ascii>, Error> {
-    let mut value: MetadataValue<Ascii> = format!("Bearer {}", token.trimmed()).parse().map_err(|_| {
-        Error::Options("the token has a line end or a control character inside: give one token on one line")
-    })?;
-    value.set_sensitive(true);
-    Ok(value)
 }

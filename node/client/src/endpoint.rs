@@ -76,6 +76,11 @@ impl Endpoint {
         self.host() == "localhost" || self.address().is_some_and(|address| address.ip().is_loopback())
     }
 
+    /// Whether the endpoint has `https://` or `http://`.
+    pub fn has_scheme(&self) -> bool {
+        self.scheme != Scheme::Unspecified
+    }
+
     pub(crate) fn scheme(&self) -> Scheme {
         self.scheme
     }

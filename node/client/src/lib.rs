@@ -112,6 +112,7 @@ mod call;
 mod change;
 mod channel;
 mod client;
+mod credential;
 mod dial;
 mod endpoint;
 mod error;

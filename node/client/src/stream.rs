@@ -84,6 +84,9 @@ impl<M> ReconnectingStream<M> {
                 return Ok(Step::Idle);
             }
         };
+        // The attempt to open the next stream replaces a token that has expired.
+        let is_renewable = self.caller.credential.may_mend(&failure);
+        let failure = if is_renewable { elsewhere(&failure.why()) } else { failure };
         self.close(failure).map(Step::Disconnected)
     }
 

@@ -7,8 +7,9 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members, objects,
-    operators, outcome, pins, placement, projects, publish, queue, quota, rollout, slo, status, upgrade,
+    contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members,
+    objects, operators, outcome, pins, placement, projects, publish, queue, quota, rollout, slo, status,
+    upgrade,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -40,6 +41,10 @@ pub enum Command {
     /// Show the operator and role of the current token
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
     WhoAmI,
+
+    /// Keep the endpoints, CA and token of each cluster under a name
+    #[command(subcommand)]
+    Context(contexts::ContextCommand),
 
     /// Show and set the request quotas of projects and SDK keys
     #[command(subcommand, visible_alias = "quota")]
@@ -255,8 +260,14 @@ pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = Exit
 }
 
 async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), Exit> {
-    let client = &global.client()?;
+    // These commands must work while the selected context is broken.
+    if let Command::Context(command) = command {
+        return contexts::run(&global, command, output);
+    }
+    let connection = global.connect().await?;
+    let client = &connection.clone().client()?;
     match command {
+        Command::Context(_) => unreachable!("it has returned above"),
         Command::Project(command) => projects::project(client, command, output).await,
         Command::Env(command) => projects::environment(client, command, output).await,
         Command::Key(command) => keys::run(client, command, output).await,
@@ -264,7 +275,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Expired(command) => expired::run(client, command, output).await,
         Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
         Command::Limit(command) => quota::run(client, command, output).await,
-        Command::Publish(args) => publish::publish(&global, args, output).await,
+        Command::Publish(args) => publish::publish(connection, args, output).await,
         Command::Get(args) => get::get(client, args, output).await,
         Command::Watch(args) => get::watch(client, args, global.deadline, output).await,
         Command::Follow(args) => follow::run(client, args, output).await,
@@ -290,7 +301,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Placement(command) => placement::placement(client, command, output).await,
         Command::Drain { change, force } => drain::run(client, change, Goal::Drained, force, output).await,
         Command::Undrain(change) => drain::run(client, change, Goal::Serving, false, output).await,
-        Command::Drill(command) => drill::run(&global, client, command, output).await,
+        Command::Drill(command) => drill::run(&connection.options, client, command, output).await,
         Command::Events(command) => events::run(client, command, output).await,
         Command::Journal { limit } => output.show(&journal::listed(client.events(limit).await?)),
     }

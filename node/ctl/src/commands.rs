@@ -1,5 +1,6 @@
 //! One module per subject: arguments, calls, output and golden tests.
 
+pub(crate) mod contexts;
 mod deletions;
 pub(crate) mod doctor;
 pub(crate) mod drain;

@@ -1,22 +1,25 @@
 //! The flags that every command takes: endpoints, credentials and output format.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
-use clap::builder::{OsStringValueParser, TypedValueParser};
-use meridian_client::tls::{self, Identity};
-use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
+use clap::builder::{FalseyValueParser, OsStringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches};
+use meridian_client::{Endpoint, Secret};
 
 use crate::flags::{secret, up_to_an_hour};
 use crate::names::Parsed;
-use crate::output::Output;
 use crate::view::OutputFormat;
 
 const HEADING: &str = "Cluster and output";
 
 #[derive(Clone, Debug, Args)]
 pub struct Global {
+    // Comes first, because clap forgets the source of a value when it fills that field.
+    #[command(flatten)]
+    pub sources: Sources,
+
     /// Nodes in order of preference, separated by commas: https://host:port, or http://host:port for
     /// plaintext. Without a scheme TLS is tried first, except on this machine
     #[arg(
@@ -35,6 +38,15 @@ pub struct Global {
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub token: Option<Secret>,
 
+    /// A file with the token, instead of --token. A waiting command reads it again when its token has expired
+    #[arg(long, global = true, help_heading = HEADING, value_name = "FILE", value_parser = file())]
+    pub token_file: Option<PathBuf>,
+
+    /// A cluster from `meridian context list`. Other options and variables override its settings [default: the
+    /// selected one, unless endpoints are named]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CONTEXT", value_name = "NAME")]
+    pub context: Option<String>,
+
     /// How results are printed; json is one line per result
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_OUTPUT", value_enum, default_value_t)]
     pub output: OutputFormat,
@@ -47,6 +59,10 @@ pub struct Global {
     /// http://
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
     pub ca: Option<PathBuf>,
+
+    /// Never use plaintext: no fallback for endpoints without a scheme, and no http://
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_REQUIRE_TLS", value_parser = FalseyValueParser::new())]
+    pub require_tls: bool,
 
     /// Client certificate in PEM, for nodes that require one
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CLIENT_CERTIFICATE", value_name = "FILE", value_parser = file())]
@@ -62,52 +78,39 @@ pub struct Global {
 }
 
 impl Global {
-    /// Builds a client from the flags, and reads the files that they name.
-    pub fn client(&self) -> Result<Client, Error> {
-        Client::new(self.options()?)
+    /// Whether a flag or a variable names the endpoints.
+    pub(crate) fn names_endpoints(&self) -> bool {
+        self.sources.endpoints != Some(ValueSource::DefaultValue) && !self.endpoints.is_empty()
+    }
+}
+
+// Where values come from. It adds no flag. A doc comment would become the help of the binary.
+#[derive(Clone, Debug)]
+pub struct Sources {
+    endpoints: Option<ValueSource>,
+}
+
+impl FromArgMatches for Sources {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self { endpoints: matches.value_source("endpoints") })
     }
 
-    /// Builds the options of [`Global::client`]. Also starts to print the client's warnings on stderr.
-    pub fn options(&self) -> Result<Options, Error> {
-        Output::new(self.output).show_warnings();
-        // An empty variable counts as unset.
-        let token = self.token.clone().filter(|token| !token.expose().is_empty());
-        let options = Options::new(self.endpoints.iter().cloned());
-        Ok(Options { token, deadline: self.deadline, tls: self.tls()?, ..options })
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|sources| *self = sources)
+    }
+}
+
+impl Args for Sources {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
     }
 
-    /// Returns `None` without TLS flags, so that the endpoints' schemes decide.
-    fn tls(&self) -> Result<Option<Tls>, Error> {
-        fn given(path: &Option<PathBuf>) -> Option<&Path> {
-            path.as_deref().filter(|path| !path.as_os_str().is_empty())
-        }
-        let ca_pem = given(&self.ca).map(|path| read("CA certificate", path)).transpose()?;
-        let identity = match (given(&self.client_certificate), given(&self.client_key)) {
-            (None, None) => None,
-            (Some(certificate), Some(key)) => Some(Identity {
-                certificate_pem: read("client certificate", certificate)?,
-                key_pem: read("client key", key)?,
-            }),
-            (Some(_), None) => {
-                return Err(Error::Options("a client certificate takes its key: --client-key"));
-            }
-            (None, Some(_)) => {
-                return Err(Error::Options("a client key takes its certificate: --client-certificate"));
-            }
-        };
-        let server_name = self.server_name.clone().filter(|name| !name.is_empty());
-        let tls = Tls { ca_pem, identity, server_name };
-        let is_asked = tls.ca_pem.is_some() || tls.identity.is_some() || tls.server_name.is_some();
-        Ok(is_asked.then_some(tls))
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
     }
 }
 
 /// Unlike clap's parser this accepts an empty path, because a variable may be empty.
 fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
-}
-
-fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, tls::Error> {
-    std::fs::read(path)
-        .map_err(|error| tls::Error::Pem { what, why: format!("cannot read {}: {error}", path.display()) })
 }

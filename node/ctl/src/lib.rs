@@ -10,6 +10,8 @@
 
 mod cli;
 mod commands;
+mod connection;
+mod context;
 mod error;
 pub mod exit;
 mod flags;
@@ -24,11 +26,13 @@ pub mod secret;
 mod shell;
 mod table;
 mod text;
+mod token;
 mod trace;
 mod view;
 
 pub use cli::{Command, run};
 pub use commands::doctor::{diagnosed, doctor};
+pub use connection::Connection;
 pub use flags::{secret, up_to_an_hour, up_to_ten_years};
 pub use global::Global;
 pub use json::service_levels;

@@ -52,8 +52,10 @@ impl Args {
     pub fn upstream(&self, global: Global, config: &Config) -> Result<Options, ConfigError> {
         // A shell that has both variables has an operator's token in the second.
         let key = self.key.clone().filter(|key| !key.trimmed().is_empty());
-        let global = Global { token: key.or(global.token), ..global };
-        let options = global.options().map_err(|error| ConfigError::source("agent", error.to_string()))?;
+        let global = if key.is_some() { Global { token: key, token_file: None, ..global } } else { global };
+        // Leaves out the token of a context, which is an operator's too.
+        let options =
+            global.prepare().map_err(|error| ConfigError::source("agent", error.to_string()))?.options;
         if options.token.is_none() {
             let problem = "is not set: make a key with `meridian key create PROJECT/ENVIRONMENT`";
             return Err(ConfigError::source("MERIDIAN_SDK_KEY", problem));

@@ -88,7 +88,7 @@ async fn stream(global: Global, as_json: bool) -> anyhow::Result<()> {
 
 async fn receive(global: Global, mut to: impl Write) -> anyhow::Result<BackupHeader> {
     const NOT_SENT: &str = "the cluster sent no backup";
-    let client = global.client().context(NOT_SENT)?;
+    let client = global.client().await.context(NOT_SENT)?;
     let mut backup = client.backup().await.context(NOT_SENT)?;
     while let Some(chunk) = backup.next().await.context(NOT_SENT)? {
         to.write_all(&chunk).and_then(|()| to.flush()).context("cannot write the backup")?;

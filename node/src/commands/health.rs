@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, ensure};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use meridian_client::Options;
 use meridian_ctl::{Global, OutputFormat};
 use meridian_proto::config::config_service_server;
 use rustls::pki_types::ServerName;
@@ -49,13 +50,13 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
             Check::Ready => ("ready", "readyz", ""),
             Check::Fresh => ("fresh", "healthz", config_service_server::SERVICE_NAME),
         };
-        let probe = async {
-            match &admin {
-                Some(address) => ask_admin(address, path).await,
-                None => ask_grpc(&global, service).await,
+        let (node, probe): (_, BoxFuture<'_, _>) = match &admin {
+            Some(address) => (address.to_string(), Box::pin(ask_admin(address, path))),
+            None => {
+                let options = global.prepare()?.options;
+                (options.endpoints[0].to_string(), Box::pin(ask_grpc(options, service)))
             }
         };
-        let node = admin.as_ref().map_or_else(|| global.endpoints[0].to_string(), Address::to_string);
         tokio::time::timeout(global.deadline, probe)
             .await
             .unwrap_or_else(|_| Err(anyhow!("no response within {:?}", global.deadline)))
@@ -87,9 +88,9 @@ async fn ask_admin(address: &Address, path: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn ask_grpc(global: &Global, service: &str) -> anyhow::Result<()> {
+async fn ask_grpc(options: Options, service: &str) -> anyhow::Result<()> {
     let request = HealthCheckRequest { service: service.to_owned() };
-    let response = HealthClient::new(connect(global).await?).check(request).await;
+    let response = HealthClient::new(connect(options).await?).check(request).await;
     let response = response.map_err(|status| match status.code() {
         // The library gives these codes to an HTTP page, and to a server without the health service.
         Code::Internal | Code::Unimplemented => {
@@ -105,9 +106,8 @@ async fn ask_grpc(global: &Global, service: &str) -> anyhow::Result<()> {
 }
 
 /// Bypasses the client, because it would fail over to another node.
-async fn connect(global: &Global) -> anyhow::Result<Channel> {
-    let options = global.options()?;
-    let node = options.find_scheme(global.endpoints[0].clone()).await?;
+async fn connect(options: Options) -> anyhow::Result<Channel> {
+    let node = options.find_scheme(options.endpoints[0].clone()).await?;
     let endpoint = Endpoint::from_shared(format!("http://{}", node.authority()))?;
     if !options.speaks_tls(&node) {
         return Ok(endpoint.connect().await?);

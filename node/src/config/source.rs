@@ -47,14 +47,16 @@ pub(super) fn old_name(key: &str) -> Option<&'static str> {
 }
 
 /// Variables of the operator commands and of the command line itself.
-const COMMAND_VARIABLES: [&str; 10] = [
+const COMMAND_VARIABLES: [&str; 12] = [
     "CA",
     "CLIENT_CERTIFICATE",
     "CLIENT_KEY",
     "CONFIG",
+    "CONTEXT",
     "DEADLINE",
     "ENDPOINTS",
     "OUTPUT",
+    "REQUIRE_TLS",
     "SDK_KEY",
     "SERVER_NAME",
     "TOKEN",

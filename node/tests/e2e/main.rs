@@ -16,6 +16,7 @@ mod bench;
 mod canary;
 mod clock;
 mod collected;
+mod contexts;
 mod deleting;
 mod dev;
 mod disks;

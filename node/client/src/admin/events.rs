@@ -40,6 +40,10 @@ impl LiveEvents {
             }
             Ok(None) => Error::Unavailable { message: "the stream ended".to_owned() },
             Err(status) => match classify(&status) {
+                // The next call replaces a token that has expired.
+                denied if self.client.caller.credential.may_mend(&denied) => {
+                    Error::Unavailable { message: denied.why() }
+                }
                 AttemptError::Final(error) => error,
                 passing => Error::Unavailable { message: passing.why() },
             },

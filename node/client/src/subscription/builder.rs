@@ -107,8 +107,12 @@ impl Builder {
     /// Never fails. If the source is not [`Source::Live`], the [`Status`](super::Status) has the reasons in
     /// `problem`, `cache_problem` and `bundle_problem`.
     pub async fn init(self) -> (Subscription, Source) {
-        let authorization = self.client.caller.authorization.as_ref();
-        let owner = Owner::new(&self.project, &self.environment, authorization.map(|value| value.as_bytes()));
+        let authorization = self.client.caller.credential.header();
+        let owner = Owner::new(
+            &self.project,
+            &self.environment,
+            authorization.as_ref().map(|value| value.as_bytes()),
+        );
         let (cache, cached, cache_problem) = match self.cache_file {
             None => (None, None, None),
             Some(path) => open(Cache { path, owner }).await,

@@ -52,7 +52,7 @@ fn help_examples_parse() {
     }
     let mut taught = 0;
     visit(&Cli::command(), &mut taught);
-    assert_eq!(taught, 87);
+    assert_eq!(taught, 91);
 }
 
 #[test]

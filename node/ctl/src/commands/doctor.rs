@@ -29,7 +29,7 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
 }
 
 async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
-    let client = global.client()?;
+    let client = global.client().await?;
     let mut diagnoses = Diagnoses::from(client.cluster_status().await.map_err(status_error)?);
     if environments::pins_are_off(&client).await {
         diagnoses.warn(Message {

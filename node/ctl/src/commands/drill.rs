@@ -27,7 +27,6 @@ use super::rollout::status::{is_running, next_policy};
 use super::status::POLL_INTERVAL;
 use crate::error::CommandError;
 use crate::exit;
-use crate::global::Global;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{millis, now_ms, span};
@@ -56,7 +55,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(
-    global: &Global,
+    options: &meridian_client::Options,
     client: &Client,
     command: DrillCommand,
     output: Output,
@@ -86,9 +85,8 @@ pub(crate) async fn run(
         let late = |_| CommandError::local(format!("a release of {canary} did not reach every node in time"));
         tokio::time::timeout(RECOVERY_TIMEOUT, published).await.map_err(late)??;
     }
-    let options = global.options()?;
-    let leases = Leases::new(&options, drill, &plan, &status)?;
-    let probes = Probes::start(&options, &status, read, args.publish.clone(), drill)?;
+    let leases = Leases::new(options, drill, &plan, &status)?;
+    let probes = Probes::start(options, &status, read, args.publish.clone(), drill)?;
     let run = Run { client, plan: &plan, lasts, output };
     let interrupted = tokio::signal::ctrl_c();
     let ending = tokio::select! {

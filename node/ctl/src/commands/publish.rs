@@ -7,17 +7,17 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
-use meridian_client::{Accept, Client, Options};
+use meridian_client::{Accept, Client};
 use serde::Serialize;
 
 use super::history::Release;
 use super::pins::view::MetPin;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
+use crate::connection::Connection;
 use crate::error::FindingView;
 use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
-use crate::global::Global;
 use crate::input;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
@@ -146,9 +146,14 @@ fn staged_policy(text: &str) -> Result<Name, String> {
     }
 }
 
-pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), Exit> {
+pub(crate) async fn publish(
+    mut connection: Connection,
+    publish: Publish,
+    output: Output,
+) -> Result<(), Exit> {
     let trace = Trace::given_or_new(publish.traceparent);
-    let client = Client::new(Options { traceparent: Some(trace.traceparent()), ..global.options()? })?;
+    connection.options.traceparent = Some(trace.traceparent());
+    let client = connection.client()?;
     let mut document = admin_v2::Document::default();
     document.format = publish.format.to_string();
     document.content = input::document(&publish.file, publish.format)?;

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PAGE_SIZE: u32 = 1_000;
 
 pub(super) async fn run(global: &Global, command: Tail) -> Result<(), AuditError> {
-    let client = global.client()?;
+    let client = global.client().await?;
     let project = command.project.unwrap_or_default();
     if global.output == OutputFormat::Text {
         show(&heading())?;

@@ -16,7 +16,7 @@ struct NodeResult {
 }
 
 pub(super) async fn run(global: &Global) -> Result<u8, AuditError> {
-    let client = global.client()?;
+    let client = global.client().await?;
     let nodes = client.cluster_status().await?.nodes;
     let newest = ListAuditRequest { limit: 1, ..ListAuditRequest::default() };
     let wanted = client.list_audit(newest).await?.last_sequence;

@@ -107,7 +107,7 @@ async fn ask<Q: Question + Clone>(
 /// The milliseconds from each call to its commit. The first one includes the index.
 async fn switch(global: &Global, index: &Index, rounds: u32) -> anyhow::Result<Vec<f64>> {
     const ENVIRONMENT: &str = "objects";
-    let mut options = global.options()?;
+    let mut options = global.options().await?;
     // A repeated attempt would distort the time.
     options.attempt_timeout = options.deadline;
     let project = Project::create(&options).await?;

@@ -74,7 +74,7 @@ pub struct PublishArgs {
 }
 
 pub(super) async fn run(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
-    let options = global.options()?;
+    let options = global.options().await?;
     let project = Project::create(&options).await?;
     let environments = project.environments("small", args.clients.min(MAX_ENVIRONMENTS)).await?;
     let large_environments = project.environments("large", args.large_clients).await?;

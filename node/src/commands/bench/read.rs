@@ -60,7 +60,7 @@ pub struct FetchArgs {
 }
 
 pub(super) async fn fetch(global: &Global, args: FetchArgs) -> anyhow::Result<()> {
-    let options = global.options()?;
+    let options = global.options().await?;
     let key = match args.key {
         Some(key) => key,
         None => {
@@ -149,7 +149,7 @@ pub struct FloodArgs {
 
 pub(super) async fn flood(global: &Global, args: FloodArgs) -> anyhow::Result<()> {
     let show = |report: &Report| args.output.show(global.output, report, report.text(), &report.panels());
-    let load = args.flood(&global.options()?).await?.start()?;
+    let load = args.flood(&global.options().await?).await?.start()?;
     if args.interactive {
         while block_in_place(|| std::io::stdin().read_line(&mut String::new()))? > 0 {
             // If the load has ended, its final report has the error.

@@ -63,7 +63,7 @@ struct Report {
 }
 
 pub(super) async fn run(global: &Global, args: WatchArgs) -> anyhow::Result<()> {
-    let options = global.options()?;
+    let options = global.options().await?;
     let project = Project::create(&options).await?;
     let environment = project.environment("watched").await?;
     let document = Document::new(args.size as usize);

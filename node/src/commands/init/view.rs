@@ -93,7 +93,16 @@ pub(super) fn text(cluster: &Cluster) -> String {
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", client.key.display());
         }
     }
-    text.push_str("  meridian status\n\nKeep this directory, because `meridian init --add` writes further nodes from it.");
+    let _ = write!(
+        text,
+        "  meridian status
+
+To keep these variables and the token for other shells, which then add --context {0}:
+  meridian context set {0}
+
+Keep this directory, because `meridian init --add` writes further nodes from it.",
+        cluster.id
+    );
     if cluster.made_certificates() {
         let order = cluster.order();
         let _ = write!(

@@ -125,13 +125,14 @@ impl Drop for Process {
     }
 }
 
-/// The program under test, without inherited `MERIDIAN_*` variables.
+/// The program under test, without inherited `MERIDIAN_*` variables and without the user's contexts.
 pub(crate) fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
     {
         command.env_remove(name);
     }
+    command.env("XDG_CONFIG_HOME", "/dev/null");
     command
 }
 

@@ -1,0 +1,165 @@
+//! Joins flags, variables and a context into the options of a client.
+//!
+//! Flags and variables win. The token of a context goes only to that context's endpoints.
+
+use std::path::{Path, PathBuf};
+
+use meridian_client::tls::{self, Identity};
+use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
+
+use crate::context::{Context, ContextName, Contexts};
+use crate::global::Global;
+use crate::output::Output;
+use crate::token::{self, TokenSource};
+
+/// How a command reaches its cluster.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    pub options: Options,
+    pub(crate) source: Option<TokenSource>,
+}
+
+impl Connection {
+    /// The client asks the source of the token again when a node denies it.
+    pub fn client(self) -> Result<Client, Error> {
+        let Some(source) = self.source else { return Client::new(self.options) };
+        Client::renewing(self.options, move || {
+            let source = source.clone();
+            async move { source.read().await }
+        })
+    }
+}
+
+impl Global {
+    pub async fn client(&self) -> Result<Client, Error> {
+        self.connect().await?.client()
+    }
+
+    /// The options of [`Global::client`], for a caller that needs no renewal of its token.
+    pub async fn options(&self) -> Result<Options, Error> {
+        Ok(self.connect().await?.options)
+    }
+
+    /// Like [`Global::prepare`], with the token of the context.
+    pub(crate) async fn connect(&self) -> Result<Connection, Error> {
+        let mut connection = self.prepare()?;
+        if let (None, Some(source)) = (&connection.options.token, &connection.source) {
+            connection.options.token = Some(source.read().await?);
+        }
+        Ok(connection)
+    }
+
+    /// Reads the context and the files that flags name, but not the context's token. Also starts to print the client's
+    /// warnings on stderr.
+    pub fn prepare(&self) -> Result<Connection, Error> {
+        let output = Output::new(self.output);
+        output.show_warnings();
+        let name = self.context_name()?;
+        let context =
+            name.as_ref().map(|name| Contexts::of_user()?.load(name)).transpose()?.unwrap_or_default();
+        let own = context.endpoints().unwrap_or_default();
+        let endpoints = if self.names_endpoints() || own.is_empty() { &self.endpoints } else { &own };
+        let options = Options {
+            token: self.given_token()?,
+            deadline: self.deadline,
+            tls: self.tls(&context)?,
+            ..Options::new(endpoints.iter().cloned())
+        };
+        if self.require_tls
+            && let Some(plain) = endpoints.iter().find(|endpoint| !options.speaks_tls(endpoint))
+        {
+            let message = format!("{plain} is plaintext, and --require-tls forbids that: write https://");
+            return Err(Error::Invalid { message });
+        }
+        let is_own = |endpoint: &Endpoint| {
+            let is_as_safe = |known| options.speaks_tls(endpoint) || !options.speaks_tls(known);
+            own.iter().any(|known| known.authority() == endpoint.authority() && is_as_safe(known))
+        };
+        let foreign = endpoints.iter().find(|endpoint| !is_own(endpoint));
+        if let (Some(name), Some(foreign)) = (&name, foreign) {
+            output.warn(&format!(
+                "--endpoints or MERIDIAN_ENDPOINTS names {foreign}, which is not in context {name}: the command goes \
+                 there, without the context's token"
+            ));
+        }
+        let source = match given(&self.token_file) {
+            // A pipe can be read only once.
+            Some(path) => path.is_file().then(|| TokenSource::File(path.to_owned())),
+            None => context.token_source().filter(|_| options.token.is_none() && foreign.is_none()),
+        };
+        Ok(Connection { options, source })
+    }
+
+    /// The context that the command uses. Named endpoints turn off the selected one, so that a script means the same on
+    /// every machine.
+    pub(crate) fn context_name(&self) -> Result<Option<ContextName>, Error> {
+        match self.context.as_deref().filter(|name| !name.is_empty()) {
+            Some(name) => name.parse().map(Some).map_err(|message| Error::Invalid { message }),
+            None if self.names_endpoints() => Ok(None),
+            None => Contexts::of_user().map_or(Ok(None), |contexts| contexts.selected()),
+        }
+    }
+
+    /// A context with what flags and variables name, apart from a token.
+    pub(crate) fn to_context(&self) -> Result<Context, Error> {
+        if !self.names_endpoints() {
+            return Err(Error::Options("a context needs endpoints: add --endpoints https://HOST:PORT"));
+        }
+        let options = Options { tls: self.tls(&Context::default())?, ..Options::new(self.endpoints.clone()) };
+        Ok(Context {
+            endpoints: self.endpoints.iter().map(|it| options.with_scheme(it.clone()).to_string()).collect(),
+            ca: absolute(&self.ca)?,
+            client_certificate: absolute(&self.client_certificate)?,
+            client_key: absolute(&self.client_key)?,
+            server_name: self.server_name.clone().filter(|name| !name.is_empty()),
+            ..Context::default()
+        })
+    }
+
+    /// The token of `--token-file`, or else of `--token`. An empty variable counts as unset.
+    pub(crate) fn given_token(&self) -> Result<Option<Secret>, Error> {
+        match given(&self.token_file) {
+            Some(path) => token::read_file(path).map(Some),
+            None => Ok(self.token.clone().filter(|token| !token.expose().is_empty())),
+        }
+    }
+
+    /// Returns `None` without TLS settings, so that the endpoints' schemes decide.
+    fn tls(&self, context: &Context) -> Result<Option<Tls>, Error> {
+        let ca = given(&self.ca).or(given(&context.ca));
+        let ca_pem = ca.map(|path| read("CA certificate", path)).transpose()?;
+        let certificate = given(&self.client_certificate).or(given(&context.client_certificate));
+        let identity = match (certificate, given(&self.client_key).or(given(&context.client_key))) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some(Identity {
+                certificate_pem: read("client certificate", certificate)?,
+                key_pem: read("client key", key)?,
+            }),
+            (Some(_), None) => {
+                return Err(Error::Options("a client certificate takes its key: --client-key"));
+            }
+            (None, Some(_)) => {
+                return Err(Error::Options("a client key takes its certificate: --client-certificate"));
+            }
+        };
+        let server_name =
+            [&self.server_name, &context.server_name].into_iter().flatten().find(|it| !it.is_empty());
+        let tls = Tls { ca_pem, identity, server_name: server_name.cloned() };
+        let is_asked = tls.ca_pem.is_some() || tls.identity.is_some() || tls.server_name.is_some();
+        Ok((is_asked || self.require_tls).then_some(tls))
+    }
+}
+
+pub(crate) fn absolute(path: &Option<PathBuf>) -> Result<Option<PathBuf>, Error> {
+    let made = given(path).map(std::path::absolute).transpose();
+    made.map_err(|error| Error::Invalid { message: format!("cannot find the current directory: {error}") })
+}
+
+fn given(path: &Option<PathBuf>) -> Option<&Path> {
+    path.as_deref().filter(|path| !path.as_os_str().is_empty())
+}
+
+fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, tls::Error> {
+    std::fs::read(path)
+        .map_err(|error| tls::Error::Pem { what, why: format!("cannot read {}: {error}", path.display()) })
+}

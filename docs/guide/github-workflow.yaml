@@ -1,4 +1,5 @@
 # Plans, applies and checks the configs of a repository. Copy it to .github/workflows/configs.yaml.
+# It stores no secret: each job signs in with GitHub's identity token. `meridian help sign-in` has the rules for that.
 name: configs
 on:
   pull_request:
@@ -14,19 +15,27 @@ concurrency:
   group: configs-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
+permissions:
+  contents: read
+  id-token: write
+
 env:
-  # The image of node/packaging/Dockerfile, in your registry.
-  MERIDIAN: docker run --rm --init --interactive --volume ./configs:/configs:ro --workdir / --env MERIDIAN_ENDPOINTS --env MERIDIAN_TOKEN ${{ vars.MERIDIAN_IMAGE }}
+  # The image of node/packaging/Dockerfile, in your registry. The volume keeps the job's token between its commands.
+  MERIDIAN: >-
+    docker run --rm --init --interactive --volume ./configs:/configs:ro --workdir /
+    --volume meridian-${{ github.run_id }}:/var/lib/meridian --env XDG_CONFIG_HOME=/var/lib/meridian
+    --env MERIDIAN_ENDPOINTS --env MERIDIAN_CONTEXT=ci
+    --env ACTIONS_ID_TOKEN_REQUEST_URL --env ACTIONS_ID_TOKEN_REQUEST_TOKEN ${{ vars.MERIDIAN_IMAGE }}
+  AUDIENCE: meridian-prod
   MERIDIAN_ENDPOINTS: ${{ vars.MERIDIAN_ENDPOINTS }}
 
 jobs:
   plan:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    env:
-      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_READER }}
     steps:
       - uses: actions/checkout@v5
+      - run: $MERIDIAN login --jwt --audience "$AUDIENCE"
       - name: Plan
         env:
           WHY: ${{ github.event.head_commit.message || github.event.pull_request.title }}
@@ -45,19 +54,17 @@ jobs:
     needs: plan
     runs-on: ubuntu-latest
     environment: production
-    env:
-      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_PUBLISHER }}
     steps:
       - uses: actions/download-artifact@v4
         with:
           name: plan
+      - run: $MERIDIAN login --jwt --audience "$AUDIENCE"
       - run: $MERIDIAN apply --wait --plan - < plan.json
 
   drift:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    env:
-      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_READER }}
     steps:
       - uses: actions/checkout@v5
+      - run: $MERIDIAN login --jwt --audience "$AUDIENCE"
       - run: $MERIDIAN drift configs

@@ -7,19 +7,18 @@ use std::sync::Arc;
 
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Validation, dangerous, decode, get_current_timestamp};
+use meridian_ctl::provider::ProviderError;
 use meridian_model::Name;
 use meridian_model::issuer::Issuer;
 use meridian_model::state::Directory;
 
 mod claims;
 mod issuers;
-pub(crate) mod provider;
 pub(crate) mod rules;
 mod signatures;
 
 pub(crate) use claims::Claims;
 pub(crate) use issuers::Issuers;
-use provider::ProviderError;
 
 /// The clocks of an issuer and a node may differ by this much.
 const LEEWAY_S: u64 = 60;

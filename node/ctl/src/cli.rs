@@ -7,9 +7,9 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members,
-    objects, operators, outcome, pins, placement, projects, publish, queue, quota, rollout, slo, status,
-    upgrade,
+    contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, issuers, journal, keys,
+    login, members, objects, operators, outcome, pins, placement, projects, publish, queue, quota, rollout,
+    slo, status, upgrade,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -33,6 +33,24 @@ pub enum Command {
     /// Create, list, rotate and revoke operator tokens
     #[command(subcommand)]
     Operator(operators::OperatorCommand),
+
+    /// Trust identity providers and pipelines, so that people and jobs sign in without a stored token
+    #[command(subcommand)]
+    Issuer(issuers::IssuerCommand),
+
+    /// Sign in at an issuer that the cluster trusts, and keep the short-lived token in a context
+    ///
+    /// A person confirms a code in any browser. The context is selected if no other one is.
+    #[command(after_help = examples!(
+        "meridian login prod --endpoints https://10.0.0.1:7400 --ca ca.pem",
+        "meridian login",
+        "meridian login ci --jwt --audience meridian-prod"
+    ))]
+    Login(login::Login),
+
+    /// End the token of a sign-in, and remove it from its context
+    #[command(after_help = examples!("meridian logout"))]
+    Logout,
 
     /// List and reinstate expired keys and tokens
     #[command(subcommand)]
@@ -261,17 +279,21 @@ pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = Exit
 
 async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), Exit> {
     // These commands must work while the selected context is broken.
-    if let Command::Context(command) = command {
-        return contexts::run(&global, command, output);
+    match command {
+        Command::Context(command) => return contexts::run(&global, command, output),
+        Command::Login(args) => return login::login(global, args, output).await,
+        Command::Logout => return login::logout(&global, output).await,
+        _ => {}
     }
     let connection = global.connect().await?;
     let client = &connection.clone().client()?;
     match command {
-        Command::Context(_) => unreachable!("it has returned above"),
+        Command::Context(_) | Command::Login(_) | Command::Logout => unreachable!("it has returned above"),
         Command::Project(command) => projects::project(client, command, output).await,
         Command::Env(command) => projects::environment(client, command, output).await,
         Command::Key(command) => keys::run(client, command, output).await,
         Command::Operator(command) => operators::run(client, command, output).await,
+        Command::Issuer(command) => issuers::run(client, command, output).await,
         Command::Expired(command) => expired::run(client, command, output).await,
         Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
         Command::Limit(command) => quota::run(client, command, output).await,

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use meridian_client::tls::{self, Identity};
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
 
-use crate::context::{Context, ContextName, Contexts};
+use crate::context::{self, Context, ContextName, Contexts};
 use crate::global::Global;
 use crate::output::Output;
+use crate::pipeline::Pipeline;
 use crate::token::{self, TokenSource};
 
 /// How a command reaches its cluster.
@@ -17,15 +18,25 @@ use crate::token::{self, TokenSource};
 pub struct Connection {
     pub options: Options,
     pub(crate) source: Option<TokenSource>,
+    /// Set if the token is that of a pipeline's context.
+    pipeline: Option<Pipeline>,
 }
 
 impl Connection {
     /// The client asks the source of the token again when a node denies it.
     pub fn client(self) -> Result<Client, Error> {
         let Some(source) = self.source else { return Client::new(self.options) };
-        Client::renewing(self.options, move || {
-            let source = source.clone();
-            async move { source.read().await }
+        Client::renewing(self.options.clone(), move || {
+            let (source, pipeline, options) = (source.clone(), self.pipeline.clone(), self.options.clone());
+            async move {
+                let (Some(pipeline), TokenSource::File(path)) = (pipeline, &source) else {
+                    return source.read().await;
+                };
+                let token = pipeline.sign_in(options).await?.token;
+                // Without the file, the next command signs in again.
+                let _ = context::write(path, token.expose());
+                Ok(token)
+            }
         })
     }
 }
@@ -87,7 +98,8 @@ impl Global {
             Some(path) => path.is_file().then(|| TokenSource::File(path.to_owned())),
             None => context.token_source().filter(|_| options.token.is_none() && foreign.is_none()),
         };
-        Ok(Connection { options, source })
+        let pipeline = context.pipeline.filter(|_| options.token.is_none());
+        Ok(Connection { options, source, pipeline })
     }
 
     /// The context that the command uses. Named endpoints turn off the selected one, so that a script means the same on
@@ -102,16 +114,25 @@ impl Global {
 
     /// A context with what flags and variables name, apart from a token.
     pub(crate) fn to_context(&self) -> Result<Context, Error> {
-        if !self.names_endpoints() {
+        self.to_context_over(Context::default())
+    }
+
+    /// Like [`Global::to_context`]. What they do not name comes from `base`.
+    pub(crate) fn to_context_over(&self, base: Context) -> Result<Context, Error> {
+        let options = Options { tls: self.tls(&base)?, ..Options::new(self.endpoints.clone()) };
+        let endpoints = match self.names_endpoints() {
+            true => self.endpoints.iter().map(|it| options.with_scheme(it.clone()).to_string()).collect(),
+            false => base.endpoints,
+        };
+        if endpoints.is_empty() {
             return Err(Error::Options("a context needs endpoints: add --endpoints https://HOST:PORT"));
         }
-        let options = Options { tls: self.tls(&Context::default())?, ..Options::new(self.endpoints.clone()) };
         Ok(Context {
-            endpoints: self.endpoints.iter().map(|it| options.with_scheme(it.clone()).to_string()).collect(),
-            ca: absolute(&self.ca)?,
-            client_certificate: absolute(&self.client_certificate)?,
-            client_key: absolute(&self.client_key)?,
-            server_name: self.server_name.clone().filter(|name| !name.is_empty()),
+            endpoints,
+            ca: absolute(&self.ca)?.or(base.ca),
+            client_certificate: absolute(&self.client_certificate)?.or(base.client_certificate),
+            client_key: absolute(&self.client_key)?.or(base.client_key),
+            server_name: self.server_name.clone().filter(|name| !name.is_empty()).or(base.server_name),
             ..Context::default()
         })
     }

@@ -15,6 +15,7 @@ use meridian_client::{Endpoint, Error, Secret};
 use serde::{Deserialize, Serialize};
 
 use crate::names::beginning;
+use crate::pipeline::Pipeline;
 use crate::token::TokenSource;
 
 /// As for the name of a cluster.
@@ -57,6 +58,8 @@ pub(crate) struct Context {
     pub(crate) server_name: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) token_command: Option<String>,
+    /// Gets a new token when a node denies the stored one.
+    pub(crate) pipeline: Option<Pipeline>,
 }
 
 impl Context {
@@ -221,7 +224,7 @@ impl Contexts {
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Error> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Error> {
     let folder = path.parent().expect("the files of contexts are in a directory");
     let written = DirBuilder::new().recursive(true).mode(0o700).create(folder).and_then(|()| {
         let mut file = tempfile::NamedTempFile::new_in(folder)?;

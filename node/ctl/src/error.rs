@@ -244,6 +244,7 @@ impl From<Error> for CommandError {
                     "nothing-published" => "publish something with `meridian publish`",
                     "unknown-id-list" => "`meridian list show PROJECT/ENV` shows what there is",
                     "not-expired" => "`meridian expired list` shows what there is",
+                    "unknown-issuer" => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
                     "unknown-key" => "`meridian key list` shows what there is",
                     "unknown-object" => "`meridian object list PROJECT/ENV` shows what there is; a new id is TYPE/NAME",
                     "unknown-operator" => "`meridian operator list` shows what there is",

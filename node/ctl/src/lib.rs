@@ -22,6 +22,8 @@ mod input;
 pub mod json;
 mod names;
 mod output;
+mod pipeline;
+pub mod provider;
 pub mod secret;
 mod shell;
 mod table;

@@ -92,6 +92,12 @@ impl Output {
         }
     }
 
+    /// Tells a person on stderr what to do for the command to go on, also as JSON.
+    pub(crate) fn ask(self, text: &str, json: &serde_json::Value) {
+        let text = if self.is_text() { text.to_owned() } else { json.to_string() };
+        let _ = writeln!(io::stderr().lock(), "{text}");
+    }
+
     /// Prints a warning on stderr at once, also as JSON.
     pub(crate) fn warn(self, message: &str) {
         let text = match self.format {

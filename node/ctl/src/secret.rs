@@ -10,6 +10,9 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 /// Bytes from this value on are discarded to avoid modulo bias.
 const UNBIASED: u8 = 248;
 
+/// Lets a node say that a sign-in has ended, although it keeps nothing of that token.
+pub const SIGN_IN_PREFIX: &str = "signin-";
+
 /// Selects the prefix, which helps people and secret scanners. SDK keys use `secret-`, because Statsig's SDKs
 /// log their key and mask only the text after that prefix.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +22,8 @@ pub enum Kind {
     /// An operator token whose hash is in the configuration of the nodes.
     ConfiguredToken,
     JoinToken,
+    /// An operator token that a sign-in registers.
+    SignIn,
 }
 
 /// Generates a prefix and 32 random characters. Fails if the system has no source of randomness.
@@ -28,6 +33,7 @@ pub fn generate(kind: Kind) -> Result<Secret, getrandom::Error> {
         Kind::OperatorToken => "op-",
         Kind::ConfiguredToken => "operator-",
         Kind::JoinToken => "join-",
+        Kind::SignIn => SIGN_IN_PREFIX,
     };
     let mut secret = String::from(start);
     let mut random = [0; 2 * CHARACTERS];

@@ -47,7 +47,7 @@ pub(super) fn old_name(key: &str) -> Option<&'static str> {
 }
 
 /// Variables of the operator commands and of the command line itself.
-const COMMAND_VARIABLES: [&str; 12] = [
+const COMMAND_VARIABLES: [&str; 13] = [
     "CA",
     "CLIENT_CERTIFICATE",
     "CLIENT_KEY",
@@ -55,6 +55,7 @@ const COMMAND_VARIABLES: [&str; 12] = [
     "CONTEXT",
     "DEADLINE",
     "ENDPOINTS",
+    "JWT",
     "OUTPUT",
     "REQUIRE_TLS",
     "SDK_KEY",

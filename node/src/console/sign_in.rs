@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Extensions;
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use meridian_client::Secret;
+use meridian_ctl::provider::{self, ProviderError, Tokens};
 use meridian_ctl::secret::{self, Kind};
 use meridian_model::KeyHash;
 use meridian_model::issuer::{Issuer, People};
@@ -24,14 +24,10 @@ use uuid::Uuid;
 use super::{Console, forward};
 use crate::auth;
 use crate::grpc::{reason, status};
-use crate::identity::provider::{ProviderError, Tokens};
 use crate::identity::{self, IdentityError};
 
 /// People sign in one by one, and an exchange takes a fraction of a second.
 pub(super) const MAX_CODE_EXCHANGES: usize = 8;
-
-/// The page to which the issuer sends the browser back, below the console's address.
-const RETURN_PAGE: &str = "console/signed-in.html";
 
 /// A cookie holds 4 KB, and base64 adds a third.
 const MAX_PAGE_BYTES: usize = 2_000;
@@ -82,7 +78,7 @@ struct Place {
 
 impl Place {
     fn redirect_uri(&self) -> String {
-        format!("{}{RETURN_PAGE}", self.console)
+        provider::redirect_uri(self.console.as_str())
     }
 }
 
@@ -109,6 +105,7 @@ impl Console {
         let endpoint =
             published.provider.needs(&published.metadata.authorization_endpoint, "sign-in for people");
         let mut location = endpoint.and_then(|url| published.provider.endpoint(url)).map_err(of_provider)?;
+        let random = || provider::random().map_err(no_randomness);
         let attempt = Attempt { issuer, page, state: random()?, nonce: random()?, verifier: random()? };
         location.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
@@ -117,7 +114,7 @@ impl Console {
             ("scope", &place.scope),
             ("state", &attempt.state),
             ("nonce", &attempt.nonce),
-            ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier))),
+            ("code_challenge", &provider::challenge(&attempt.verifier)),
             ("code_challenge_method", "S256"),
         ]);
         Ok(Started { attempt, console: place.console, location })
@@ -141,7 +138,7 @@ impl Console {
             return Err(not_this_attempt());
         }
 
-        let token = secret::generate(Kind::OperatorToken).map_err(no_randomness)?;
+        let token = secret::generate(Kind::SignIn).map_err(no_randomness)?;
         let mut request = SignInRequest::default();
         request.identity_token = identity_token;
         request.token = token.expose().to_owned();
@@ -181,7 +178,7 @@ impl Console {
                  to add it with `meridian issuer set --console`"
             ))
         })?;
-        Ok(Place { issuer: issuer.clone(), scope: identity::provider::scope(scopes), console })
+        Ok(Place { issuer: issuer.clone(), scope: provider::scope(scopes), console })
     }
 
     /// Exchanges the code for an identity token.
@@ -247,15 +244,8 @@ pub(crate) fn not_this_attempt() -> Status {
 fn of_provider(error: ProviderError) -> Status {
     match error {
         ProviderError::Refused { .. } => Status::unauthenticated(error.to_string()),
-        ProviderError::Unusable { .. } => IdentityError::Provider(error).into(),
+        _ => IdentityError::Provider(error).into(),
     }
-}
-
-/// 256 bits, in the 43 characters that PKCE asks for.
-fn random() -> Result<String, Status> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(no_randomness)?;
-    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
 }
 
 fn no_randomness(error: getrandom::Error) -> Status {

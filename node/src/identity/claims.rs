@@ -1,5 +1,6 @@
 //! The claims of an identity token.
 
+use meridian_ctl::provider::cut;
 use meridian_model::bounds::MAX_OPERATOR_NAME_CHARACTERS;
 use meridian_model::credential::parse_operator_name;
 use serde::Deserialize;
@@ -77,12 +78,4 @@ impl Claims {
             path.try_fold(first, |object, name| object.get(name))
         })
     }
-}
-
-pub(super) fn cut(mut text: String, max_bytes: usize) -> String {
-    if text.len() > max_bytes {
-        text.truncate(text.floor_char_boundary(max_bytes));
-        text.push('…');
-    }
-    text
 }

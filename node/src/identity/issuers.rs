@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use meridian_ctl::provider::{Metadata, Provider, ProviderError};
 use meridian_model::bounds::MAX_ISSUERS;
 use meridian_replication::platform::offload;
 use quick_cache::sync::Cache;
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::IdentityError;
-use super::provider::{Metadata, Provider, ProviderError};
 
 /// Below a client's deadline, so that its retries outlast the pause after a rotation of the keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);

@@ -91,7 +91,7 @@ pub(crate) fn check_breadth(issuer_url: &str, conditions: &[Condition]) -> Resul
 }
 
 impl Identity {
-    /// The matching rules that have the highest role, or only the `asked` one. The error says whom to ask.
+    /// The matching rules that have the highest role, or only the `asked` one. The error names the contact.
     pub(crate) fn rules(
         &self,
         directory: &Directory,

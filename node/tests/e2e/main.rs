@@ -52,6 +52,7 @@ mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
 mod secrets;
+mod sign_in;
 mod statsig;
 mod support;
 mod systemd;

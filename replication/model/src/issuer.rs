@@ -21,7 +21,7 @@ pub struct Issuer {
     /// `None` for an issuer of pipelines.
     pub people: Option<People>,
     pub valid_for_ms: u64,
-    /// Whom a person without a rule should ask. May be empty.
+    /// The team that a person without a rule should ask. May be empty.
     pub contact: String,
 }
 

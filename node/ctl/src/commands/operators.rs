@@ -143,7 +143,7 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
 }
 
 #[derive(Serialize)]
-struct Operator {
+pub(super) struct Operator {
     id: String,
     name: String,
     prefix: String,
@@ -158,20 +158,31 @@ struct Operator {
 }
 
 impl Operator {
+    pub(super) fn describe(&self, now_ms: u64) -> String {
+        let Operator { id, name, role, expires_at_ms, configured, .. } = self;
+        let origin = if *configured { ", by the configuration of the node that answered" } else { "" };
+        let expiry = expires_at_ms.map(|at| format!(", expires {}", until(now_ms, Some(at))));
+        format!("{name} (token {id}): {role} of {}{origin}{}", self.scope(), or_empty(expiry))
+    }
+
     fn scope(&self) -> String {
         if self.projects.is_empty() { "everything".to_owned() } else { self.projects.join(",") }
     }
 }
 
+pub(super) fn role_name(role: admin::Role) -> &'static str {
+    match role {
+        admin::Role::Reader => "reader",
+        admin::Role::Publisher => "publisher",
+        admin::Role::Admin => "admin",
+        admin::Role::Edge => "edge",
+        admin::Role::Unspecified => "unknown",
+    }
+}
+
 impl From<admin::Operator> for Operator {
     fn from(operator: admin::Operator) -> Self {
-        let role = match operator.role() {
-            admin::Role::Reader => "reader",
-            admin::Role::Publisher => "publisher",
-            admin::Role::Admin => "admin",
-            admin::Role::Edge => "edge",
-            admin::Role::Unspecified => "unknown",
-        };
+        let role = role_name(operator.role());
         let admin::Operator { id, name, prefix, role: _, projects, created_at_ms, expires_at_ms, configured } =
             operator;
         Self { id, name, prefix, role, projects, created_at_ms, expires_at_ms, configured }
@@ -219,12 +230,7 @@ fn revoked(operator: admin::Operator) -> impl View {
 }
 
 pub(crate) fn identity(operator: admin::Operator) -> impl View {
-    line(Operator::from(operator), |operator, now_ms| {
-        let Operator { id, name, role, expires_at_ms, configured, .. } = operator;
-        let origin = if *configured { ", by the configuration of the node that answered" } else { "" };
-        let expiry = expires_at_ms.map(|at| format!(", expires {}", until(now_ms, Some(at))));
-        format!("{name} (token {id}): {role} of {}{origin}{}", operator.scope(), or_empty(expiry))
-    })
+    line(Operator::from(operator), Operator::describe)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use meridian_model::rollout::{Overrides, Pace, Policy, Step};
 use meridian_model::{Command, Document, Format, Mutation, Outcome, Refusal, RequestId, Version};
 
 use crate::fixture::*;
+use crate::sign_ins;
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_shop();
@@ -109,11 +110,15 @@ fn list_pin(added: u64) -> Pin {
 const TICKET: RequestId = RequestId([7; 16]);
 
 fn enqueue() -> Mutation {
+    enqueue_as("bob".to_owned())
+}
+
+fn enqueue_as(principal: String) -> Mutation {
     amend(Amendment::Enqueue(Box::new(QueuedChange {
         ticket: ticket(TICKET),
         token: hash(1),
         by: "bob".to_owned(),
-        principal: "bob".to_owned(),
+        principal,
         objects: vec![QueuedObject {
             id: "entry/banner".into(),
             digest: None,
@@ -309,4 +314,21 @@ fn rotated_token_keeps_its_principal() {
         });
     }
     assert_eq!(cluster.state.directory().operator(&hash(3)).unwrap().principal(), id(1).to_string());
+}
+
+#[test]
+fn queued_change_outlives_a_sign_out_but_not_a_revocation() {
+    let mut cluster = rolling_out(|_| facts(Origin::Publish));
+    cluster.done(sign_ins::set_issuer());
+    cluster.done(sign_ins::set_rule(Some(sign_ins::rule(meridian_model::Role::Publisher))));
+    cluster.done(sign_ins::sign_in(1, "bob"));
+    let principal = cluster.state.directory().operator(&sign_ins::token(1)).unwrap().principal();
+    cluster.write(enqueue_as(principal), facts(Origin::Objects));
+    let queued = |cluster: &Cluster| cluster.state.directory().queue(&shop()).count();
+
+    cluster.done(Mutation::SignOut { id: sign_ins::token(1).id() });
+    assert_eq!(queued(&cluster), 1);
+    cluster.done(sign_ins::sign_in(2, "bob"));
+    cluster.done(Mutation::RevokeOperator { id: sign_ins::token(2).id() });
+    assert_eq!(queued(&cluster), 0);
 }

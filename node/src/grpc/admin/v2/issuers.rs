@@ -1,5 +1,6 @@
 //! Sets and lists issuers and their rules, and ends the token of a sign-in.
 
+use meridian_ctl::provider::safe_url;
 use meridian_model::bounds::MAX_SIGN_IN_MS;
 use meridian_model::issuer::{Condition, Issuer, People, Rule};
 use meridian_model::{Mutation, Name, Role};
@@ -12,7 +13,6 @@ use tonic::Status;
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::operators::projects;
 use crate::grpc::{lookup, status, wire};
-use crate::identity::provider::safe_url;
 use crate::identity::{IdentityError, rules};
 
 /// A working day.

@@ -1,14 +1,16 @@
-//! The HTTP calls to an issuer. Each has a deadline and a bound on its response, and follows no redirect.
+//! The HTTP calls to an issuer of identity tokens, for `meridian login` and for nodes.
+//!
+//! Each has a deadline and a bound on its response, and follows no redirect.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-
-use super::claims::cut;
+use sha2::{Digest as _, Sha256};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -19,7 +21,8 @@ const MAX_RESPONSE_BYTES: usize = 256 << 10;
 const MAX_QUOTED_BYTES: usize = 300;
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum ProviderError {
+#[non_exhaustive]
+pub enum ProviderError {
     #[error("the issuer gives no usable answer at {url}: {why}")]
     Unusable { url: String, why: String },
     /// An error of OAuth 2.0.
@@ -28,34 +31,60 @@ pub(crate) enum ProviderError {
 }
 
 impl ProviderError {
-    pub(crate) fn unusable(url: &str, why: impl Into<String>) -> Self {
+    pub fn unusable(url: &str, why: impl Into<String>) -> Self {
         Self::Unusable { url: url.to_owned(), why: cut(why.into(), MAX_QUOTED_BYTES) }
     }
 }
 
 /// The discovery document of OpenID Connect. An issuer of pipelines has only keys.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Metadata {
+pub struct Metadata {
     issuer: String,
-    pub(super) jwks_uri: String,
-    pub(crate) authorization_endpoint: Option<String>,
-    pub(crate) token_endpoint: Option<String>,
-    pub(crate) device_authorization_endpoint: Option<String>,
+    pub jwks_uri: String,
+    pub authorization_endpoint: Option<String>,
+    pub token_endpoint: Option<String>,
+    pub device_authorization_endpoint: Option<String>,
 }
 
 /// The response of a token endpoint.
 #[derive(Deserialize)]
-pub(crate) struct Tokens {
-    pub(crate) id_token: String,
+pub struct Tokens {
+    pub id_token: String,
 }
 
 /// The parameter `scope` of a person's sign-in.
-pub(crate) fn scope(scopes: &[String]) -> String {
+pub fn scope(scopes: &[String]) -> String {
     scopes.iter().fold("openid".to_owned(), |all, scope| format!("{all} {scope}"))
 }
 
+/// The page to which an issuer sends the browser back. `console` ends with a slash.
+pub fn redirect_uri(console: &str) -> String {
+    format!("{console}console/signed-in.html")
+}
+
+/// 256 random bits, in the 43 characters that PKCE asks of a verifier.
+pub fn random() -> Result<String, getrandom::Error> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes)?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
+}
+
+/// PKCE's challenge by the method `S256`.
+pub fn challenge(verifier: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
+}
+
+/// Shortens a text from an issuer for a message.
+pub fn cut(mut text: String, max_bytes: usize) -> String {
+    if text.len() > max_bytes {
+        text.truncate(text.floor_char_boundary(max_bytes));
+        text.push('…');
+    }
+    text
+}
+
 /// Parses an address that is safe for tokens and keys: with TLS, or on this machine.
-pub(crate) fn safe_url(text: &str) -> Result<Url, &'static str> {
+pub fn safe_url(text: &str) -> Result<Url, &'static str> {
     let url = Url::parse(text).map_err(|_| "it is not an address such as https://id.example.com")?;
     match url.scheme() {
         _ if !url.username().is_empty() || url.password().is_some() => Err("it has a user or a password"),
@@ -72,7 +101,7 @@ fn is_local(url: &Url) -> bool {
 
 /// Makes the calls to one issuer. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Provider {
+pub struct Provider {
     url: String,
     http: Client,
     is_local: bool,
@@ -80,7 +109,7 @@ pub(crate) struct Provider {
 
 impl Provider {
     /// Reads the system's certificates, which blocks for milliseconds.
-    pub(crate) fn new(url: &str) -> Result<Self, ProviderError> {
+    pub fn new(url: &str) -> Result<Self, ProviderError> {
         let is_local = is_local(&safe_url(url).map_err(|why| ProviderError::unusable(url, why))?);
         let builder = Client::builder().redirect(redirect::Policy::none()).timeout(TIMEOUT);
         let builder = builder.user_agent(concat!("meridian/", env!("CARGO_PKG_VERSION")));
@@ -89,7 +118,7 @@ impl Provider {
         Ok(Self { url: url.to_owned(), http, is_local })
     }
 
-    pub(crate) async fn discover(&self) -> Result<Metadata, ProviderError> {
+    pub async fn discover(&self) -> Result<Metadata, ProviderError> {
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let metadata: Metadata = self.get(&url, None).await?;
         if metadata.issuer != self.url {
@@ -102,7 +131,7 @@ impl Provider {
         Ok(metadata)
     }
 
-    pub(crate) async fn get<T: DeserializeOwned>(
+    pub async fn get<T: DeserializeOwned>(
         &self,
         url: &str,
         bearer: Option<&str>,
@@ -111,7 +140,7 @@ impl Provider {
         send(url, bearer.into_iter().fold(request, RequestBuilder::bearer_auth)).await
     }
 
-    pub(crate) async fn post<T: DeserializeOwned>(
+    pub async fn post<T: DeserializeOwned>(
         &self,
         url: &str,
         form: &[(&str, &str)],
@@ -123,7 +152,7 @@ impl Provider {
     }
 
     /// Checks an address that the issuer names. A remote issuer must not lead to the ports of this machine.
-    pub(crate) fn endpoint(&self, url: &str) -> Result<Url, ProviderError> {
+    pub fn endpoint(&self, url: &str) -> Result<Url, ProviderError> {
         let parsed = safe_url(url).map_err(|why| ProviderError::unusable(url, why))?;
         match is_local(&parsed) && !self.is_local {
             true => Err(ProviderError::unusable(url, "it is on this machine, and the issuer is not")),
@@ -132,11 +161,7 @@ impl Provider {
     }
 
     /// An endpoint of the discovery document that a flow needs.
-    pub(crate) fn needs<'a>(
-        &self,
-        endpoint: &'a Option<String>,
-        name: &str,
-    ) -> Result<&'a str, ProviderError> {
+    pub fn needs<'a>(&self, endpoint: &'a Option<String>, name: &str) -> Result<&'a str, ProviderError> {
         endpoint.as_deref().ok_or_else(|| ProviderError::unusable(&self.url, format!("it offers no {name}")))
     }
 }

@@ -1,0 +1,131 @@
+//! An issuer that signs any claims. It also stands in for the address at which GitHub gives a job its token.
+
+use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
+
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use axum::extract::{RawQuery, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+
+pub(super) const AUDIENCE: &str = "meridian-test";
+pub(super) const JOB_SECRET: &str = "secret-of-the-job";
+
+/// Listens until it is dropped.
+pub(super) struct Issuer {
+    pub(super) signer: Arc<Signer>,
+    _runtime: Runtime,
+}
+
+pub(super) struct Signer {
+    pub(super) url: String,
+    /// The last one is published, under its index.
+    keys: Mutex<Vec<EcdsaKeyPair>>,
+    key_fetches: Mutex<usize>,
+}
+
+pub(super) fn now_s() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap().as_secs()
+}
+
+pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
+}
+
+pub(super) fn parameter(form: &str, name: &str) -> String {
+    form_urlencoded::parse(form.as_bytes()).find(|(key, _)| key == name).unwrap().1.into_owned()
+}
+
+impl Issuer {
+    pub(super) fn start() -> Self {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let metadata = json!({
+            "issuer": url, "jwks_uri": format!("{url}/keys"),
+            "authorization_endpoint": format!("{url}/authorize"), "token_endpoint": format!("{url}/token"),
+        });
+        let signer = Arc::new(Signer { url, keys: Mutex::default(), key_fetches: Mutex::default() });
+        signer.rotate();
+        let router = Router::new()
+            .route("/.well-known/openid-configuration", get(move || async move { Json(metadata) }))
+            .route("/keys", get(keys))
+            .route("/token", post(redeem))
+            .route("/job", get(job))
+            .with_state(signer.clone());
+        runtime.spawn(async move { axum::serve(listener, router).await });
+        Self { signer, _runtime: runtime }
+    }
+}
+
+async fn keys(State(signer): State<Arc<Signer>>) -> Json<Value> {
+    *signer.key_fetches.lock().unwrap() += 1;
+    let point = signer.public_key();
+    let (x, y) = (encode(&point[1..33]), encode(&point[33..]));
+    Json(
+        json!({ "keys": [{ "kty": "unheard-of" }, { "kty": "EC", "crv": "P-256", "kid": signer.key_id(), "x": x, "y": y }] }),
+    )
+}
+
+/// Takes any code any number of times, and puts it into the token as the nonce.
+async fn redeem(State(signer): State<Arc<Signer>>, form: String) -> Json<Value> {
+    Json(json!({ "id_token": signer.token(&json!({ "nonce": parameter(&form, "code") })) }))
+}
+
+async fn job(
+    State(signer): State<Arc<Signer>>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Json<Value>, StatusCode> {
+    if headers["authorization"] != format!("Bearer {JOB_SECRET}") {
+        return Err(StatusCode::UNAUTHORIZED);
+    }
+    Ok(Json(json!({ "value": signer.token(&json!({ "aud": parameter(&query.unwrap(), "audience") })) })))
+}
+
+impl Signer {
+    pub(super) fn rotate(&self) {
+        self.keys.lock().unwrap().push(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap());
+    }
+
+    pub(super) fn key_id(&self) -> String {
+        self.keys.lock().unwrap().len().to_string()
+    }
+
+    pub(super) fn public_key(&self) -> Vec<u8> {
+        self.keys.lock().unwrap().last().unwrap().public_key().as_ref().to_vec()
+    }
+
+    pub(super) fn key_fetches(&self) -> usize {
+        *self.key_fetches.lock().unwrap()
+    }
+
+    /// The token of a push to the main branch of acme/configs, with other claims over it. `null` removes a claim.
+    pub(super) fn token(&self, other: &Value) -> String {
+        self.sign(&self.unsigned(&json!({ "alg": "ES256", "kid": self.key_id() }), other))
+    }
+
+    pub(super) fn unsigned(&self, header: &Value, other: &Value) -> String {
+        let mut claims = json!({
+            "iss": self.url, "aud": AUDIENCE, "iat": now_s(), "nbf": now_s(), "exp": now_s() + 600,
+            "sub": "repo:acme/configs:ref:refs/heads/main", "repository": "acme/configs", "ref": "refs/heads/main",
+        });
+        let fields = claims.as_object_mut().unwrap();
+        fields.extend(other.as_object().unwrap().clone());
+        fields.retain(|_, value| !value.is_null());
+        format!("{}.{}", encode(header.to_string()), encode(claims.to_string()))
+    }
+
+    pub(super) fn sign(&self, unsigned: &str) -> String {
+        let signature =
+            self.keys.lock().unwrap().last().unwrap().sign(&SystemRandom::new(), unsigned.as_bytes());
+        format!("{unsigned}.{}", encode(signature.unwrap()))
+    }
+}

@@ -86,7 +86,7 @@ impl Context {
         self.token_file.clone().map(TokenSource::File).or(command)
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.token_file.is_some() && self.token_command.is_some() {
             return Err("it has a token file and a token command: keep one".to_owned());
         }

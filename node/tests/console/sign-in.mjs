@@ -17,7 +17,8 @@ const run = promisify(execFile);
 const step = (text) => console.log(`== ${text}`);
 
 /** The administrator's commands have the first token. A person's and a pipeline's have only their contexts. */
-const { MERIDIAN_ENDPOINTS: endpoints, MERIDIAN_TOKEN: firstToken, ...plain } = process.env;
+const { MERIDIAN_ENDPOINTS: address, MERIDIAN_TOKEN: firstToken, ...plain } = process.env;
+const endpoints = `http://${address}`;
 const admin = async (...args) => (await run(binary, args)).stdout;
 const envOf = (user, more) => ({ ...plain, XDG_CONFIG_HOME: `${home}/${user}`, ...more });
 const as = async (env, ...args) => (await run(binary, args, { env })).stdout;
@@ -61,6 +62,7 @@ const provider = new Provider(issuer.origin, {
   cookies: { keys: ["of-the-test"] },
   claims: { email: ["email", "email_verified"], profile: ["name"], groups: ["groups"] },
   conformIdTokenClaims: false,
+  ttl: Object.fromEntries(["Interaction", "Session", "Grant", "AccessToken", "IdToken", "DeviceCode", "ClientCredentials"].map((kind) => [kind, 600])),
   findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true, groups: GROUPS[sub] }) }),
   features: {
     deviceFlow: { enabled: true },
@@ -167,7 +169,7 @@ try {
   await click(other, "Sign in with company");
   await enterPassword(other, "eve");
   await sees(other, /ask #platform.*groups=\["<b>guests<\/b>"\]/);
-  await inspect(other);
+  await everythingFits(other);
 
   step("meridian login by the device flow");
   const login = spawn(binary, ["login", "prod", "--endpoints", endpoints, "--output", "json"], { env: envOf("ada"), stdio: ["ignore", "inherit", "pipe"] });
@@ -179,7 +181,7 @@ try {
   await click(phone, "Continue");
   await enterPassword(phone, "ada");
   assert.deepEqual(await exited, [0, null]);
-  await as(envOf("ada"), "flag", "on", "shop/live", "checkout");
+  await as(envOf("ada"), "flag", "enable", "shop/live", "checkout");
   assert.match((await newest()).author, /^ada@example\.com /);
 
   step("a pipeline signs in with a token of the provider");
@@ -189,7 +191,7 @@ try {
   const given = await fetch(`${issuer.origin}/token`, { method: "POST", body: asked, headers: { authorization: `Basic ${btoa("deploy:of-the-runner")}` } });
   const job = envOf("job", { MERIDIAN_JWT: (await given.json()).access_token });
   await as(job, "login", "ci", "--jwt", "--endpoints", endpoints);
-  await as(job, "flag", "off", "shop/live", "search");
+  await as(job, "flag", "disable", "shop/live", "search");
   assert.match((await newest()).author, /^deploy /);
 
   step("sessions and pasted tokens work while the provider is down");

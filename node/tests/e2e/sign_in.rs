@@ -116,7 +116,7 @@ fn issuer_that_is_down_stops_no_session() {
     drop(issuer);
 
     with_token(&cluster, &token, "get demo/production").ok();
-    with_token(&cluster, &token, "flag off demo/production checkout --dry-run").ok();
+    with_token(&cluster, &token, "flag disable demo/production checkout").ok();
     // The node has the key.
     login(&cluster, &identity_token, &[]).ok();
     signer.rotate();
@@ -140,7 +140,7 @@ fn pipeline_stores_no_secret_and_its_waiting_command_signs_in_again() {
         ("ACTIONS_ID_TOKEN_REQUEST_URL", &job_url),
         ("ACTIONS_ID_TOKEN_REQUEST_TOKEN", JOB_SECRET),
     ];
-    let line = format!("login ci --jwt --audience {AUDIENCE} --endpoints {}", cluster.solo());
+    let line = format!("login ci --jwt --audience {AUDIENCE} --endpoints http://{}", cluster.solo());
     meridian_with(&job[..1], &words(&line)).fails(6, &["id-token: write"]);
     meridian_with(&job, &words(&line)).says(&["signed in as repo:acme/configs:ref:refs/heads/main"]);
 
@@ -162,7 +162,12 @@ fn pipeline_stores_no_secret_and_its_waiting_command_signs_in_again() {
 fn login_keeps_a_lasting_token() {
     let (cluster, home) = (shared(), tempfile::tempdir().unwrap());
     let run = |line: &str| meridian_with(&[("XDG_CONFIG_HOME", home.path().to_str().unwrap())], &words(line));
-    run(&format!("context set root --endpoints {} --token {}", cluster.solo(), cluster.operator_token)).ok();
+    run(&format!(
+        "context set root --endpoints http://{} --token {}",
+        cluster.solo(),
+        cluster.operator_token
+    ))
+    .ok();
     run("login root").fails(2, &["meridian login me --context root"]);
     run("login me --context root").fails(3, &["no issuer for people"]);
     run("logout --context root").fails(1, &["is not from a sign-in"]);
@@ -179,7 +184,7 @@ fn pins_know_the_principal_across_sign_ins() {
     let publish = format!("publish demo/live {} --format statsig", file.path().display());
     cluster.meridian(&words("env create demo/live")).ok();
     with_token(&cluster, &token_of("ada"), &publish).ok();
-    with_token(&cluster, &token_of("ada"), "flag off demo/live cart").ok();
+    with_token(&cluster, &token_of("ada"), "flag disable demo/live cart").ok();
     with_token(&cluster, &token_of("bob"), &publish).fails(4, &["ada"]);
     with_token(&cluster, &token_of("ada"), &publish).ok();
 }
@@ -276,10 +281,11 @@ impl Browser<'_> {
 
 #[test]
 fn console_refuses_replays_other_origins_and_other_sites() {
-    let cluster = own_cluster();
+    let cluster = Cluster::start(&["--regions", "a,b"]);
     let _issuer =
         trust(&cluster, &format!("--client-id {AUDIENCE} --console https://ops.example/meridian/console/"));
-    let browser = Browser(&cluster.admin["solo"]);
+    let browser = Browser(&cluster.admin[if cluster.node("a")["is_leader"] == true { "b" } else { "a" }]);
+    until("the follower has the issuer", || browser.start(PAGE).status == 200);
     for page in [
         "https://other.example/meridian/console/",
         "https://ops.example.other.example/meridian/console/",
@@ -314,5 +320,5 @@ fn console_refuses_replays_other_origins_and_other_sites() {
     assert_eq!(cluster.version("demo/production"), 1);
     assert_eq!(change(&[FROM_THE_PAGE]).status, 200);
     assert_eq!(browser.post("/console/sign-out", &[FROM_THE_PAGE, &cookie], &json!({})).status, 200);
-    assert_eq!(change(&[FROM_THE_PAGE]).status, 401);
+    until("the follower refuses the session", || change(&[FROM_THE_PAGE]).status == 401);
 }

@@ -143,6 +143,7 @@ impl Target {
         global.context = source.as_ref().map(ContextName::to_string);
         let base = source.map(|source| contexts.load(&source)).transpose()?;
         let context = global.to_context_over(base.unwrap_or_default())?;
+        context.check().map_err(|why| CommandError::new(Kind::Usage, why))?;
         Ok(Self { contexts, name, context })
     }
 }

@@ -174,9 +174,12 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
                 .add_service(sign_in)
         }
         Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
-            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<{ edge_admin_stub::SIGN_IN }>(followed)),
+            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone(), access.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed.clone(), access.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<{ edge_admin_stub::SIGN_IN }>(
+                followed,
+                access.clone(),
+            )),
     };
 
     Ok(Calls(Arc::new(call::CallContext {

@@ -55,6 +55,7 @@ pub struct Frontend {
     listener_metrics: listener::Metrics,
     rollout_metrics: rollout::Metrics,
     denials: Denials,
+    names: http::names::Names,
     objects: Objects,
     payload_metrics: payloads::Metrics,
     renderings: Renderings,
@@ -88,6 +89,7 @@ impl Frontend {
             pushes: Pushes::register(registry),
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
+            names: http::names::Names::new(config.hides_names),
             objects: Objects::register(registry),
             payload_metrics: payloads::Metrics::register(registry),
             rollout_metrics: rollout::Metrics::register(registry),
@@ -119,7 +121,15 @@ impl Frontend {
         };
         let (health, stopping) = (self.health.clone(), CancellationToken::new());
         let guard = stopping.clone().drop_guard();
-        let ended = http::admin::spawn(listener, health, metrics.clone(), console.clone(), options, stopping);
+        let ended = http::admin::spawn(
+            listener,
+            health,
+            metrics.clone(),
+            self.names.clone(),
+            console.clone(),
+            options,
+            stopping,
+        );
         Ok((ended.context("cannot start the admin thread")?, guard))
     }
 
@@ -164,7 +174,8 @@ impl Frontend {
         let replica = state.replica();
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
-        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
+        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone())
+            .hiding_names(config.hides_names);
         let (auth, upstream) = match state {
             Backend::Agent(_, upstream) => (auth.of_agent(), Some(upstream.clone())),
             Backend::Member(_) if config.console_is_open => (auth.with_anonymous_console(), None),
@@ -210,6 +221,7 @@ impl Frontend {
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
+        self.names.open(access);
         let admin = self.start_rollouts(state.clone(), access, tasks).map(grpc::Admin::new);
         let services = grpc::Services {
             state,
@@ -261,7 +273,7 @@ impl Frontend {
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))
             .layer(admission.http_layer())
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
-            .merge(http::health::routes().with_state(self.health.clone()));
+            .merge(http::health::public_routes().with_state(self.health.clone()));
         let service = http::routes::Service::new(configs, others, Cors::new(&config.http.allowed_origins));
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
@@ -320,10 +332,12 @@ impl Frontend {
         listener::Options {
             protocol,
             ip_filter: ip_filter.clone(),
+            forwarded_header: config.network.forwarded_header,
             places,
             tls,
             handshake_timeout: config.network.handshake_timeout,
             header_timeout: config.network.header_timeout,
+            idle_timeout: config.network.idle_timeout,
             floor: config.limits.floor,
             service: self.health.service().clone(),
             age: self.admission.connection_age(),

@@ -163,6 +163,10 @@ bench-telemetry BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/telemetry.py {{BINARY}} {{ARGS}}
     python3 chaos/bench/sampling.py {{BINARY}}
 
+# Measure a publish beside another project's flood, and commands among 2,000 and 20,000 environments. Fails above twice the time.
+bench-shares BINARY="target/release/meridian":
+    BINARY_UNDER_TEST="$(realpath {{BINARY}})" cargo test --workspace --test e2e shares::measure -- --ignored --nocapture --test-threads 1
+
 # Measure how many SDK events a node ingests per second of processor time.
 bench-events BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/events.py {{BINARY}} {{ARGS}}

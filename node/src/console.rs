@@ -13,7 +13,7 @@ use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use serde_json::Value;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
@@ -23,9 +23,9 @@ use tonic::{Code, Request, Status};
 use crate::auth;
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::events::{Extra, Tail};
-use crate::grpc::admin::{Admin, OperatorsOnly, acquire};
+use crate::grpc::admin::{Admin, OperatorsOnly};
 use crate::grpc::reason;
-use crate::shares::Shares;
+use crate::shares::{Place, Places, Shares};
 use crate::tls::settings::Settings;
 
 mod forward;
@@ -53,7 +53,7 @@ pub struct Console(Arc<Inner>);
 struct Inner {
     admin: Admin,
     interceptor: OperatorsOnly,
-    pages: Arc<Semaphore>,
+    pages: Places,
     sessions: Shares<session::Account>,
     /// The gRPC ports of the other members are assumed to match.
     tls: Settings,
@@ -89,7 +89,7 @@ pub struct Page {
     polled_at: Option<Instant>,
     fast_until: Instant,
     marker: ChangeMarker,
-    _permit: OwnedSemaphorePermit,
+    _permit: Place,
 }
 
 /// Local state that shows an election or an operator's change.
@@ -113,7 +113,7 @@ impl Console {
         Self(Arc::new(Inner {
             interceptor: OperatorsOnly(admin.shared.access.clone()),
             admin,
-            pages: Arc::new(Semaphore::new(MAX_PAGES)),
+            pages: Places::new(MAX_PAGES),
             sessions: Shares::new(),
             tls,
             cluster: Mutex::default(),
@@ -130,7 +130,7 @@ impl Console {
     ) -> Result<Page, Status> {
         let request = self.authenticate(headers, extensions, Role::Reader)?;
         let admin = &self.0.admin;
-        let (caller, project) = match project {
+        let (mut caller, project) = match project {
             None => (admin.admit(request.map(|()| ClusterStatusRequest {})).await?.0, None),
             Some(project) => {
                 let asked = TailEventsRequest { project, after: Vec::new() };
@@ -139,8 +139,7 @@ impl Console {
                 (caller, Some(project))
             }
         };
-        let text = "this node has too many open consoles: close one, or open that of another node";
-        let place = acquire(&self.0.pages, reason::CONSOLES_OPEN, text)?;
+        let place = caller.open_stream(&self.0.pages, reason::CONSOLES_OPEN, "consoles")?;
         Ok(Page {
             console: self.clone(),
             project: project.map(|name| follow(&caller, name)),

@@ -85,3 +85,51 @@ pub(crate) fn holders(
         operator.token().projects.iter().map(move |name| (Holder::Project(name.clone()), per_project));
     [(Holder::Operator(operator.id()), per_token), (Holder::Node, per_node)].into_iter().chain(projects)
 }
+
+/// The places for open streams. The tokens of a project get half of them, and those of all projects leave an eighth
+/// to the operators of the whole cluster.
+#[derive(Clone)]
+pub(crate) struct Places {
+    held: Shares<Group>,
+    count: usize,
+}
+
+pub(crate) type Place = Share<Group>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Group {
+    Project(Name),
+    AllProjects,
+    Node,
+}
+
+impl Places {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { held: Shares::new(), count }
+    }
+
+    /// `projects` is the scope of the token. The error is the group that has no place left.
+    pub(crate) fn take(&self, projects: &[Name]) -> Result<Place, Group> {
+        let own = projects.iter().map(|name| (Group::Project(name.clone()), self.count / 2));
+        let scoped = projects.first().map(|_| (Group::AllProjects, self.count - self.count / 8));
+        self.held.take(1, own.chain(scoped).chain([(Group::Node, self.count)]).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn places_are_left_for_other_projects_and_for_the_cluster() {
+        let places = Places::new(16);
+        let fill = |scope: &[Name]| Vec::from_iter(std::iter::from_fn(|| places.take(scope).ok()));
+        let [shop, blog] = ["shop", "blog"].map(|name| [name.parse().unwrap()]);
+        let taken = [fill(&shop), fill(&blog), fill(&[])];
+        assert_eq!(taken.each_ref().map(Vec::len), [8, 6, 2]);
+        assert_eq!(places.take(&shop).err(), Some(Group::Project(shop[0].clone())));
+        drop(taken);
+        assert_eq!(fill(&[]).len(), 16);
+    }
+}

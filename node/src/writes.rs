@@ -33,15 +33,15 @@ use std::sync::Arc;
 
 pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule};
 pub(crate) use error::{Conflict, WriteError};
-use meridian_model::KeyId;
+use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, Mode, NamedChange, Options, Pace, Sender, To, What, WhenBusy,
     Write, reason, text,
 };
-use tokio::sync::Semaphore;
 
+use self::validation::Lane;
 use crate::reads::access::Access;
 use crate::shares::Shares;
 
@@ -51,6 +51,9 @@ const MAX_VALIDATIONS: usize = 2;
 /// The same for dry runs, which have a lane of their own, so that a publish never waits for one.
 const MAX_DRY_RUNS: usize = 1;
 
+/// The changes of objects that wait in one environment. More would wait longer than a client's deadline.
+const MAX_WAITING_CHANGES: usize = 64;
+
 /// All listeners of a member share one, because it holds the turns and the bounds. Cheap to clone.
 #[derive(Clone)]
 pub struct Writes(Arc<Shared>);
@@ -58,10 +61,11 @@ pub struct Writes(Arc<Shared>);
 struct Shared {
     handle: Handle,
     access: Arc<Access>,
-    validations: Arc<Semaphore>,
-    dry_runs: Arc<Semaphore>,
+    validations: Lane,
+    dry_runs: Lane,
     waiting_dry_runs: Shares<KeyId>,
-    turns: turns::Turns,
+    /// Changes of objects take turns, so that they do not conflict in the log.
+    turns: turns::Turns<EnvironmentRef>,
 }
 
 impl Writes {
@@ -69,10 +73,10 @@ impl Writes {
         Self(Arc::new(Shared {
             handle,
             access,
-            validations: Arc::new(Semaphore::new(MAX_VALIDATIONS)),
-            dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
+            validations: Lane::new(MAX_VALIDATIONS),
+            dry_runs: Lane::new(MAX_DRY_RUNS),
             waiting_dry_runs: Shares::new(),
-            turns: turns::Turns::default(),
+            turns: turns::Turns::new(MAX_WAITING_CHANGES),
         }))
     }
 

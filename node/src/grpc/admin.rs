@@ -11,13 +11,13 @@ use meridian_model::KeyKind;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
 use meridian_replication::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tonic::service::Interceptor;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
-use super::status;
 use crate::auth::{self, Reason};
 use crate::reads::access::Access;
+use crate::shares::Places;
 use crate::writes::Writes;
 
 mod audit;
@@ -37,6 +37,7 @@ mod members;
 mod objects;
 mod operators;
 mod outcome;
+mod pace;
 pub(crate) mod permission;
 mod projects;
 mod quotas;
@@ -63,7 +64,8 @@ pub(crate) struct Shared {
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
-    tails: Arc<Semaphore>,
+    tails: Places,
+    pace: pace::Pace,
 }
 
 const MAX_BACKUPS: usize = 2;
@@ -78,15 +80,6 @@ fn page_size(limit: u32) -> usize {
     if limit == 0 { DEFAULT_PAGE_SIZE } else { MAX_PAGE_SIZE.min(limit as usize) }
 }
 
-/// Takes one of a bounded number of slots, or refuses the call with `reason` and `text`.
-pub(crate) fn acquire(
-    slots: &Arc<Semaphore>,
-    reason: &'static str,
-    text: &str,
-) -> Result<OwnedSemaphorePermit, Status> {
-    slots.clone().try_acquire_owned().map_err(|_| status::because(Code::ResourceExhausted, reason, text))
-}
-
 impl Admin {
     pub fn new(writes: Writes) -> Self {
         let shared = Shared {
@@ -94,7 +87,8 @@ impl Admin {
             access: writes.access().clone(),
             writes,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
-            tails: Arc::new(Semaphore::new(MAX_TAILS)),
+            tails: Places::new(MAX_TAILS),
+            pace: pace::Pace::default(),
         };
         Self { shared: Arc::new(shared) }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meridian_model::formats::{Finding, Severity};
+use meridian_model::share::Shared;
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;
 use meridian_ratelimit::grpc::RETRY_PUSHBACK;
@@ -203,7 +204,7 @@ pub(super) fn barrier(error: &BarrierError) -> Status {
 }
 
 /// A refusal with a machine-readable reason.
-pub(super) fn because(code: Code, reason: &'static str, text: impl Into<String>) -> Status {
+pub(crate) fn because(code: Code, reason: &'static str, text: impl Into<String>) -> Status {
     let details = admin::Refusal { reason: reason.to_owned(), ..Default::default() };
     refused(code, text.into(), details)
 }
@@ -242,7 +243,9 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
             (Code::FailedPrecondition, reason::VERSION_CONFLICT, *current)
         }
         Refusal::FormatChange { .. } => (Code::FailedPrecondition, reason::FORMAT_CHANGE, 0),
-        Refusal::LimitReached { .. } => (Code::ResourceExhausted, reason::LIMIT_REACHED, 0),
+        Refusal::LimitReached { .. } | Refusal::ShareReached { .. } => {
+            (Code::ResourceExhausted, reason::LIMIT_REACHED, 0)
+        }
         Refusal::PlacementConflict { current, .. } => {
             (Code::FailedPrecondition, reason::PLACEMENT_CONFLICT, *current)
         }
@@ -259,7 +262,30 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
 pub(super) fn refusal(refusal: &Refusal) -> Status {
     let (code, reason, current_version) = reason(refusal);
     let details = admin::Refusal { reason: reason.to_owned(), findings: Vec::new(), current_version };
-    refused(code, refusal.to_string(), details)
+    let full = match refusal {
+        Refusal::ShareReached { what, .. } => Some(*what),
+        Refusal::LimitReached { what, .. } => Shared::ALL.into_iter().find(|it| it.noun() == what),
+        _ => None,
+    };
+    let text = full.map_or_else(|| refusal.to_string(), |full| format!("{refusal}: {}", way_to_room(full)));
+    refused(code, text, details)
+}
+
+/// Not part of the refusal, because the audit chain hashes that text for ever.
+fn way_to_room(full: Shared) -> &'static str {
+    match full {
+        Shared::Projects => "make room with `meridian project delete` and then `meridian project purge`",
+        Shared::Environments => "make room with `meridian env delete` and then `meridian env purge`",
+        Shared::Tokens => "make room with `meridian operator revoke`, or rotate with `--overlap 0s`",
+        Shared::Quotas => "make room with `meridian limit clear`",
+        Shared::Lists => {
+            "make room with `meridian list delete`, or with `meridian env purge` for a deleted environment"
+        }
+        Shared::Ids => "make room with `meridian list remove` or `meridian list delete`",
+        Shared::Rollouts => {
+            "wait for the rollouts that `meridian rollout status` lists, or in an emergency use --now --reason TEXT"
+        }
+    }
 }
 
 /// The text carries the first finding, and the details carry as many as fit.

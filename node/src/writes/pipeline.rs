@@ -311,7 +311,10 @@ impl<'a> Job<'a> {
 
     async fn take_turn(&self) -> Result<impl Sized + use<>, WriteError> {
         self.check_leader()?;
-        self.shared.turns.take(&self.write.at, self.time_left()).await
+        let at = &self.write.at;
+        self.shared.turns.take(at, self.time_left()).await.ok_or_else(|| {
+            WriteError::Busy(format!("too many changes of {at} wait: put several objects into one change"))
+        })
     }
 
     /// Refuses on a follower, whose state may be too old to check a request against.

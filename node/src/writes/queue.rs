@@ -225,7 +225,9 @@ impl Writes {
         }
         match job.prepare(view, None).await {
             // The cluster has no room for another rollout now, which is not the fault of this change.
-            Err(error @ WriteError::Refused(Refusal::LimitReached { .. })) => Err(error),
+            Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
+                Err(error)
+            }
             Err(error) if error.is_refusal() => Ok(Some(format!("the leader refuses it now: {error}"))),
             prepared => prepared.map(|_| None),
         }

@@ -2,18 +2,20 @@
 //! one. A validation ends when its request does.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_model::formats::change::Content;
 use meridian_model::formats::{self, Finding, Options};
 use meridian_model::id_list::IdListName;
 use meridian_model::state::Directory;
-use meridian_model::{Document, Format};
+use meridian_model::{Document, Format, Name};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pipeline::Job;
+use super::turns::Turns;
 use super::{Author, Mode, WriteError};
 
 /// Publishes up to this size are validated on the request's task, which takes less than a millisecond. Flag sets
@@ -28,6 +30,28 @@ pub(super) struct Valid {
     pub(super) document: Document,
     pub(super) content: Content,
     pub(super) warnings: Vec<Finding>,
+}
+
+/// Some cores, which the projects get in turn.
+pub(super) struct Lane {
+    cores: Arc<Semaphore>,
+    /// Only the first of each project waits for a core.
+    projects: Turns<Name>,
+}
+
+impl Lane {
+    pub(super) fn new(cores: usize) -> Self {
+        // The byte budget of bodies bounds the waiting calls.
+        Self { cores: Arc::new(Semaphore::new(cores)), projects: Turns::new(usize::MAX) }
+    }
+
+    async fn take(&self, project: &Name, timeout: Duration) -> Option<OwnedSemaphorePermit> {
+        let core = async {
+            let _first = self.projects.take(project, timeout).await?;
+            self.cores.clone().acquire_owned().await.ok()
+        };
+        tokio::time::timeout(timeout, core).await.ok()?
+    }
 }
 
 impl Job<'_> {
@@ -79,10 +103,8 @@ impl Job<'_> {
             }
             Author::Operator(_) | Author::Cluster(_) => (&self.shared.validations, None),
         };
-        match tokio::time::timeout(self.time_left(), lane.clone().acquire_owned()).await {
-            Ok(Ok(turn)) => Ok(turn),
-            _ => Err(busy("too many large documents are being checked: try again soon")),
-        }
+        let turn = lane.take(&self.write.at.project, self.time_left()).await;
+        turn.ok_or_else(|| busy("too many large documents are being checked: try again soon"))
     }
 }
 
@@ -112,6 +134,19 @@ fn validate(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn projects_get_a_lane_in_turn() {
+        let lane = Lane::new(1);
+        let served = parking_lot::Mutex::new(Vec::new());
+        let check = async |project: &'static str| {
+            let _core = lane.take(&project.parse().unwrap(), Duration::from_secs(60)).await.unwrap();
+            served.lock().push(project);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        futures::future::join_all(["shop", "shop", "shop", "shop", "blog"].map(&check)).await;
+        assert_eq!(*served.lock(), ["shop", "shop", "blog", "shop", "shop"]);
+    }
 
     #[test]
     fn document_is_sealed_or_refused_whole() {

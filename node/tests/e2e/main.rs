@@ -51,6 +51,7 @@ mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
 mod secrets;
+mod shares;
 mod statsig;
 mod support;
 mod systemd;

@@ -321,6 +321,54 @@ pub struct HistoryEntry {
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetProjectsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// The response leaves out a project that does not exist, or that the token may not read.
+    #[prost(string, repeated, tag = "2")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetProjectsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub projects: ::prost::alloc::vec::Vec<super::v1::Project>,
+    /// The quotas of these projects, without those of their keys.
+    #[prost(message, repeated, tag = "2")]
+    pub limits: ::prost::alloc::vec::Vec<super::v1::Limit>,
+    /// All policies, and the rollouts of these projects.
+    #[prost(message, optional, tag = "3")]
+    pub rollouts: ::core::option::Option<DescribeRolloutsResponse>,
+    #[prost(message, optional, tag = "4")]
+    pub environments: ::core::option::Option<ListEnvironmentsResponse>,
+    /// What the whole cluster holds.
+    #[prost(message, optional, tag = "5")]
+    pub total: ::core::option::Option<Usage>,
+    /// By project. Empty below state version 4, which has no shares.
+    #[prost(map = "string, message", tag = "6")]
+    pub usage: ::std::collections::HashMap<::prost::alloc::string::String, Usage>,
+}
+/// Counts against the bounds that projects share. Deleted environments count until they are purged.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Usage {
+    #[prost(uint64, tag = "1")]
+    pub environments: u64,
+    #[prost(uint64, tag = "2")]
+    pub lists: u64,
+    #[prost(uint64, tag = "3")]
+    pub ids: u64,
+    #[prost(uint64, tag = "4")]
+    pub running_rollouts: u64,
+    /// Only in the total.
+    #[prost(uint64, tag = "5")]
+    pub projects: u64,
+    /// Only in the total.
+    #[prost(uint64, tag = "6")]
+    pub quotas: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEnvironmentsRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
@@ -1169,6 +1217,33 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "History"));
             self.inner.unary(req, path, codec).await
         }
+        /// Describes the named projects in a time that does not depend on the others.
+        pub async fn get_projects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetProjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetProjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/GetProjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "GetProjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the pins and the queues of environments.
         pub async fn list_environments(
             &mut self,
@@ -1534,6 +1609,16 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Describes the named projects in a time that does not depend on the others.
+        async fn get_projects(
+            &self,
+            request: tonic::Request<super::GetProjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetProjectsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lists the pins and the queues of environments.
         async fn list_environments(
             &self,
@@ -1809,6 +1894,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HistorySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/GetProjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetProjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetProjectsRequest>
+                    for GetProjectsSvc<T> {
+                        type Response = super::GetProjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetProjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_projects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetProjectsSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

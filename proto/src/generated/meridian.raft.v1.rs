@@ -1193,6 +1193,23 @@ pub struct AuditRecord {
     pub detail: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "12")]
     pub request_id: ::prost::bytes::Bytes,
+    /// From state version 4 on: the project in whose share a record without a project counts.
+    #[prost(string, tag = "21")]
+    pub charged_to: ::prost::alloc::string::String,
+    /// Only in a `trim-audit` record: SHA-256 over the hashes of all older records that are kept.
+    #[prost(bytes = "bytes", tag = "22")]
+    pub seal: ::prost::bytes::Bytes,
+}
+/// A refusal that came again after its record. See `model::state::repeats`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepeatsRow {
+    /// An encoded `AuditRecord`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_time_ms: u64,
 }
 /// A request's first outcome, kept for retries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1204,6 +1221,9 @@ pub struct RequestRow {
     pub fingerprint: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "3")]
     pub outcome: ::core::option::Option<Outcome>,
+    /// From state version 4 on: the project in whose share the request counts.
+    #[prost(string, tag = "4")]
+    pub project: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlacementRow {

@@ -49,7 +49,7 @@ pub const EXPIRY_HOLD_MS: u64 = 5 * 60_000;
 /// An expired credential can be reinstated for this long, which covers a week of holidays.
 pub const EXPIRED_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
-/// All tokens, and nine keys of each environment that the design targets. Beyond it, the oldest are dropped.
+/// All tokens, and nine keys of each environment that the design targets. Beyond it, old ones are dropped.
 pub const MAX_EXPIRED: usize = 100_000;
 
 /// An operator can undelete an environment or a project for this long, which covers a week of holidays.
@@ -81,10 +81,21 @@ pub const fn max_id_list_entries(ids: u64) -> u64 {
     2 * ids + 1_024
 }
 
-/// A record takes about 350 bytes of memory, and at most 1,700 (85 MB in total). This covers months of human
-/// work, or an afternoon of a runaway pipeline, because refusals are recorded too. `meridian audit tail
-/// --follow` exports records for longer retention.
+/// A record takes about 500 bytes of memory, and at most 1,900 (95 MB in total). This covers months of human
+/// work. `meridian audit tail --follow` exports records for longer retention.
 pub const MAX_AUDIT_RECORDS: usize = 50_000;
+
+/// From state version 4 on, old records go once in this many, because each trim hashes the list of the kept ones.
+pub const AUDIT_TRIM_INTERVAL: u64 = 1_000;
+
+/// The different refusals whose repeats are counted at a time. Each tick looks at all. Others get a record each.
+pub const MAX_COUNTED_REFUSALS: usize = 1_000;
+
+/// The count of a refusal is recorded after this long without a repeat. A client's retries pause for less.
+pub const REPEATS_END_AFTER_MS: u64 = 10_000;
+
+/// A refusal that never stops leaves two records in this time.
+pub const MAX_REPEATS_MS: u64 = 10 * 60_000;
 
 /// Bounds each text of an audit record that a client can influence.
 pub const MAX_AUDIT_TEXT_BYTES: usize = 256;

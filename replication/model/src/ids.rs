@@ -87,6 +87,11 @@ pub struct EnvironmentRef {
 }
 
 impl EnvironmentRef {
+    /// The smallest reference of a project in sort order.
+    pub(crate) fn first_of(project: &Name) -> Self {
+        Self { project: project.clone(), environment: Name::first() }
+    }
+
     pub fn parse(project: &str, environment: &str) -> Result<Self, NameError> {
         Ok(Self { project: project.parse()?, environment: environment.parse()? })
     }

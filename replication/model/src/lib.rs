@@ -12,7 +12,7 @@
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
 //! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
-//! | [`bounds`] | fixed sizes |
+//! | [`bounds`], [`share`] | fixed sizes, and a project's part of them |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
 //! | [`state`] | `State::apply`, the only mutation |
@@ -32,6 +32,7 @@ pub mod document;
 pub mod facts;
 pub mod fleet;
 pub mod formats;
+mod holdings;
 pub mod id_list;
 pub mod ids;
 mod names;
@@ -43,6 +44,7 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
+pub mod share;
 pub mod snapshot;
 pub mod state;
 pub mod wire;

@@ -4,6 +4,7 @@ use crate::deletion::Owner;
 use crate::document::Format;
 use crate::ids::Version;
 use crate::rollout::duration_text;
+use crate::share::Shared;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -114,6 +115,13 @@ pub enum Refusal {
     /// A bound of [`crate::bounds`] is reached.
     #[error("the limit of {limit} {what} is reached")]
     LimitReached { what: String, limit: u64 },
+    /// The project would hold more of a bound than it leaves free.
+    #[error(
+        "project {project} holds {held} of the cluster's {} {}, and may not take more than it leaves free for other projects",
+        .what.limit(),
+        .what.noun()
+    )]
+    ShareReached { project: String, what: Shared, held: u64 },
     #[error(
         "the placement is at version {current}, not {expected}: somebody else changed it; look at it and try again"
     )]

@@ -1,5 +1,6 @@
 //! The keys of stored rows. Their values are defined in `row.proto`.
 
+use crate::checksum::Checksum;
 use crate::deletion::Owner;
 use crate::fleet::NodeId;
 use crate::id_list::IdListRef;
@@ -39,6 +40,7 @@ use crate::quota::QuotaTarget;
 /// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
 /// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
+/// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +60,7 @@ pub enum RowKey {
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
+    Repeats(Checksum),
     StateVersion,
     IdList(IdListRef),
     IdListChunk(IdListRef, u64),
@@ -107,6 +110,7 @@ const QUEUED: u8 = 26;
 const DELETED: u8 = 27;
 const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
+const REPEATS: u8 = 38;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -173,6 +177,7 @@ impl RowKey {
             Self::Expired(hash) => [&[EXPIRED][..], &hash.0].concat(),
             Self::VersionFloor => vec![VERSION_FLOOR],
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
+            Self::Repeats(key) => [&[REPEATS][..], key].concat(),
             Self::AuditHead => vec![AUDIT_HEAD],
             Self::StateVersion => vec![STATE_VERSION],
             Self::IdList(at) => id_list(ID_LIST, at, &[]),
@@ -265,6 +270,7 @@ impl RowKey {
             EXPIRED => Self::Expired(KeyHash(rest.try_into().ok()?)),
             VERSION_FLOOR if rest.is_empty() => Self::VersionFloor,
             AUDIT => Self::Audit(number(rest)?),
+            REPEATS => Self::Repeats(rest.try_into().ok()?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
             STATE_VERSION if rest.is_empty() => Self::StateVersion,
             ID_LIST => Self::IdList(id_list(rest)?),
@@ -311,6 +317,7 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
+            (RowKey::Repeats([7; 16]), &[&[38][..], &[7; 16]].concat()),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),
             (RowKey::Expired(KeyHash([7; 32])), &[&[18][..], &[7; 32]].concat()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::ids::Digest;
 use crate::row::{RowKey, RowKeyError};
-use crate::state::{Directory, Expiring, State, Tally};
+use crate::state::{Directory, Expiring, Retention, State, Tally};
 use crate::wire::{self, DecodeError};
 
 /// The rows are damaged, or come from a newer version.
@@ -107,6 +107,7 @@ impl State {
             .chain(pinnings)
             .chain(queue)
             .chain(deletions)
+            .chain(self.repeats.iter().map(|(key, it)| (RowKey::Repeats(*key), wire::repeats_row(it))))
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -125,6 +126,7 @@ impl State {
         for (key, row) in rows {
             let (key, row) = (key.as_ref(), row.as_ref());
             let parsed = RowKey::decode(key)?;
+            state.directory.usage.count(&parsed, None, Some(row));
             state.restore(&parsed, row).map_err(|source| Error::Row { key: parsed, source })?;
             state.tally.add(key, row);
         }
@@ -132,6 +134,7 @@ impl State {
             *state.document_uses.entry(release.digest).or_default() += 1;
         }
         state.listed_ids = state.directory.listed_ids();
+        state.retention = Retention::of(&state.directory.audit);
         state.expiring = Expiring::of(&state.directory);
         Ok(state)
     }
@@ -147,6 +150,7 @@ impl State {
     fn restore(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::Request(sequence) => self.requests.restore(*sequence, wire::read_request_row(row)?),
+            RowKey::Repeats(key) => drop(self.repeats.insert(*key, wire::read_repeats_row(row)?)),
             _ => self.directory.put_row(key, row)?,
         }
         Ok(())
@@ -179,7 +183,7 @@ impl Directory {
             RowKey::Deleted(owner, key) => self.deleted(owner)?.rows.row(key),
             RowKey::Purged(at) => self.purged.get(at).copied().map(wire::purged_row),
             RowKey::PurgedFloor => self.purged_floor.map(wire::purged_row),
-            RowKey::Request(_) => None,
+            RowKey::Request(_) | RowKey::Repeats(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
             RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
@@ -229,6 +233,7 @@ impl Directory {
             RowKey::Clock
             | RowKey::PurgedFloor
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::VersionFloor
             | RowKey::Placement
             | RowKey::AuditHead
@@ -236,7 +241,7 @@ impl Directory {
         }
     }
 
-    /// Inserts or replaces an encoded row. Fails for request rows, which are not part of a directory.
+    /// Inserts or replaces an encoded row. Fails for requests and repeats, which are not part of a directory.
     pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::StateVersion => self.state_version = Some(wire::read_state_version_row(row)?),
@@ -277,7 +282,7 @@ impl Directory {
             RowKey::Deleted(owner, key) => self.put_deleted(owner, key, row)?,
             RowKey::Purged(at) => self.purged.insert_mut(at.clone(), wire::read_purged_row(row)?),
             RowKey::PurgedFloor => self.purged_floor = Some(wire::read_purged_row(row)?),
-            RowKey::Request(_) => return Err(DecodeError::Field("key")),
+            RowKey::Request(_) | RowKey::Repeats(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),
             RowKey::Retired(node) => self.fleet.retired.insert_mut(*node, wire::read_retired_row(row)?),

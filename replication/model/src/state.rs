@@ -33,9 +33,12 @@ mod projects;
 mod publish;
 mod queue;
 mod quota;
+mod repeats;
 mod requests;
+mod retention;
 mod rollout;
 mod tally;
+mod usage;
 
 use credentials::{Successor, expires_at};
 pub use deleted::Deleted;
@@ -45,7 +48,9 @@ pub(crate) use expiry::Expiring;
 use fleet::By;
 pub use publish::PublishPlan;
 use publish::Terms;
+pub(crate) use repeats::Repeats;
 pub(crate) use requests::{Remembered, Requests};
+pub(crate) use retention::Retention;
 pub use tally::Tally;
 
 /// The replicated state, without the bytes of documents.
@@ -55,6 +60,9 @@ pub use tally::Tally;
 pub struct State {
     pub(crate) directory: Directory,
     pub(crate) requests: Requests,
+    pub(crate) repeats: repeats::Counted,
+    /// Derived from the audit records, not stored.
+    pub(crate) retention: Retention,
     /// The number of kept releases per document. Derived, not stored.
     pub(crate) document_uses: BTreeMap<Digest, u32>,
     /// Derived from keys and operators, not stored.
@@ -101,11 +109,11 @@ impl State {
         self.requests.find(request).map(|remembered| &remembered.outcome)
     }
 
-    /// Decides one command. A refused command changes only the remembered requests and the audit chain.
+    /// Decides one command. A refused command changes only the remembered requests and the audit.
     pub fn apply(&mut self, command: Command) -> Applied {
         let mut changes = Changes::default();
         let Some(id) = command.request_id else {
-            let outcome = self.decide_and_audit(command, &mut changes);
+            let outcome = self.decide_and_audit(self.draft_record(&command), command, &mut changes);
             return Applied { outcome, changes };
         };
         let fingerprint = wire::fingerprint(&command.mutation);
@@ -124,13 +132,19 @@ impl State {
         if self.is_stale(&command) {
             return Applied { outcome: Outcome::Refused(Refusal::Stale), changes };
         }
-        let outcome = self.decide_and_audit(command, &mut changes);
-        self.remember(Remembered { id, fingerprint, outcome: outcome.clone() }, &mut changes);
+        let record = self.draft_record(&command);
+        let project = record.as_ref().and_then(Record::share);
+        let outcome = self.decide_and_audit(record, command, &mut changes);
+        self.remember(Remembered { id, fingerprint, outcome: outcome.clone(), project }, &mut changes);
         Applied { outcome, changes }
     }
 
-    fn decide_and_audit(&mut self, command: Command, changes: &mut Changes) -> Outcome {
-        let record = self.draft_record(&command);
+    fn decide_and_audit(
+        &mut self,
+        record: Option<Record>,
+        command: Command,
+        changes: &mut Changes,
+    ) -> Outcome {
         let outcome = self.decide(command, changes).unwrap_or_else(Outcome::Refused);
         if let Some(record) = record {
             self.record_with_consequences(record, &outcome, changes);
@@ -305,7 +319,7 @@ fn within(count: usize, limit: usize, what: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Every change of a row ends in `write_row`, which keeps the tally right. The rows of a publish have
+/// Every change of a row ends in `write_row`, which keeps the tally and the usage right. The rows of a publish have
 /// functions of their own, which save the lookups of `edit_row`.
 impl State {
     /// Runs `edit`, which must change only the row at `key`.
@@ -356,17 +370,20 @@ impl State {
         }
     }
 
-    fn remember(&mut self, request: Remembered, changes: &mut Changes) {
+    fn remember(&mut self, mut request: Remembered, changes: &mut Changes) {
+        let has_shares = self.directory.has_shares();
+        request.project.take_if(|_| !has_shares);
         let row = wire::request_row(&request);
         let sequence = self.requests.push(request);
         self.write_row(RowKey::Request(sequence), None, Some(row), changes);
-        if let Some((sequence, oldest)) = self.requests.overflow() {
+        if let Some((sequence, oldest)) = self.requests.overflow(has_shares) {
             let row = wire::request_row(&oldest);
             self.write_row(RowKey::Request(sequence), Some(row), None, changes);
         }
     }
 
     fn write_row(&mut self, key: RowKey, old: Option<Vec<u8>>, new: Option<Vec<u8>>, changes: &mut Changes) {
+        self.directory.usage.count(&key, old.as_deref(), new.as_deref());
         let key = key.encode();
         if let Some(old) = old {
             self.tally.remove(&key, &old);

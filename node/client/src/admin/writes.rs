@@ -2,8 +2,9 @@
 
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{
-    AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, HistoryRequest,
-    HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
+    AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, GetProjectsRequest,
+    GetProjectsResponse, HistoryRequest, HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse,
+    Mode, WriteRequest, WriteResponse,
 };
 use prost::Message as _;
 use tonic::metadata::MetadataValue;
@@ -79,6 +80,16 @@ impl Client {
                 .list_environments(request)
                 .await
                 .map_err(|status| if_old(status, "pins and queues"))
+        };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Describes the named projects, and what they hold of the cluster's bounds. An older node refuses it as
+    /// `upgrade-needed`.
+    pub fn get_projects(&self, mut message: GetProjectsRequest) -> Answer<'_, GetProjectsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().get_projects(request).await.map_err(|status| if_old(status, "shares"))
         };
         Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }

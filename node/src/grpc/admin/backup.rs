@@ -22,7 +22,9 @@ const CHUNK_BYTES: usize = 1 << 20;
 impl Caller {
     pub(super) async fn backup(self) -> Result<BoxStream<'static, Result<BackupPart, Status>>, Status> {
         let text = "this node is sending too many backups: wait for one, or ask another node";
-        let permit = super::acquire(&self.shared.backups, reason::BACKUP_UNDER_WAY, text)?;
+        let permit = self.shared.backups.clone().try_acquire_owned();
+        let permit = permit
+            .map_err(|_| status::because(tonic::Code::ResourceExhausted, reason::BACKUP_UNDER_WAY, text))?;
         self.view()?;
         let export = self.handle().export().await.map_err(|error| status::read(&error))?;
         let header = BackupHeader {

@@ -68,6 +68,10 @@ enum Content {
     Responses,
 }
 
+/// The length of a request's message, among its extensions.
+#[derive(Clone, Copy)]
+pub(super) struct MessageBytes(pub(super) usize);
+
 type Room = Share<(Lane, Holder)>;
 
 /// A part of a response. The connection keeps it after the body has ended, until the client reads it.
@@ -106,7 +110,7 @@ impl Bodies {
     async fn read(
         &self,
         service: &str,
-        head: &Parts,
+        head: &mut Parts,
         mut body: Body,
     ) -> Result<(Body, Room, Option<Room>), Status> {
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
@@ -141,6 +145,7 @@ impl Bodies {
             )));
         }
         let response_room = self.reserve_response(operator, may_change, method).await?;
+        head.extensions.insert(MessageBytes(length));
         Ok((Body::new(Full::from(bytes)), room, response_room))
     }
 
@@ -240,9 +245,9 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (Self(bodies, service), (head, body)) = (self.clone(), request.into_parts());
+        let (Self(bodies, service), (mut head, body)) = (self.clone(), request.into_parts());
         Box::pin(async move {
-            let (body, _room, response_room) = match bodies.read(S::NAME, &head, body).await {
+            let (body, _room, response_room) = match bodies.read(S::NAME, &mut head, body).await {
                 Ok(admitted) => admitted,
                 Err(refused) => return Ok(refused.into_http()),
             };

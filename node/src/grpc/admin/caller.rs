@@ -13,14 +13,17 @@ use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
+use super::bodies::MessageBytes;
 use super::change;
+use super::pace::{Call, UnderWay};
 use super::permission::{AdminRequest, Permission};
 use super::{Admin, Shared};
 use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
+use crate::shares::{Group, Place, Places};
 use crate::writes::{Author, Sender};
 
 /// Applies without `grpc-timeout`, and covers several elections.
@@ -36,6 +39,8 @@ pub(crate) struct Caller {
     origin: Option<SocketAddr>,
     deadline: Instant,
     pub(crate) shared: Arc<Shared>,
+    /// `None` for a call without a project, and for an open stream.
+    under_way: Option<Arc<UnderWay>>,
 }
 
 impl Admin {
@@ -45,20 +50,58 @@ impl Admin {
         // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
-        let caller = Caller {
+        let mut caller = Caller {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
             deadline: Instant::now() + timeout(&metadata)?,
             shared: self.shared.clone(),
+            under_way: None,
         };
         caller.check_token()?;
         caller.must(asked.permission()).await?;
-        telemetry::set_project(&extensions, asked.permission().project().as_ref()).await;
+        let project = asked.permission().project();
+        telemetry::set_project(&extensions, project.as_ref()).await;
+        caller.keep_pace(project, extensions.get().map_or(0, |MessageBytes(bytes)| *bytes)).await?;
         Ok((caller, asked))
     }
 }
 
 impl Caller {
+    /// A request that names no project counts in the first one of its token.
+    async fn keep_pace(&mut self, project: Option<Name>, bytes: usize) -> Result<(), Status> {
+        let Some(project) = project.or_else(|| self.operator.token().projects.first().cloned()) else {
+            return Ok(());
+        };
+        // A cluster admin must be able to stop a flood.
+        let is_exempt = self.operator.may(Role::Admin, None);
+        let call = Call { project: project.clone(), token: self.operator.id(), bytes, is_exempt };
+        let under_way = self.shared.pace.enter(call, self.time_left()).await.ok_or_else(|| {
+            status::busy(format!(
+                "project {project} sends more than its share of calls while other projects work: send fewer at once"
+            ))
+        })?;
+        self.under_way = Some(Arc::new(under_way));
+        Ok(())
+    }
+
+    /// Takes a place for a stream, which from then on does not count as a call under way. `noun` is plural.
+    pub(crate) fn open_stream(
+        &mut self,
+        places: &Places,
+        reason: &'static str,
+        noun: &str,
+    ) -> Result<Place, Status> {
+        self.under_way = None;
+        places.take(&self.operator.token().projects).map_err(|full| {
+            let of = match full {
+                Group::Project(project) => format!(" of project {project}"),
+                Group::AllProjects | Group::Node => String::new(),
+            };
+            let text = format!("this node has too many open {noun}{of}: close one, or use another node");
+            status::because(Code::ResourceExhausted, reason, text)
+        })
+    }
+
     /// The caller's address for the audit log, or an empty string.
     pub(super) fn origin(&self) -> String {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()

@@ -52,11 +52,10 @@ pub(crate) struct Polled {
 
 impl Caller {
     pub(super) async fn tail_events(
-        self,
+        mut self,
         request: TailEventsRequest,
     ) -> Result<BoxStream<'static, Result<TailEventsResponse, Status>>, Status> {
-        let text = "this node has too many open event streams: end one, or ask another node";
-        let permit = super::acquire(&self.shared.tails, reason::EVENTS_WATCHED, text)?;
+        let permit = self.open_stream(&self.shared.tails.clone(), reason::EVENTS_WATCHED, "event streams")?;
         let project = self.project(&request.project)?;
         let tail = Tail::new(self, project, request.after);
         let messages = stream::try_unfold((tail, permit), |(mut tail, permit)| async {

@@ -94,7 +94,7 @@ impl Caller {
         } else {
             let at = lookup::environment_name(&request.project, &request.environment)?;
             view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-            view.directory.keys().filter(|key| key.environment == at).collect()
+            view.directory.keys_of(&at).collect()
         };
         keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));
         let answer = describe(&keys);

@@ -8,8 +8,8 @@ use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
     self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
-    HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest,
-    PassCheckRequest, PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
+    GetProjectsRequest, HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest,
+    ListKeyKindsRequest, PassCheckRequest, PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -84,6 +84,7 @@ macro_rules! table {
 table! {
     CreateProjectRequest => |_| Cluster(Admin);
     ListProjectsRequest => |_| Somewhere(Reader);
+    GetProjectsRequest => |_| Somewhere(Reader);
     CreateEnvironmentRequest => |request| Project(Admin, &request.project);
     DeleteRequest => |request| as_for_creating(&request.project, &request.environment);
     UndeleteRequest => |request| as_for_creating(&request.project, &request.environment);

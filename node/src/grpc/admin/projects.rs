@@ -54,19 +54,20 @@ impl Caller {
 
 /// Lists the visible projects with their environments, sorted by name.
 fn projects(directory: &Directory, seen: impl Fn(&Name) -> bool) -> Vec<Project> {
-    // Both are in the order of the project's name.
-    let mut environments = directory.environments().filter(|(at, _)| seen(&at.project)).peekable();
     directory
         .projects()
-        .filter(|(name, _)| seen(name))
-        .map(|(name, project)| Project {
-            name: name.to_string(),
-            created_at_ms: project.created_at_ms,
-            environments: std::iter::from_fn(|| environments.next_if(|(at, _)| at.project == *name))
-                .map(|(at, _)| environment(directory, at))
-                .collect(),
-        })
+        .map(|(name, _)| name)
+        .filter(|name| seen(name))
+        .filter_map(|name| project(directory, name))
         .collect()
+}
+
+pub(super) fn project(directory: &Directory, name: &Name) -> Option<Project> {
+    Some(Project {
+        name: name.to_string(),
+        created_at_ms: directory.project(name)?.created_at_ms,
+        environments: directory.environments_of(name).map(|(at, _)| environment(directory, at)).collect(),
+    })
 }
 
 fn environment(directory: &Directory, at: &EnvironmentRef) -> Environment {

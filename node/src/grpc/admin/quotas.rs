@@ -52,7 +52,11 @@ fn parse(request: admin::Quota) -> Result<QuotaOverride, Status> {
     QuotaOverride::new(request.requests_per_second, request.burst).map_err(|error| refused(&error))
 }
 
-fn to_proto(directory: &Directory, target: &QuotaTarget, quota: Option<QuotaOverride>) -> admin::Limit {
+pub(super) fn to_proto(
+    directory: &Directory,
+    target: &QuotaTarget,
+    quota: Option<QuotaOverride>,
+) -> admin::Limit {
     let environment = |id: &KeyId| Some(directory.key_by_id(*id)?.environment.to_string());
     let (target, environment) = match target {
         QuotaTarget::Project(name) => (limit::Target::Project(name.to_string()), None),

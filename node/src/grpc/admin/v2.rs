@@ -12,6 +12,7 @@ mod deletions;
 mod environments;
 mod history;
 mod in_use;
+mod projects;
 mod wire;
 mod write;
 
@@ -32,6 +33,7 @@ macro_rules! calls {
 calls! {
     write(WriteRequest) -> WriteResponse;
     history(HistoryRequest) -> HistoryResponse;
+    get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;

@@ -125,9 +125,10 @@ impl Drop for Process {
     }
 }
 
-/// The program under test, without inherited `MERIDIAN_*` variables.
+/// The program under test, without inherited `MERIDIAN_*` variables. Benchmarks name an optimized build.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+    let program = std::env::var_os("BINARY_UNDER_TEST");
+    let mut command = Command::new(program.unwrap_or(env!("CARGO_BIN_EXE_meridian").into()));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
     {
         command.env_remove(name);

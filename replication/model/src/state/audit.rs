@@ -13,8 +13,6 @@ use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
 use crate::rollout::{Pace, Policy, Signal, Step};
-use crate::row::RowKey;
-use crate::wire;
 
 /// The actor of an expiry.
 const CLOCK: &str = "clock";
@@ -83,19 +81,16 @@ impl State {
             Outcome::Published { version, .. } => Some(*version),
             Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Refused(_) => record.before_version,
         };
-        let outcome = match outcome {
-            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Published { .. } => DONE.to_owned(),
-            Outcome::Refused(refusal) => refusal.to_string(),
+        let Outcome::Refused(refusal) = outcome else {
+            return self
+                .append_record(&Record { after_version, outcome: DONE.to_owned(), ..record }, changes);
         };
-        let before = self.directory.audit.head;
-        let (sequence, link) = self.directory.audit.append(Record { after_version, outcome, ..record });
-        self.write_row(RowKey::Audit(sequence), None, Some(wire::audit_row(&link)), changes);
-        if let Some((oldest, link)) = self.directory.audit.overflow() {
-            self.write_row(RowKey::Audit(oldest), Some(wire::audit_row(&link)), None, changes);
+        let record = Record { after_version, outcome: refusal.to_string(), ..record };
+        if self.directory.has_shares() {
+            self.record_refusal(record, changes);
+        } else {
+            self.append_record(&record, changes);
         }
-        let old = (before != audit::Head::default()).then(|| wire::audit_head_row(before));
-        let new = wire::audit_head_row(self.directory.audit.head);
-        self.write_row(RowKey::AuditHead, old, Some(new), changes);
     }
 
     /// The action, subject and detail of a mutation.
@@ -140,11 +135,8 @@ impl State {
             Mutation::RevokeKey { id } => self.about_key(action::REVOKE_KEY, *id, ""),
             Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
                 let who = operator_detail(*role, prefix, name, projects);
-                plain(
-                    action::CREATE_OPERATOR,
-                    hash.id().to_string(),
-                    joined([&validity(*valid_for_ms), &who]),
-                )
+                let detail = joined([&validity(*valid_for_ms), &who]);
+                self.charge(plain(action::CREATE_OPERATOR, hash.id().to_string(), detail), projects)
             }
             Mutation::RotateOperator { id, hash, overlap_ms, valid_for_ms, .. } => {
                 let detail = format!("replaced by token {} after {overlap_ms} ms", hash.id());
@@ -308,10 +300,16 @@ impl State {
         match self.directory.rows_with(id).known_operator(id) {
             Some(Operator { name, role, prefix, projects, .. }) => {
                 let who = operator_detail(*role, prefix, name, projects);
-                plain(action, id.to_string(), joined([detail, &who]))
+                self.charge(plain(action, id.to_string(), joined([detail, &who])), projects)
             }
             None => plain(action, id.to_string(), detail),
         }
+    }
+
+    /// Counts the record of a token in the share of its first project, whose operators can make such records at will.
+    fn charge(&self, record: Record, projects: &[Name]) -> Record {
+        let first = projects.iter().min().filter(|_| self.directory.has_shares());
+        Record { charged_to: first.map(Name::to_string).unwrap_or_default(), ..record }
     }
 }
 

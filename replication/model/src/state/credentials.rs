@@ -11,6 +11,7 @@ use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
 use crate::row::RowKey;
+use crate::share::Shared;
 
 /// The new credential of a rotation.
 pub(super) struct Successor {
@@ -66,7 +67,7 @@ impl State {
         if ends_at_ms.is_some() {
             within(owner.key_count as usize, bounds::MAX_KEYS_PER_ENVIRONMENT, "keys in one environment")?;
             if quota.is_some() {
-                self.require_quota_capacity()?;
+                self.require_quota_capacity(&old)?;
             }
         }
         let new = SdkKey {
@@ -123,7 +124,7 @@ impl State {
             self.directory.find_project(project)?;
         }
         self.refuse_taken(&operator.hash)?;
-        within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+        self.directory.must_have_room(Shared::Tokens, &operator.projects, 1)?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -138,7 +139,7 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+            self.directory.must_have_room(Shared::Tokens, &old.projects, 1)?;
         }
         let new = Operator {
             hash: successor.hash,
@@ -180,14 +181,12 @@ impl State {
     /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,
     /// because a thousand tokens may expire together and each may cover every environment.
     pub(super) fn touch_readable(&self, gone: &[Arc<Operator>], changes: &mut Changes) {
-        if gone.is_empty() {
-            return;
+        if gone.iter().any(|operator| operator.projects.is_empty()) {
+            return changes.touched.extend(self.directory.environments().map(|(at, _)| at.clone()));
         }
-        let everything = gone.iter().any(|operator| operator.projects.is_empty());
         let projects: BTreeSet<&Name> = gone.iter().flat_map(|operator| &operator.projects).collect();
-        let environments = self.directory.environments().map(|(at, _)| at);
-        let readable = environments.filter(|at| everything || projects.contains(&at.project));
-        changes.touched.extend(readable.cloned());
+        let readable = projects.into_iter().flat_map(|project| self.directory.environments_of(project));
+        changes.touched.extend(readable.map(|(at, _)| at.clone()));
     }
 
     /// Keys and tokens share one id space, so that a secret identifies exactly one credential.

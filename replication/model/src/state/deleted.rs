@@ -129,6 +129,7 @@ impl Directory {
             purged_floor: _,
             fleet: _,
             audit: _,
+            usage: _,
         } = self;
         let at = owner.at();
         let is_only_project = |names: &[Name]| at.is_none() && names == std::slice::from_ref(&owner.project);
@@ -167,11 +168,6 @@ impl Directory {
     /// These rows, and then those of each deleted owner.
     pub(crate) fn with_deleted(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.deleted.values().map(|deleted| &deleted.rows))
-    }
-
-    /// Counts against a bound. Deleted rows count, so that an undelete always has room.
-    pub(super) fn held(&self, count: impl Fn(&Self) -> usize) -> usize {
-        self.with_deleted().map(count).sum()
     }
 
     /// The keys of the rows of deleted owners and purged names, in order.

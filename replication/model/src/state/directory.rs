@@ -9,6 +9,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::Deleted;
 use super::keys::Keys;
+use super::usage::Usage;
 use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
 use crate::deletion::{Owner, Purged};
@@ -58,6 +59,8 @@ pub struct Directory {
     pub(crate) purged_floor: Option<Purged>,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
+    /// Derived, not stored. Empty on an edge.
+    pub(crate) usage: Usage,
 }
 
 impl Directory {
@@ -117,7 +120,7 @@ impl Directory {
 
     /// The environments of one project, by name.
     pub fn environments_of(&self, project: &Name) -> impl Iterator<Item = (&EnvironmentRef, &Environment)> {
-        let first = EnvironmentRef { project: project.clone(), environment: Name::first() };
+        let first = EnvironmentRef::first_of(project);
         let from_there = self.environments.range(first..).map(|(at, environment)| (at, environment.as_ref()));
         from_there.take_while(move |(at, _)| at.project == *project)
     }

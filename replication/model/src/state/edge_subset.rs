@@ -42,6 +42,7 @@ impl Directory {
             purged_floor: _,
             fleet: _,
             audit: _,
+            usage: _,
         } = self;
         let projects = projects.keys().cloned().map(RowKey::Project);
         projects
@@ -83,6 +84,7 @@ impl Directory {
             RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
             | RowKey::Policy(_)
@@ -124,6 +126,7 @@ impl Directory {
             | RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
             | RowKey::Policy(_)

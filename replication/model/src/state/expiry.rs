@@ -10,7 +10,8 @@ use super::{Changes, Directory, State};
 use crate::bounds;
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
 use crate::deletion::Owner;
-use crate::ids::{KeyHash, KeyId};
+use crate::holdings::Holdings;
+use crate::ids::{KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
 use crate::row::RowKey;
@@ -26,7 +27,7 @@ pub(crate) enum Credential {
 pub(crate) struct Expiring {
     valid: BTreeSet<(u64, Credential)>,
     /// By [`Expired::kept_until_ms`].
-    expired: BTreeSet<(u64, KeyId)>,
+    expired: Holdings<(u64, KeyId), Option<Name>>,
     /// By [`Deletion::kept_until_ms`](crate::deletion::Deletion::kept_until_ms).
     pub(super) deleted: BTreeSet<(u64, Owner)>,
 }
@@ -36,16 +37,27 @@ impl Expiring {
         let keys = directory.keys().map(|key| (key.expires_at_ms, Credential::Key(key.hash)));
         let operators = directory.operators().map(|o| (o.expires_at_ms, Credential::Operator(o.hash)));
         let valid = keys.chain(operators).filter_map(|(at_ms, credential)| Some((at_ms?, credential)));
-        let expired = directory.expired.iter().map(|(hash, expired)| (expired.kept_until_ms, hash.id()));
         let deleted =
             directory.all_deleted(None).map(|(owner, it)| (it.deletion.kept_until_ms, owner.clone()));
-        Self { valid: valid.collect(), expired: expired.collect(), deleted: deleted.collect() }
+        let mut expiring = Self { valid: valid.collect(), deleted: deleted.collect(), ..Self::default() };
+        directory.expired.values().for_each(|expired| expiring.keep(expired));
+        expiring
+    }
+
+    fn keep(&mut self, Expired { credential, kept_until_ms }: &Expired) {
+        let project = match credential {
+            ExpiredCredential::Key(key, _) => Some(&key.environment.project),
+            ExpiredCredential::Operator(token) => token.projects.first(),
+        };
+        self.expired.insert((*kept_until_ms, credential.hash().id()), project.cloned());
     }
 
     /// Adds the credential of a row that `directory` has, if the row is of one.
     pub(super) fn add_row(&mut self, directory: &Directory, key: &RowKey) {
         self.valid.extend(valid_until(directory, key));
-        self.expired.extend(kept_until(directory, key));
+        if let Some(expired) = expired_in(directory, key) {
+            self.keep(expired);
+        }
     }
 
     /// The inverse of [`Self::add_row`].
@@ -53,8 +65,8 @@ impl Expiring {
         if let Some(entry) = valid_until(directory, key) {
             self.valid.remove(&entry);
         }
-        if let Some(entry) = kept_until(directory, key) {
-            self.expired.remove(&entry);
+        if let Some(expired) = expired_in(directory, key) {
+            self.expired.remove((expired.kept_until_ms, expired.credential.hash().id()));
         }
     }
 
@@ -72,9 +84,9 @@ impl Expiring {
         self.valid.first().filter(|(at_ms, _)| *at_ms <= clock_ms).map(|(_, credential)| *credential)
     }
 
-    fn next_to_forget(&self, clock_ms: u64) -> Option<KeyId> {
-        let &(until_ms, id) = self.expired.first()?;
-        (until_ms <= clock_ms || self.expired.len() > bounds::MAX_EXPIRED).then_some(id)
+    fn next_to_forget(&self, clock_ms: u64, has_shares: bool) -> Option<KeyId> {
+        let due = self.expired.oldest().filter(|(until_ms, _)| *until_ms <= clock_ms);
+        due.or_else(|| self.expired.excess(bounds::MAX_EXPIRED, has_shares)).map(|(_, id)| id)
     }
 }
 
@@ -90,9 +102,9 @@ fn valid_until(directory: &Directory, key: &RowKey) -> Option<(u64, Credential)>
     }
 }
 
-fn kept_until(directory: &Directory, key: &RowKey) -> Option<(u64, KeyId)> {
+fn expired_in<'a>(directory: &'a Directory, key: &RowKey) -> Option<&'a Expired> {
     let RowKey::Expired(hash) = key else { return None };
-    Some((directory.expired.get(hash)?.kept_until_ms, hash.id()))
+    directory.expired.get(hash)
 }
 
 impl Directory {
@@ -120,13 +132,14 @@ impl State {
             directory.set_clock(time_ms);
             directory.ticks += u64::from(!directory.running.is_empty());
         });
+        self.end_repeats(time_ms, changes);
         if time_ms < self.directory.expiry_held_until_ms {
             return;
         }
         self.expire(time_ms, changes);
         self.purge_due(time_ms, changes);
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
-            let Some(id) = self.expiring.next_to_forget(time_ms) else { break };
+            let Some(id) = self.expiring.next_to_forget(time_ms, self.directory.has_shares()) else { break };
             self.forget_expired(id, changes);
         }
     }
@@ -183,15 +196,16 @@ impl State {
             return;
         }
         let (hash, kept_until_ms) = (credential.hash(), clock_ms.saturating_add(bounds::EXPIRED_KEPT_MS));
-        self.expiring.expired.insert((kept_until_ms, hash.id()));
+        let expired = Expired { credential, kept_until_ms };
+        self.expiring.keep(&expired);
         self.edit_row(RowKey::Expired(hash), changes, |directory| {
-            directory.expired.insert_mut(hash, Expired { credential, kept_until_ms });
+            directory.expired.insert_mut(hash, expired)
         });
     }
 
     pub(super) fn forget_expired(&mut self, id: KeyId, changes: &mut Changes) {
         let Some((&hash, expired)) = self.directory.expired.range(id.hashes()).next() else { return };
-        self.expiring.expired.remove(&(expired.kept_until_ms, id));
+        self.expiring.expired.remove((expired.kept_until_ms, id));
         self.remove_row(RowKey::Expired(hash), changes);
     }
 
@@ -212,7 +226,7 @@ impl State {
             Some(ExpiredCredential::Key(key, quota)) => {
                 let (created_at_ms, expires_at_ms) = lifetime(key.created_at_ms, key.expires_at_ms)?;
                 if quota.is_some() {
-                    self.require_quota_capacity()?;
+                    self.require_quota_capacity(&key)?;
                 }
                 self.create_key(SdkKey { created_at_ms, expires_at_ms, ..key }, changes)?;
                 self.put_quota(QuotaTarget::Key(id), quota, changes);

@@ -14,6 +14,7 @@ use crate::id_list::{
 use crate::ids::EnvironmentRef;
 use crate::outcome::{Outcome, Refusal};
 use crate::row::RowKey;
+use crate::share::Shared;
 use crate::{bounds, checksum};
 
 /// The ids in each list. A snapshot's clone of the state shares the sets.
@@ -77,6 +78,7 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
         self.require_environment(&at.environment)?;
+        let project = std::slice::from_ref(&at.environment.project);
         let known = self.directory.id_list(&at).copied();
         let (mut list, created) = (known.unwrap_or_default(), known.is_none());
         if change.expect_checksum.is_some_and(|expected| expected != list.checksum) {
@@ -88,16 +90,14 @@ impl State {
             }
             let siblings = self.directory.id_lists_of(&at.environment).count();
             within(siblings, bounds::MAX_ID_LISTS_PER_ENVIRONMENT, "lists in an environment")?;
-            within(self.directory.held(|rows| rows.id_lists.size()), bounds::MAX_ID_LISTS, "lists")?;
+            self.directory.must_have_room(Shared::Lists, project, 1)?;
         }
         let (mut added, removed) = effect(&self.listed_ids.get(&at).cloned().unwrap_or_default(), change);
         let (added_count, removed_count) = (added.len() as u64, removed.len() as u64);
         check_removal(&at, &list, removed_count, change.accept_removal)?;
         if let Some(growth @ 1..) = added.len().checked_sub(removed.len()) {
-            let total =
-                self.directory.held(|rows| rows.id_lists.values().map(|list| list.ids as usize).sum());
             within(list.ids as usize + growth - 1, bounds::MAX_IDS_PER_LIST, "ids in a list")?;
-            within(total + growth - 1, bounds::MAX_LISTED_IDS, "ids in all lists")?;
+            self.directory.must_have_room(Shared::Ids, project, growth)?;
         }
 
         let ids = Arc::make_mut(self.listed_ids.entry(at.clone()).or_default());

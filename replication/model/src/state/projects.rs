@@ -1,11 +1,13 @@
 //! Decides the creation of projects and environments.
 
-use super::{Changes, State, within};
-use crate::bounds;
+use std::slice::from_ref;
+
+use super::{Changes, State};
 use crate::ids::{EnvironmentRef, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::project::{Environment, Project};
 use crate::row::RowKey;
+use crate::share::Shared;
 
 impl State {
     pub(super) fn create_project(
@@ -19,7 +21,7 @@ impl State {
             return Err(Refusal::Exists(format!("project {name}")));
         }
         directory.must_not_be_reserved((&name).into())?;
-        within(directory.held(|rows| rows.projects.size()), bounds::MAX_PROJECTS, "projects")?;
+        directory.must_have_room(Shared::Projects, &[], 1)?;
         let first_audit_sequence =
             if directory.state_version() >= 4 { directory.audit.head.sequence + 1 } else { 0 };
         self.edit_row(RowKey::Project(name.clone()), changes, |directory| {
@@ -40,7 +42,7 @@ impl State {
             return Err(Refusal::Exists(format!("environment {at}")));
         }
         directory.must_not_be_reserved((&at).into())?;
-        within(directory.held(|rows| rows.environments.size()), bounds::MAX_ENVIRONMENTS, "environments")?;
+        directory.must_have_room(Shared::Environments, from_ref(&at.project), 1)?;
         // Clients may hold versions of this name from a lost history, or from a purged environment.
         let floor = directory.version_floor();
         let purged = directory.purged(&at);

@@ -12,6 +12,7 @@ use crate::ids::{Digest, EnvironmentRef, Name, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::project::{Environment, Release};
 use crate::rollout::{Overrides, Pace, Policy};
+use crate::share::Shared;
 
 /// What the log does with a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,7 +111,7 @@ impl Directory {
             self.must_not_be_reverted(at, digest, overrides)?;
         }
         if policy.is_some() && head.staged.is_none() {
-            within(self.running.size(), bounds::MAX_RUNNING_ROLLOUTS, "running rollouts")?;
+            self.must_have_room(Shared::Rollouts, std::slice::from_ref(&at.project), 1)?;
         }
         let policy = policy.map(|(name, policy)| (name.clone(), policy.clone()));
         Ok(PublishPlan { version, is_repeat, policy })

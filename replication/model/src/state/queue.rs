@@ -103,7 +103,8 @@ impl State {
         self.remove_row(RowKey::Queued(at.clone(), number), changes);
         // A client may have used the ticket as a request id, and an id must not be remembered twice.
         if self.requests.find(change.ticket).is_none() {
-            self.remember(Remembered { id: change.ticket, fingerprint: [0; 8], outcome }, changes);
+            let project = Some(at.project.clone());
+            self.remember(Remembered { id: change.ticket, fingerprint: [0; 8], outcome, project }, changes);
         }
     }
 

@@ -1,10 +1,13 @@
 //! Decides quota overrides.
 
-use super::{Changes, State, within};
-use crate::bounds;
+use std::slice::from_ref;
+
+use super::{Changes, State};
+use crate::credential::SdkKey;
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::{QuotaOverride, QuotaTarget};
 use crate::row::RowKey;
+use crate::share::Shared;
 
 impl State {
     pub(super) fn set_quota(
@@ -13,23 +16,27 @@ impl State {
         quota: Option<QuotaOverride>,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
+        let is_new = quota.is_some() && self.directory.quota(&target).is_none();
         match &target {
-            QuotaTarget::Project(name) => _ = self.directory.find_project(name)?,
-            QuotaTarget::Key(id) => _ = self.require_key(*id)?,
-        }
-        if quota.is_some() && self.directory.quota(&target).is_none() {
-            self.require_quota_capacity()?;
+            QuotaTarget::Project(name) => {
+                self.directory.find_project(name)?;
+                if is_new {
+                    self.directory.must_have_room(Shared::Quotas, &[], 1)?;
+                }
+            }
+            QuotaTarget::Key(id) => {
+                let key = self.require_key(*id)?;
+                if is_new {
+                    self.require_quota_capacity(&key)?;
+                }
+            }
         }
         self.put_quota(target, quota, changes);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn require_quota_capacity(&self) -> Result<(), Refusal> {
-        within(
-            self.directory.held(|rows| rows.quotas.size()),
-            bounds::MAX_QUOTA_OVERRIDES,
-            "limits of their own",
-        )
+    pub(super) fn require_quota_capacity(&self, key: &SdkKey) -> Result<(), Refusal> {
+        self.directory.must_have_room(Shared::Quotas, from_ref(&key.environment.project), 1)
     }
 
     pub(super) fn put_quota(

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::bounds::MAX_REMEMBERED_REQUESTS;
-use crate::ids::RequestId;
+use crate::holdings::Holdings;
+use crate::ids::{Name, RequestId};
 use crate::outcome::Outcome;
 
 /// One request and its first outcome.
@@ -15,13 +16,16 @@ pub(crate) struct Remembered {
     /// Distinguishes a retry from a reused id.
     pub(crate) fingerprint: [u8; 8],
     pub(crate) outcome: Outcome,
+    /// The project in whose share the request counts. `None` before state version 4.
+    pub(crate) project: Option<Name>,
 }
 
-/// The last [`MAX_REMEMBERED_REQUESTS`] requests, in the order in which they came.
+/// Up to [`MAX_REMEMBERED_REQUESTS`] requests, in the order in which they came.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Requests {
     by_sequence: BTreeMap<u64, Remembered>,
     by_id: HashMap<RequestId, u64>,
+    holdings: Holdings<u64, Option<Name>>,
 }
 
 impl Requests {
@@ -37,16 +41,16 @@ impl Requests {
     }
 
     pub(crate) fn restore(&mut self, sequence: u64, request: Remembered) {
+        self.holdings.insert(sequence, request.project.clone());
         self.by_id.insert(request.id, sequence);
         self.by_sequence.insert(sequence, request);
     }
 
-    /// Removes the oldest request past the bound.
-    pub(crate) fn overflow(&mut self) -> Option<(u64, Remembered)> {
-        if self.by_sequence.len() <= MAX_REMEMBERED_REQUESTS {
-            return None;
-        }
-        let (sequence, oldest) = self.by_sequence.pop_first()?;
+    /// Removes an old request past the bound.
+    pub(crate) fn overflow(&mut self, has_shares: bool) -> Option<(u64, Remembered)> {
+        let sequence = self.holdings.excess(MAX_REMEMBERED_REQUESTS, has_shares)?;
+        self.holdings.remove(sequence);
+        let oldest = self.by_sequence.remove(&sequence)?;
         self.by_id.remove(&oldest.id);
         Some((sequence, oldest))
     }

@@ -28,6 +28,17 @@ impl Directory {
         self.rollouts.iter()
     }
 
+    /// The rows of one project's environments, by name.
+    pub fn rollouts_of(&self, project: &Name) -> impl Iterator<Item = (&EnvironmentRef, &Rollouts)> {
+        self.rollouts
+            .range(EnvironmentRef::first_of(project)..)
+            .take_while(move |(at, _)| at.project == *project)
+    }
+
+    pub fn rollouts_at(&self, at: &EnvironmentRef) -> Option<&Rollouts> {
+        self.rollouts.get(at)
+    }
+
     pub fn running_rollouts(&self) -> impl Iterator<Item = (&EnvironmentRef, &Arc<Rollout>)> {
         self.running.iter()
     }

@@ -5,6 +5,7 @@ use meridian_proto::raft as pb;
 use super::deletions::owner_from_text;
 use super::{DecodeError, format_from_proto, format_to_proto};
 use crate::outcome::{Outcome, Refusal};
+use crate::share::Shared;
 
 pub(super) fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
     match outcome {
@@ -48,6 +49,7 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
             refused(6, environment, *current, *expected)
         }
         Refusal::LimitReached { what, limit } => refused(7, what, *limit, 0),
+        Refusal::ShareReached { project, what, held } => refused(47, project, *held, *what as u64),
         Refusal::RequestIdReused => refused(8, "", 0, 0),
         Refusal::NoEarlierVersion(name) => refused(9, name, 0, 0),
         Refusal::PlacementConflict { current, expected } => refused(10, "", *current, *expected),
@@ -98,6 +100,14 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         5 => Refusal::Exists(subject),
         6 => Refusal::VersionConflict { environment: subject, current: number, expected },
         7 => Refusal::LimitReached { what: subject, limit: number },
+        47 => {
+            let what = usize::try_from(expected).ok().and_then(|nth| Shared::ALL.get(nth));
+            Refusal::ShareReached {
+                project: subject,
+                what: *what.ok_or(DecodeError::Field("expected"))?,
+                held: number,
+            }
+        }
         8 => Refusal::RequestIdReused,
         9 => Refusal::NoEarlierVersion(subject),
         10 => Refusal::PlacementConflict { current: number, expected },

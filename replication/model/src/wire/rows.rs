@@ -21,7 +21,7 @@ use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
-use crate::state::Remembered;
+use crate::state::{Remembered, Repeats};
 
 pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64, ticks: u64) -> Vec<u8> {
     pb::ClockRow { time_ms, expiry_held_until_ms, ticks }.encode_to_vec()
@@ -272,6 +272,7 @@ pub(crate) fn request_row(request: &Remembered) -> Vec<u8> {
         request_id: Bytes::copy_from_slice(&request.id.0),
         fingerprint: Bytes::copy_from_slice(&request.fingerprint),
         outcome: Some(pb::Outcome { result: Some(outcome_to_proto(&request.outcome)) }),
+        project: request.project.as_ref().map(Name::to_string).unwrap_or_default(),
     }
     .encode_to_vec()
 }
@@ -283,7 +284,18 @@ pub(crate) fn read_request_row(row: &[u8]) -> Result<Remembered, DecodeError> {
         id: RequestId(array(&row.request_id, "request_id")?),
         fingerprint: array(&row.fingerprint, "fingerprint")?,
         outcome: outcome_from_proto(outcome)?,
+        project: (!row.project.is_empty()).then(|| row.project.parse()).transpose()?,
     })
+}
+
+pub(crate) fn repeats_row(repeats: &Repeats) -> Vec<u8> {
+    let Repeats { ref first, count, last_time_ms } = *repeats;
+    pb::RepeatsRow { first: encode_record(first).into(), count, last_time_ms }.encode_to_vec()
+}
+
+pub(crate) fn read_repeats_row(row: &[u8]) -> Result<Repeats, DecodeError> {
+    let pb::RepeatsRow { first, count, last_time_ms } = pb::RepeatsRow::decode(row)?;
+    Ok(Repeats { first: decode_record(&first)?, count, last_time_ms })
 }
 
 pub fn audit_row(link: &Link) -> Vec<u8> {
@@ -328,6 +340,8 @@ pub(crate) fn encode_record(record: &Record) -> Vec<u8> {
         outcome: record.outcome,
         detail: record.detail,
         request_id: request_id_to_proto(record.request_id),
+        charged_to: record.charged_to,
+        seal: optional_bytes(record.seal),
     }
     .encode_to_vec()
 }
@@ -347,6 +361,8 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
         after_version: record.after_version,
         outcome: record.outcome,
         detail: record.detail,
+        charged_to: record.charged_to,
+        seal: optional_array(&record.seal, "seal")?,
     })
 }
 

@@ -52,6 +52,7 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         RowKey::Quota(QuotaTarget::Key(id)) => of_credential(*id),
         RowKey::Clock
         | RowKey::Request(_)
+        | RowKey::Repeats(_)
         | RowKey::Placement
         | RowKey::Drained(_)
         | RowKey::Retired(_)

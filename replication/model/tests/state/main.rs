@@ -11,3 +11,4 @@ mod properties;
 mod released;
 mod releases;
 mod rollouts;
+mod shares;

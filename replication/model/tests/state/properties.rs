@@ -151,6 +151,8 @@ proptest! {
                 matches!(RowKey::decode(key), Ok(RowKey::Rollout(_) | RowKey::Pin(..) | RowKey::Queued(..)))
             });
             let grown = if rolls { grown.min(1) } else { grown };
+            let is_counted = changes.rows.iter().any(|(key, _)| matches!(RowKey::decode(key), Ok(RowKey::Repeats(_))));
+            let grown = grown.max(u64::from(is_counted));
             prop_assert!(tick || grown == u64::from(!changes.rows.is_empty()), "one record for each decision");
         }
         let head = state.directory().audit_head();
@@ -244,7 +246,10 @@ fn history_is_bounded_and_served_versions_are_kept() {
 /// The rows that a refusal must not change.
 fn decided(state: &State) -> Vec<(Vec<u8>, Vec<u8>)> {
     let remembers = |key: &[u8]| {
-        matches!(RowKey::decode(key).unwrap(), RowKey::Request(_) | RowKey::Audit(_) | RowKey::AuditHead)
+        matches!(
+            RowKey::decode(key).unwrap(),
+            RowKey::Request(_) | RowKey::Audit(_) | RowKey::AuditHead | RowKey::Repeats(_)
+        )
     };
     state.rows().filter(|(key, _)| !remembers(key)).collect()
 }

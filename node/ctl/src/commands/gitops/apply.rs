@@ -76,7 +76,7 @@ pub(super) struct Stopped;
 
 /// `invalid` has the files that could not be planned. They stop all but aborts.
 pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result<(), Exit> {
-    let state = ClusterState::of(run.client).await?;
+    let state = ClusterState::of(run.client, &plan.projects).await?;
     state.must_be_cluster(&plan.cluster_id)?;
     let output = run.output;
     plan.left_out.lines().iter().for_each(|line| output.note(line));
@@ -208,7 +208,7 @@ impl Applier<'_> {
     /// Drops what an earlier run has applied, and checks the plan as a whole.
     async fn prepare(&mut self, plan: &mut Plan) -> Result<(), CommandError> {
         if plan.changes.iter().any(|change| change.aborts.is_some()) || self.ledger.has_changed {
-            self.state = ClusterState::of(self.run.client).await?;
+            self.state = ClusterState::of(self.run.client, &self.state.scope).await?;
         }
         let state = &self.state;
         for release in &plan.on_its_way {

@@ -1,11 +1,12 @@
 //! Adds up a plan against the cluster's bounds, because the cluster would refuse only midway.
 //!
-//! The sums include only what the token can see, so the cluster may still refuse a plan that passes. The constants
+//! The cluster may still refuse a plan that passes, because other projects grow meanwhile. The constants
 //! are copies from `replication/model/src/bounds.rs`, which a test compares.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
+use meridian_client::proto::admin_v2::Usage;
 use tokio::task::JoinSet;
 
 use super::cluster::ClusterState;
@@ -23,7 +24,10 @@ const MAX_POLICIES: usize = 100;
 const MAX_RUNNING_ROLLOUTS: usize = 1_000;
 pub(super) const MAX_TEXT_BYTES: usize = 1_024;
 
-/// Counting lists takes one call for each environment, so a plan counts only this many beside its own.
+/// The cluster admits an addition of so few ids beyond a project's share.
+const SMALL_IDS: usize = 10;
+
+/// On an older node, counting lists takes one call for each environment, so a plan counts only this many beside its own.
 const OTHER_ENVIRONMENTS_COUNTED: usize = 1_000;
 const CONCURRENT_CALLS: usize = 8;
 
@@ -47,7 +51,7 @@ pub(super) async fn check(client: &Client, state: &ClusterState, plan: &Plan) ->
     let growth = Vec::from_iter(plan.lists.iter().map(|list| list.growth()));
     if growth.iter().any(|growth| growth.is_new || growth.ids > 0) {
         let now = count_lists(client, state, plan).await?;
-        sums.extend(list_sums(&now, &growth));
+        sums.extend(list_sums(state, &now, &growth));
     }
     sums.into_iter().try_for_each(Sum::check)
 }
@@ -64,6 +68,59 @@ pub(super) fn check_message(message: &str) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// A bound of which each project has a share.
+struct Shared {
+    what: &'static str,
+    bound: usize,
+    count: fn(&Usage) -> u64,
+    way_out: &'static str,
+}
+
+impl Shared {
+    /// The sum of the cluster, and then that of each project in `added`. `seen` stands in for the cluster's total.
+    fn sums(
+        &self,
+        state: &ClusterState,
+        seen: usize,
+        added: usize,
+        by_project: &BTreeMap<&str, usize>,
+    ) -> Vec<Sum> {
+        let Self { what, bound, count, way_out } = *self;
+        let total = state.total.as_ref().map_or(seen, |total| count(total) as usize);
+        let mut sums = vec![Sum { what: what.to_owned(), now: total, added, bound, way_out }];
+        // Shares came with the same state version as pins.
+        for (project, added) in by_project.iter().filter(|_| state.total.is_some() && state.keeps_pins) {
+            let now = state.usage.get(*project).map_or(0, |usage| count(usage) as usize);
+            // A project may hold as much as it leaves free.
+            let bound = (bound + now).saturating_sub(total) / 2;
+            sums.push(Sum {
+                what: format!("{what} of project {project}"),
+                now,
+                added: *added,
+                bound,
+                way_out,
+            });
+        }
+        sums
+    }
+
+    /// Like [`Self::sums`], for one more in each of these environments.
+    fn sums_in<'a>(
+        &self,
+        state: &ClusterState,
+        seen: usize,
+        names: impl Iterator<Item = &'a String>,
+    ) -> Vec<Sum> {
+        let mut by_project = BTreeMap::new();
+        names.for_each(|name| *by_project.entry(project_of(name)).or_default() += 1);
+        self.sums(state, seen, by_project.values().sum(), &by_project)
+    }
+}
+
+fn project_of(environment: &str) -> &str {
+    environment.split('/').next().unwrap_or_default()
+}
+
 fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
     let sum =
         |what: &str, now, added, bound, way_out| Sum { what: what.to_owned(), now, added, bound, way_out };
@@ -74,25 +131,20 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
         // A release that waits for a rollout takes its place.
         has_stages && change.expect_version > 0 && state.running(&name).is_none()
     });
+    let begun = Vec::from_iter(begun.map(|change| change.name()));
     let new_limits = plan.limits.iter().filter(|limit| !state.limits.contains_key(&limit.project));
-    vec![
+    let total = state.total.as_ref();
+    let mut sums = vec![
         sum(
             "projects",
-            state.projects.len(),
+            total.map_or(state.projects.len(), |total| total.projects as usize),
             plan.new_projects(state).len(),
             MAX_PROJECTS,
             "`meridian project delete` and `meridian project purge` make room",
         ),
         sum(
-            "environments",
-            state.environments.len(),
-            plan.new_environments(state).len(),
-            MAX_ENVIRONMENTS,
-            "`meridian env delete` and `meridian env purge` make room",
-        ),
-        sum(
             "limits of their own",
-            state.limit_count,
+            total.map_or(state.limit_count, |total| total.quotas as usize),
             new_limits.count(),
             MAX_QUOTA_OVERRIDES,
             "`meridian limit clear` removes one",
@@ -104,37 +156,55 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
             MAX_POLICIES,
             "`meridian rollout policy remove` removes one",
         ),
-        sum(
-            "running rollouts",
-            state.running_count(),
-            begun.count(),
-            MAX_RUNNING_ROLLOUTS,
-            "change fewer files in one commit, or wait for the rollouts that `meridian rollout status` lists",
-        ),
-    ]
+    ];
+    let environments = Shared {
+        what: "environments",
+        bound: MAX_ENVIRONMENTS,
+        count: |usage| usage.environments,
+        way_out: "`meridian env delete` and `meridian env purge` make room",
+    };
+    sums.extend(environments.sums_in(state, state.environments.len(), plan.new_environments(state).iter()));
+    let rollouts = Shared {
+        what: "running rollouts",
+        bound: MAX_RUNNING_ROLLOUTS,
+        count: |usage| usage.running_rollouts,
+        way_out: "change fewer files in one commit, or wait for the rollouts that `meridian rollout status` lists",
+    };
+    sums.extend(rollouts.sums_in(state, state.running_count(), begun.iter()));
+    sums
 }
 
-/// `growth` is in the order of `apply`, so the sum of the ids is their peak.
-fn list_sums(now: &BTreeMap<String, Lists>, growth: &[id_lists::Growth]) -> Vec<Sum> {
-    const WAY_OUT: &str = "use fewer or shorter lists, or delete one with `meridian list delete`";
-    let sum = |what, now, added, bound| Sum { what, now, added, bound, way_out: WAY_OUT };
-    let mut new_lists = BTreeMap::<&str, usize>::new();
-    let mut added_ids = 0;
-    let mut peak_ids = 0;
-    for list in growth {
-        *new_lists.entry(&list.environment).or_default() += usize::from(list.is_new);
-        added_ids += list.ids;
-        peak_ids = peak_ids.max(added_ids);
-    }
-    let mut sums = Vec::from_iter(new_lists.iter().map(|(name, added)| {
-        let count = now.get(*name).map_or(0, |lists| lists.count);
-        sum(format!("lists in {name}"), count, *added, MAX_ID_LISTS_PER_ENVIRONMENT)
+fn list_sums(state: &ClusterState, now: &BTreeMap<String, Lists>, growth: &[id_lists::Growth]) -> Vec<Sum> {
+    let way_out = "use fewer or shorter lists, or delete one with `meridian list delete`";
+    let new_lists = growth.iter().filter(|list| list.is_new).map(|list| &list.environment);
+    let mut by_environment = BTreeMap::<_, usize>::new();
+    new_lists.clone().for_each(|name| *by_environment.entry(name).or_default() += 1);
+    let mut sums = Vec::from_iter(by_environment.into_iter().map(|(name, added)| {
+        let now = now.get(name).map_or(0, |lists| lists.count);
+        Sum { what: format!("lists in {name}"), now, added, bound: MAX_ID_LISTS_PER_ENVIRONMENT, way_out }
     }));
-    let count = now.values().map(|lists| lists.count).sum();
-    sums.push(sum("lists".to_owned(), count, new_lists.values().sum(), MAX_ID_LISTS));
-    let ids = now.values().map(|lists| lists.ids).sum();
-    sums.push(sum("ids in all lists".to_owned(), ids, peak_ids.unsigned_abs(), MAX_LISTED_IDS));
+    let lists = Shared { what: "lists", bound: MAX_ID_LISTS, count: |usage| usage.lists, way_out };
+    sums.extend(lists.sums_in(state, now.values().map(|lists| lists.count).sum(), new_lists));
+
+    let mut by_project = BTreeMap::<_, Vec<_>>::new();
+    growth
+        .iter()
+        .for_each(|list| by_project.entry(project_of(&list.environment)).or_default().push(list.ids));
+    let peaks = by_project.into_iter().map(|(project, ids)| (project, peak(ids)));
+    let peaks = peaks.filter(|(_, added)| *added > SMALL_IDS).collect();
+    let ids = Shared { what: "ids in all lists", bound: MAX_LISTED_IDS, count: |usage| usage.ids, way_out };
+    let seen = now.values().map(|lists| lists.ids).sum();
+    sums.extend(ids.sums(state, seen, peak(growth.iter().map(|list| list.ids)), &peaks));
     sums
+}
+
+/// The highest sum on the way, for changes in the order of `apply`.
+fn peak(changes: impl IntoIterator<Item = isize>) -> usize {
+    let sums = changes.into_iter().scan(0, |sum, change| {
+        *sum += change;
+        Some(*sum)
+    });
+    sums.fold(0, isize::max).unsigned_abs()
 }
 
 async fn count_lists(
@@ -143,7 +213,7 @@ async fn count_lists(
     plan: &Plan,
 ) -> Result<BTreeMap<String, Lists>, CommandError> {
     let own = BTreeSet::from_iter(plan.lists.iter().map(|list| list.environment()));
-    let others = state.environments.keys().filter(|name| !own.contains(*name));
+    let others = state.environments.keys().filter(|name| state.total.is_none() && !own.contains(*name));
     let names = Vec::from_iter(own.iter().chain(others.take(OTHER_ENVIRONMENTS_COUNTED)).cloned());
     let mut counted = BTreeMap::new();
     for names in names.chunks(CONCURRENT_CALLS) {
@@ -208,12 +278,34 @@ mod tests {
     }
 
     #[test]
+    fn bounds_refuse_more_than_the_share_of_a_project() {
+        let plan = |count: usize| Plan {
+            changes: (0..count).map(|number| release(&format!("e{number}"), 0)).collect(),
+            ..Plan::default()
+        };
+        let usage = |environments| {
+            let mut usage = Usage::default();
+            usage.environments = environments;
+            usage
+        };
+        let project = plan(1).changes[0].project.clone();
+        let mut state = ClusterState::default();
+        state.total = Some(usage(19_980));
+        state.usage.insert(project.clone(), usage(10));
+        assert_eq!(first_refusal(sums(&state, &plan(6))), "", "the cluster has no shares yet");
+        state.keeps_pins = true;
+        assert_eq!(first_refusal(sums(&state, &plan(5))), "");
+        let sum = format!("adds 6 to the 10 environments of project {project}, and the limit is 15");
+        assert!(first_refusal(sums(&state, &plan(6))).contains(&sum));
+    }
+
+    #[test]
     fn bounds_refuse_peak_of_ids() {
         let now = BTreeMap::from([("a/b".to_owned(), Lists { count: 10, ids: MAX_LISTED_IDS - 5 })]);
         let refusal = |ids: [isize; 2]| {
             let growth =
                 ids.map(|ids| id_lists::Growth { environment: "a/b".to_owned(), is_new: false, ids });
-            first_refusal(list_sums(&now, &growth))
+            first_refusal(list_sums(&ClusterState::default(), &now, &growth))
         };
         assert_eq!(refusal([2, 3]), "");
         assert_eq!(refusal([-9, 9]), "");

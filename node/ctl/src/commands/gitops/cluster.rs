@@ -9,7 +9,9 @@ use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateProjectRequest, Environment, EnvironmentRollout, ListRolloutsRequest,
     Quota, Rollout,
 };
-use meridian_client::proto::admin_v2::{self, ListEnvironmentsRequest, Origin, RolloutAdditions};
+use meridian_client::proto::admin_v2::{
+    self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, RolloutAdditions, Usage,
+};
 use meridian_client::proto::config::Release;
 use meridian_client::{Client, Error};
 
@@ -30,6 +32,12 @@ const FIRST_STATE_VERSION_WITH_PINS: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct ClusterState {
+    /// The projects that were asked for.
+    pub(super) scope: BTreeSet<String>,
+    /// What the cluster holds of its bounds. `None` if the state has all projects that the token may read instead.
+    pub(super) total: Option<Usage>,
+    /// By project.
+    pub(super) usage: BTreeMap<String, Usage>,
     pub(super) was_restored: bool,
     pub(super) cluster_id: String,
     pub(super) regions: Vec<String>,
@@ -52,17 +60,18 @@ pub(super) struct ClusterState {
 }
 
 impl ClusterState {
-    pub(super) async fn of(client: &Client) -> Result<Self, CommandError> {
+    /// Has at least these projects, or all of them if none is named.
+    pub(super) async fn of(client: &Client, scope: &BTreeSet<String>) -> Result<Self, CommandError> {
         let status = client.cluster_status().await?;
         let was_restored = status.nodes.iter().any(|node| node.applied_index >= MIN_RESTORED_REVISION);
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
-        // Comes before the versions, because the node catches up with the leader for it.
-        let described = client.describe_rollouts(ListRolloutsRequest::default()).await?;
+        let found = get_projects(client, scope).await?;
+        let described = found.rollouts.unwrap_or_default();
         let policies = Status::all(&described).map(|it| (it.policy.base.name.clone(), it.policy)).collect();
         let rollouts = described.base.unwrap_or_default().environments.into_iter();
         let mut projects = BTreeSet::new();
         let mut environments = BTreeMap::new();
-        for project in client.projects().await? {
+        for project in found.projects {
             let named = project.environments.into_iter();
             environments.extend(
                 named.map(|environment| (format!("{}/{}", project.name, environment.name), environment)),
@@ -75,12 +84,9 @@ impl ClusterState {
             )
             .hint("upgrade it, or name another one with --endpoints"));
         }
-        let limits = client.list_limits().await?.limits.into_iter();
+        let limits = found.limits.into_iter();
         let limit_count = limits.len();
-        let pinning = match client.environments(ListEnvironmentsRequest::default()).await {
-            Err(error) if writes::is_refused_as(&error, &["upgrade-needed"]) => Default::default(),
-            listed => listed?,
-        };
+        let pinning = found.environments.unwrap_or_default();
         let keeps_pins = pinning.state_version >= FIRST_STATE_VERSION_WITH_PINS;
         let pinning = pinning.environments.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
@@ -88,6 +94,9 @@ impl ClusterState {
             Some(Target::Key(_)) | None => None,
         });
         Ok(Self {
+            scope: scope.clone(),
+            total: found.total,
+            usage: found.usage.into_iter().collect(),
             was_restored,
             cluster_id: status.cluster_id,
             regions: regions.into_iter().collect(),
@@ -259,6 +268,29 @@ impl ClusterState {
     fn last_rollout(&self, name: &str) -> Option<&Rollout> {
         self.rollouts.get(name)?.rollout.as_ref()
     }
+}
+
+/// Lists everything instead if the node is too old, or if the scope is empty.
+async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetProjectsResponse, Error> {
+    let is_old = |error: &Error| writes::is_refused_as(error, &["upgrade-needed"]);
+    if !scope.is_empty() {
+        let mut request = GetProjectsRequest::default();
+        request.projects = scope.iter().cloned().collect();
+        match client.get_projects(request).await {
+            Err(error) if is_old(&error) => {}
+            found => return found,
+        }
+    }
+    let mut all = GetProjectsResponse::default();
+    // Comes before the versions, because the node catches up with the leader for it.
+    all.rollouts = Some(client.describe_rollouts(ListRolloutsRequest::default()).await?);
+    all.projects = client.projects().await?;
+    all.limits = client.list_limits().await?.limits;
+    all.environments = match client.environments(ListEnvironmentsRequest::default()).await {
+        Err(error) if is_old(&error) => None,
+        listed => Some(listed?),
+    };
+    Ok(all)
 }
 
 /// Describes a running rollout.

@@ -29,7 +29,7 @@ use crate::{exit, input};
 
 pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
     let (_, directory) = super::read(client, &args.directory).await?;
-    let state = ClusterState::of(client).await?;
+    let state = ClusterState::of(client, &directory.projects).await?;
     let (rollouts, unchanged) = PolicyChanges::of(client, &state, &directory).await?;
     let mut drift = Drift { rollouts, unchanged, ..Drift::default() };
     let mut stopping = BTreeSet::new();

@@ -94,7 +94,7 @@ pub(super) async fn make_plan(
     message: String,
     overrides: Overrides,
 ) -> Result<(Plan, Ledger), CommandError> {
-    let state = ClusterState::of(client).await?;
+    let state = ClusterState::of(client, &directory.projects).await?;
     let mut plan = Plan { cluster_id: state.cluster_id.clone(), message, overrides, ..Plan::default() };
     let mut invalid = Ledger::default();
     let mut refuse = |item, error: CommandError| {

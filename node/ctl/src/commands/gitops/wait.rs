@@ -167,7 +167,7 @@ async fn resume(
     let client = applier.run.client;
     let name = work.at.to_string();
     if !*is_state_fresh {
-        applier.state = ClusterState::of(client).await?;
+        applier.state = ClusterState::of(client, &applier.state.scope).await?;
         *is_state_fresh = true;
     }
     if applier.state.running(&name).is_some() {

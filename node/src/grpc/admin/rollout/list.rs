@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_model::rollout::{Rollout, Rollouts};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Version};
+use meridian_model::{EnvironmentRef, Name, Version};
 use meridian_proto::admin::rollout::{Stage, State};
 use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
 use meridian_proto::admin_v2::{DescribeRolloutsRequest, DescribeRolloutsResponse};
@@ -47,9 +47,29 @@ impl Caller {
         &self,
         request: &ListRolloutsRequest,
     ) -> Result<DescribeRolloutsResponse, Status> {
-        let view = self.view()?;
-        let directory = &view.directory;
-        let mut rows = self.select(directory, request)?;
+        let directory = &self.view()?.directory;
+        let rows = self.select(directory, request)?;
+        let with_reach = request.project.is_empty() && directory.policies().next().is_some();
+        Ok(self.describe_rows(directory, rows, request, with_reach).await)
+    }
+
+    /// The policies, without their reach, and the rollouts of these projects.
+    pub(in crate::grpc::admin) async fn rollouts_of(
+        &self,
+        directory: &Directory,
+        projects: &[Name],
+    ) -> DescribeRolloutsResponse {
+        let rows = projects.iter().flat_map(|project| rows_of(directory, project)).collect();
+        self.describe_rows(directory, rows, &ListRolloutsRequest::default(), false).await
+    }
+
+    async fn describe_rows(
+        &self,
+        directory: &Directory,
+        mut rows: Vec<(EnvironmentRef, Rollouts)>,
+        request: &ListRolloutsRequest,
+        with_reach: bool,
+    ) -> DescribeRolloutsResponse {
         let awaited = rows.first().filter(|_| request.version > 0).cloned();
         rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
 
@@ -58,7 +78,6 @@ impl Caller {
         let mut asked = Vec::from_iter(running);
         asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
         asked.dedup();
-        let with_reach = request.project.is_empty() && directory.policies().next().is_some();
         let survey = if with_reach || !asked.is_empty() {
             Some(Survey::take(self.handle(), asked).await)
         } else {
@@ -98,7 +117,7 @@ impl Caller {
             progress,
             may_be_stale: false,
         });
-        Ok(response)
+        response
     }
 
     /// The rows that the request names and the caller may read.
@@ -109,8 +128,11 @@ impl Caller {
     ) -> Result<Vec<(EnvironmentRef, Rollouts)>, Status> {
         let ListRolloutsRequest { project, environment, version, .. } = request;
         if environment.is_empty() && *version == 0 {
-            let is_asked = |at: &EnvironmentRef| project.is_empty() || at.project.as_str() == project;
-            let rows = directory.rollouts().filter(|(at, _)| is_asked(at) && self.sees(&at.project));
+            if !project.is_empty() {
+                let project = project.parse().ok().filter(|project| self.sees(project));
+                return Ok(project.map(|project| rows_of(directory, &project)).unwrap_or_default());
+            }
+            let rows = directory.rollouts().filter(|(at, _)| self.sees(&at.project));
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
         }
         let at = lookup::environment_name(project, environment)?;
@@ -118,9 +140,13 @@ impl Caller {
         if *version > 0 && directory.rollout_of(&at, *version).is_none() {
             directory.find_release(&at, *version).map_err(|unknown| status::refusal(&unknown))?;
         }
-        let row = directory.rollouts().find(|(other, _)| **other == at).map(|(_, row)| row.clone());
+        let row = directory.rollouts_at(&at).cloned();
         Ok(vec![(at, row.unwrap_or_default())])
     }
+}
+
+fn rows_of(directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
+    directory.rollouts_of(project).map(|(at, row)| (at.clone(), row.clone())).collect()
 }
 
 /// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions

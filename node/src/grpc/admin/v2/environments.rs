@@ -30,9 +30,8 @@ impl Caller {
     ) -> Result<ListEnvironmentsResponse, Status> {
         let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
         let directory = &self.view()?.directory;
-        let mut response = ListEnvironmentsResponse::default();
-        response.state_version = directory.state_version();
         if !request.environment.is_empty() {
+            let mut response = with_news(directory, std::iter::empty());
             let at = lookup::environment_name(&request.project, &request.environment)?;
             directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
             response.environments.push(with_details(directory, &at));
@@ -42,11 +41,7 @@ impl Caller {
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
         let visible =
             directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
-        let has_news = |it: &pb::Environment| {
-            it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0
-        };
-        response.environments = visible.map(|at| environment(directory, at)).filter(has_news).collect();
-        Ok(response)
+        Ok(with_news(directory, visible))
     }
 
     pub(super) async fn amend(&self, request: AmendRequest) -> Result<AmendResponse, Status> {
@@ -90,6 +85,19 @@ impl Caller {
         response.revision = revision;
         Ok(response)
     }
+}
+
+/// Lists those of the environments that have a source, a pin mode, pins or a queue.
+pub(super) fn with_news<'a>(
+    directory: &Directory,
+    environments: impl Iterator<Item = &'a EnvironmentRef>,
+) -> ListEnvironmentsResponse {
+    let has_news =
+        |it: &pb::Environment| it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0;
+    let mut response = ListEnvironmentsResponse::default();
+    response.state_version = directory.state_version();
+    response.environments = environments.map(|at| environment(directory, at)).filter(has_news).collect();
+    response
 }
 
 /// Empty for all.

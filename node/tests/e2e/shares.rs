@@ -1,0 +1,213 @@
+//! One project floods the operators' API, and another one goes on working.
+
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use meridian_proto::admin::{
+    ChangeIdListRequest, CreateEnvironmentRequest, PublishRequest, TailEventsRequest,
+};
+use meridian_proto::config::Format;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
+
+use super::support::{Cluster, CommandOutput, admin, bearer, file, meridian_with, until};
+
+mod measure;
+
+/// A project with the environment `live`, and the token of its admin.
+struct Tenant<'a> {
+    cluster: &'a Cluster,
+    project: &'static str,
+    token: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Publish,
+    LargePublish,
+    DryRun,
+    Refused,
+    Environment,
+    Id,
+}
+
+/// Calls until it is dropped, and heeds no delay.
+struct Flood {
+    _clients: JoinSet<()>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    sent: AtomicU64,
+    /// The calls that the node refused for their pace.
+    paced: AtomicU64,
+}
+
+impl<'a> Tenant<'a> {
+    fn new(cluster: &'a Cluster, project: &'static str) -> Self {
+        cluster.environment(project);
+        let token =
+            cluster.meridian(&["operator", "create", project, "--role", "admin", "--project", project]);
+        Self { cluster, project, token: token.ok().trim().to_owned() }
+    }
+
+    fn run(&self, line: &str) -> CommandOutput {
+        let variables = [("MERIDIAN_ENDPOINTS", self.cluster.solo()), ("MERIDIAN_TOKEN", &self.token)];
+        meridian_with(&variables, &Vec::from_iter(line.split_whitespace()))
+    }
+
+    /// Each client repeats one of the calls.
+    fn flood(&self, runtime: &Runtime, calls: &[Call], clients: usize) -> Flood {
+        let counts = Arc::new(Counts::default());
+        let connections = Vec::from_iter((0..8).map(|_| runtime.block_on(admin(self.cluster.solo()))));
+        let mut running = JoinSet::new();
+        for (&call, connection) in calls.iter().cycle().zip(connections.iter().cycle()).take(clients) {
+            let mut client = connection.clone();
+            let (project, token, counts) = (self.project, self.token.clone(), counts.clone());
+            let calling = async move {
+                loop {
+                    let number = counts.sent.fetch_add(1, Ordering::Relaxed);
+                    let mut publish = publish(project, "live", number);
+                    match call {
+                        Call::LargePublish => {
+                            publish.document = format!("[{}{number}]", "0,".repeat(500_000)).into()
+                        }
+                        Call::DryRun => publish.validate_only = true,
+                        Call::Refused => publish.expect_version = Some(u64::MAX),
+                        Call::Publish | Call::Environment | Call::Id => {}
+                    }
+                    let answer = match call {
+                        Call::Environment => {
+                            let request = environment(project, &format!("e{number}"));
+                            client.create_environment(bearer(&token, request)).await.map(drop)
+                        }
+                        Call::Id => {
+                            let request = ChangeIdListRequest {
+                                project: project.to_owned(),
+                                environment: "live".to_owned(),
+                                name: "many".to_owned(),
+                                added: number.to_be_bytes()[2..].to_vec().into(),
+                                ..Default::default()
+                            };
+                            client.change_id_list(bearer(&token, request)).await.map(drop)
+                        }
+                        Call::Publish | Call::LargePublish | Call::DryRun | Call::Refused => {
+                            client.publish(bearer(&token, publish)).await.map(drop)
+                        }
+                    };
+                    let is_paced =
+                        answer.is_err_and(|status| status.message().contains("its share of calls"));
+                    counts.paced.fetch_add(is_paced.into(), Ordering::Relaxed);
+                }
+            };
+            running.spawn_on(calling, runtime.handle());
+        }
+        Flood { _clients: running, counts }
+    }
+}
+
+fn publish(project: &str, environment: &str, number: u64) -> PublishRequest {
+    PublishRequest {
+        project: project.to_owned(),
+        environment: environment.to_owned(),
+        format: Format::Json.into(),
+        document: format!("[{number}]").into(),
+        ..Default::default()
+    }
+}
+
+fn environment(project: &str, name: &str) -> CreateEnvironmentRequest {
+    CreateEnvironmentRequest {
+        project: project.to_owned(),
+        environment: name.to_owned(),
+        ..Default::default()
+    }
+}
+
+#[test]
+fn project_works_while_another_floods() {
+    let cluster = Cluster::start(&["--regions", "solo"]);
+    let [loud, calm] = ["loud", "calm"].map(|project| Tenant::new(&cluster, project));
+    let runtime = Runtime::new().unwrap();
+    let tail = |tenant: &Tenant<'_>| {
+        let request = TailEventsRequest { project: tenant.project.to_owned(), after: Vec::new() };
+        runtime
+            .block_on(async { admin(cluster.solo()).await.tail_events(bearer(&tenant.token, request)).await })
+    };
+    let streams = Vec::from_iter((0..16).map(|_| tail(&loud).unwrap()));
+    assert!(tail(&loud).unwrap_err().message().contains("too many open event streams of project loud"));
+    tail(&calm).unwrap();
+    drop(streams);
+
+    let calls = [Call::Publish, Call::DryRun, Call::Refused, Call::Environment, Call::Id];
+    let flood = loud.flood(&runtime, &calls, 400);
+    until("the node paces the flood", || {
+        calm.run("history calm/live");
+        flood.counts.paced.load(Ordering::Relaxed) > 0
+    });
+    let document = file(r#"{"cart": {"enabled": true}}"#);
+    calm.run(&format!("publish calm/live {} --format json", document.path().display())).ok();
+    calm.run("flag off calm/live cart --reason broken").ok();
+    let ids = file("u1\n");
+    calm.run(&format!("list add calm/live blocked {}", ids.path().display())).says(&["1 added"]);
+    drop(flood);
+
+    let records = calm.run("audit tail --output json").ok();
+    let action = |line: &str| serde_json::from_str::<Value>(line).unwrap()["action"].clone();
+    let actions = Vec::from_iter(records.lines().map(action));
+    assert_eq!(actions[actions.len() - 3..], ["publish", "publish-now", "change-id-list"]);
+    cluster.meridian(&["audit", "verify"]).ok();
+}
+
+#[test]
+fn request_bytes_of_a_project_leave_room_for_another() {
+    use std::convert::Infallible;
+
+    use futures::{StreamExt as _, stream};
+    use http_body_util::StreamBody;
+    use tower::ServiceExt as _;
+
+    let cluster = Cluster::start(&["--regions", "solo"]);
+    let [loud, calm] = ["loud", "calm"].map(|project| Tenant::new(&cluster, project));
+    let tokens =
+        (0..5).map(|nth| loud.run(&format!("operator create ci-{nth} --role publisher --project loud")).ok());
+    let tokens = Vec::from_iter(tokens);
+    let runtime = Runtime::new().unwrap();
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.solo())).unwrap();
+    let channel = runtime.block_on(endpoint.connect()).unwrap();
+    // Each upload declares 4 MiB and then stalls. Together they would take more than the node has.
+    let mut uploads = JoinSet::new();
+    for token in tokens.iter().cycle().take(20) {
+        let prefix = hyper::body::Frame::data(bytes::Bytes::from_static(&[0, 0, 0x40, 0, 0]));
+        let body = StreamBody::new(stream::iter([Ok::<_, Infallible>(prefix)]).chain(stream::pending()));
+        let request = hyper::Request::post("/meridian.admin.v1.AdminService/Publish")
+            .header("content-type", "application/grpc")
+            .header("authorization", format!("Bearer {}", token.trim()));
+        let request = request.body(tonic::body::Body::new(body)).unwrap();
+        uploads.spawn_on(channel.clone().oneshot(request), runtime.handle());
+    }
+    for _ in 0..12 {
+        let response = runtime.block_on(uploads.join_next()).unwrap().unwrap().unwrap();
+        let status = tonic::Status::from_header_map(response.headers()).unwrap();
+        assert!(status.message().contains("has too many request bytes"), "{status}");
+    }
+    let document = file(format!("[{}0]", "0,".repeat(50_000)));
+    calm.run(&format!("publish calm/live {} --format json", document.path().display())).ok();
+}
+
+#[test]
+fn plan_refuses_more_than_the_share_of_its_project() {
+    let cluster = Cluster::start(&["--regions", "solo"]);
+    let tenant = Tenant::new(&cluster, "shop");
+    let directory = tempfile::tempdir().unwrap();
+    for number in 0..5_100 {
+        let lists = directory.path().join(format!("shop/e{}.lists", number / 100));
+        fs::create_dir_all(&lists).unwrap();
+        fs::write(lists.join(format!("l{number}.txt")), "u1").unwrap();
+    }
+    let sum = "adds 5100 to the 0 lists of project shop, and the limit is 5000";
+    tenant.run(&format!("plan {}", directory.path().display())).fails(1, &[sum, "meridian list delete"]);
+}

@@ -13,7 +13,7 @@
 //! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
-//! | [`bounds`] | fixed sizes |
+//! | [`bounds`], [`share`] | fixed sizes, and a project's part of them |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
 //! | [`state`] | `State::apply`, the only mutation |
@@ -33,6 +33,7 @@ pub mod document;
 pub mod facts;
 pub mod fleet;
 pub mod formats;
+mod holdings;
 pub mod id_list;
 pub mod ids;
 pub mod issuer;
@@ -45,6 +46,7 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
+pub mod share;
 pub mod snapshot;
 pub mod state;
 pub mod wire;

@@ -1,5 +1,6 @@
 //! The keys of stored rows. Their values are defined in `row.proto`.
 
+use crate::checksum::Checksum;
 use crate::deletion::Owner;
 use crate::fleet::NodeId;
 use crate::id_list::IdListRef;
@@ -41,6 +42,7 @@ use crate::quota::QuotaTarget;
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
 /// | 33 | issuer | per issuer | by hand | name |
 /// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
+/// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +62,7 @@ pub enum RowKey {
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
+    Repeats(Checksum),
     StateVersion,
     IdList(IdListRef),
     IdListChunk(IdListRef, u64),
@@ -114,6 +117,7 @@ const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
 const ISSUER: u8 = 33;
 const ISSUER_RULE: u8 = 34;
+const REPEATS: u8 = 38;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -184,6 +188,7 @@ impl RowKey {
             Self::Expired(hash) => [&[EXPIRED][..], &hash.0].concat(),
             Self::VersionFloor => vec![VERSION_FLOOR],
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
+            Self::Repeats(key) => [&[REPEATS][..], key].concat(),
             Self::AuditHead => vec![AUDIT_HEAD],
             Self::StateVersion => vec![STATE_VERSION],
             Self::IdList(at) => id_list(ID_LIST, at, &[]),
@@ -281,6 +286,7 @@ impl RowKey {
             EXPIRED => Self::Expired(KeyHash(rest.try_into().ok()?)),
             VERSION_FLOOR if rest.is_empty() => Self::VersionFloor,
             AUDIT => Self::Audit(number(rest)?),
+            REPEATS => Self::Repeats(rest.try_into().ok()?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
             STATE_VERSION if rest.is_empty() => Self::StateVersion,
             ID_LIST => Self::IdList(id_list(rest)?),
@@ -329,6 +335,7 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
+            (RowKey::Repeats([7; 16]), &[&[38][..], &[7; 16]].concat()),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),
             (RowKey::Expired(KeyHash([7; 32])), &[&[18][..], &[7; 32]].concat()),

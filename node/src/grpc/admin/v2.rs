@@ -13,6 +13,7 @@ mod environments;
 mod history;
 mod in_use;
 pub(super) mod issuers;
+mod projects;
 mod wire;
 mod write;
 
@@ -33,6 +34,7 @@ macro_rules! calls {
 calls! {
     write(WriteRequest) -> WriteResponse;
     history(HistoryRequest) -> HistoryResponse;
+    get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;

@@ -11,6 +11,7 @@ use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
 use crate::row::RowKey;
+use crate::share::Shared;
 
 /// The new credential of a rotation.
 pub(super) struct Successor {
@@ -66,7 +67,7 @@ impl State {
         if ends_at_ms.is_some() {
             within(owner.key_count as usize, bounds::MAX_KEYS_PER_ENVIRONMENT, "keys in one environment")?;
             if quota.is_some() {
-                self.require_quota_capacity()?;
+                self.require_quota_capacity(&old)?;
             }
         }
         let new = SdkKey {
@@ -190,21 +191,18 @@ impl State {
         if operator.signed_in.is_some() {
             return self.make_room_for_sign_in(operator, changes);
         }
-        let created = self.directory.held(|rows| rows.operators.size() - rows.sign_in_count());
-        within(created, bounds::MAX_OPERATORS, "operators")
+        self.directory.must_have_room(Shared::Tokens, &operator.projects, 1)
     }
 
     /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,
     /// because a thousand tokens may expire together and each may cover every environment.
     pub(super) fn touch_readable(&self, gone: &[Arc<Operator>], changes: &mut Changes) {
-        if gone.is_empty() {
-            return;
+        if gone.iter().any(|operator| operator.projects.is_empty()) {
+            return changes.touched.extend(self.directory.environments().map(|(at, _)| at.clone()));
         }
-        let everything = gone.iter().any(|operator| operator.projects.is_empty());
         let projects: BTreeSet<&Name> = gone.iter().flat_map(|operator| &operator.projects).collect();
-        let environments = self.directory.environments().map(|(at, _)| at);
-        let readable = environments.filter(|at| everything || projects.contains(&at.project));
-        changes.touched.extend(readable.cloned());
+        let readable = projects.into_iter().flat_map(|project| self.directory.environments_of(project));
+        changes.touched.extend(readable.map(|(at, _)| at.clone()));
     }
 
     /// Keys and tokens share one id space, so that a secret identifies exactly one credential.

@@ -43,6 +43,7 @@ impl Directory {
             issuers: _,
             fleet: _,
             audit: _,
+            usage: _,
         } = self;
         let projects = projects.keys().cloned().map(RowKey::Project);
         projects
@@ -84,6 +85,7 @@ impl Directory {
             RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
             | RowKey::Policy(_)
@@ -127,6 +129,7 @@ impl Directory {
             | RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
             | RowKey::Policy(_)

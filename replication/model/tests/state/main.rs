@@ -11,4 +11,5 @@ mod properties;
 mod released;
 mod releases;
 mod rollouts;
+mod shares;
 mod sign_ins;

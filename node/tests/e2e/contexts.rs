@@ -81,8 +81,8 @@ fn context_token_stays_with_its_endpoints() {
     // The other cluster would accept this token, so a command that sends it there succeeds.
     user.set("prod", shared(), "--token", &other.operator_token);
     user.run("context use prod").ok();
-    user.run(&format!("whoami --endpoints {}", url(&other))).fails(6, &["needs"]);
-    user.run_with(&[("MERIDIAN_ENDPOINTS", &url(&other))], &["whoami"]).fails(6, &["needs"]);
+    user.run(&format!("whoami --endpoints {}", url(&other))).fails(6, &["send an operator token"]);
+    user.run_with(&[("MERIDIAN_ENDPOINTS", &url(&other))], &["whoami"]).fails(6, &["send an operator token"]);
     user.run(&format!("whoami --context prod --endpoints {}", url(&other)))
         .fails(6, &["not in context prod"]);
 

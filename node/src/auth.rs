@@ -200,7 +200,7 @@ impl Operator {
     }
 
     pub fn reads(&self, at: &EnvironmentRef) -> Result<Holder, PermissionError> {
-        self.must(Role::Reader, Some(&at.project))?;
+        self.must_in(Role::Reader, at)?;
         Ok(self.holder())
     }
 }
@@ -220,10 +220,9 @@ impl Holder {
     ) -> Result<Option<&'d SdkKey>, DeniedError> {
         let valid = match self {
             Self::Key(hash) => directory.key(hash).filter(|key| key.environment == *at).map(Some),
-            Self::Operator(hash) => directory
-                .operator(hash)
-                .filter(|operator| operator.may(Role::Reader, Some(&at.project)))
-                .map(|_| None),
+            Self::Operator(hash) => {
+                directory.operator(hash).filter(|operator| operator.may_in(Role::Reader, at)).map(|_| None)
+            }
             Self::Configured(_) => Some(None),
         };
         valid.ok_or(DeniedError::Unknown)

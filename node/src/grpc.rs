@@ -41,6 +41,8 @@ pub(crate) mod watch;
 mod web;
 pub(crate) mod wire;
 
+pub use admin::permission;
+
 pub use admin::Admin;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};

@@ -57,6 +57,7 @@ fn history() -> Vec<Command> {
             name: "ada".into(),
             role: Role::Publisher,
             projects: vec![project],
+            narrowing: Default::default(),
             valid_for_ms: Some(10_000),
         },
         Mutation::Publish {

@@ -273,7 +273,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Key(command) => keys::run(client, command, output).await,
         Command::Operator(command) => operators::run(client, command, output).await,
         Command::Expired(command) => expired::run(client, command, output).await,
-        Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
+        Command::WhoAmI => output.show(&operators::identity(operators::own(client).await?)),
         Command::Limit(command) => quota::run(client, command, output).await,
         Command::Publish(args) => publish::publish(connection, args, output).await,
         Command::Get(args) => get::get(client, args, output).await,

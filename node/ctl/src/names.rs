@@ -96,6 +96,14 @@ impl fmt::Display for EnvironmentName {
     }
 }
 
+/// Where a role holds: `PROJECT` or `PROJECT/ENV`.
+pub(crate) fn scope(text: &str) -> Result<String, NameError> {
+    match text.contains('/') {
+        true => text.parse::<EnvironmentName>().map(|at| at.to_string()),
+        false => text.parse::<Name>().map(|project| project.to_string()),
+    }
+}
+
 /// Parses by [`FromStr`]. Unlike clap's parser it does not quote the whole value in an error.
 #[derive(Clone)]
 pub struct Parsed<T>(PhantomData<fn() -> T>);

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use meridian_model::credential::{self, Role};
-use meridian_model::{KeyHash, KeyId, Name};
+use meridian_model::credential::{self, Narrowing, Role, Scope};
+use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name};
 
 use super::Reason;
 
@@ -17,11 +17,9 @@ pub struct Operator {
 
 /// The operator lacks a role or a scope.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this takes {}{}: {who}", article(*.needed), of(.project.as_slice()))]
+#[error("{needed}: {who}")]
 pub struct PermissionError {
-    needed: Role,
-    /// `None` for the whole cluster.
-    project: Option<Name>,
+    needed: String,
     who: String,
     reason: Reason,
 }
@@ -47,6 +45,7 @@ impl Operator {
             prefix: String::new(),
             role: Role::Admin,
             projects: Vec::new(),
+            narrowing: Narrowing::default(),
             created_at_ms: 0,
             expires_at_ms: None,
             first_token: None,
@@ -86,7 +85,7 @@ impl Operator {
         self.token.projects.is_empty()
     }
 
-    /// Whether the operator has at least this role in the project, or in the whole cluster for `None`.
+    /// Whether the operator has at least this role in all of the project, or in the whole cluster for `None`.
     pub fn may(&self, role: Role, project: Option<&Name>) -> bool {
         self.token.may(role, project)
     }
@@ -96,17 +95,65 @@ impl Operator {
         if self.may(role, project) {
             return Ok(());
         }
-        Err(PermissionError {
-            needed: role,
-            project: project.cloned(),
-            who: format!("{} is {}{}", self, article(self.token.role), of(&self.token.projects)),
-            reason: if self.token.role.includes(role) { Reason::Scope } else { Reason::Role },
-        })
+        Err(self.lacks(role, &of(project.cloned().map(Scope::Project).as_slice())))
     }
 
-    /// Checks the role in the token's own scope. A token has the same role in all of its projects.
+    pub fn must_in(&self, role: Role, at: &EnvironmentRef) -> Result<(), PermissionError> {
+        if self.token.may_in(role, at) {
+            Ok(())
+        } else if self.token.narrowing.splits(&at.project) {
+            Err(self.lacks(role, &format!(" of {at}")))
+        } else {
+            self.must(role, Some(&at.project))
+        }
+    }
+
+    /// Checks the role in the token's own scope. A token has the same role in all of its scopes.
     pub fn must_somewhere(&self, role: Role) -> Result<(), PermissionError> {
-        self.must(role, self.token.projects.first())
+        // An edge copies whole projects, so the admin of an environment cannot be one.
+        if let (Role::Edge, Some(at)) = (role, self.token.narrowing.environments.first()) {
+            return self.must(role, Some(&at.project));
+        }
+        if self.token.role.includes(role) {
+            return Ok(());
+        }
+        Err(self.lacks(role, &of(self.token.scopes().first().cloned().as_slice())))
+    }
+
+    /// Checks the role in all scopes of a key or token. The error does not name them, because they may be another
+    /// team's.
+    pub fn must_manage(&self, role: Role, scopes: &[Scope]) -> Result<(), PermissionError> {
+        match scopes {
+            [] => self.must(role, None),
+            scopes if scopes.iter().all(|scope| self.token.may_in_scope(role, scope)) => Ok(()),
+            _ => Err(self.lacks(role, " of everything that this key or token is for")),
+        }
+    }
+
+    /// Refuses a policy-only token. `what` is the option or the command that overrides a policy, a check or a pin.
+    pub fn must_override(&self, what: &str) -> Result<(), PermissionError> {
+        if !self.is_policy_only() {
+            return Ok(());
+        }
+        let needed = format!("{what} takes a publisher who may override policies, checks and pins");
+        Err(PermissionError { needed, who: self.rights(), reason: Reason::Role })
+    }
+
+    pub fn is_policy_only(&self) -> bool {
+        self.token.narrowing.is_policy_only
+    }
+
+    fn lacks(&self, role: Role, place: &str) -> PermissionError {
+        PermissionError {
+            needed: format!("this takes {}{place}", article(role)),
+            who: self.rights(),
+            reason: if self.token.role.includes(role) { Reason::Scope } else { Reason::Role },
+        }
+    }
+
+    fn rights(&self) -> String {
+        let role = if self.is_policy_only() { "a policy-only publisher" } else { article(self.token.role) };
+        format!("{self} is {role}{}", of(&self.token.scopes()))
     }
 
     /// The validity of this token, which bounds that of the tokens it creates. `None` if it never expires.
@@ -143,15 +190,19 @@ fn article(role: Role) -> &'static str {
     }
 }
 
-/// Describes a scope, shortened because a token may have many projects.
-fn of(projects: &[Name]) -> String {
+/// Describes scopes, shortened because a token may have many.
+fn of(scopes: &[Scope]) -> String {
     const SHOWN: usize = 3;
-    let shown: Vec<&str> = projects.iter().take(SHOWN).map(Name::as_str).collect();
-    match projects.len() {
-        0 => " of the whole cluster".to_owned(),
-        1 => format!(" of project {}", shown[0]),
-        count if count <= SHOWN => format!(" of projects {}", shown.join(", ")),
-        count => format!(" of projects {} and {} more", shown.join(", "), count - SHOWN),
+    let shown = Vec::from_iter(scopes.iter().take(SHOWN).map(Scope::to_string)).join(", ");
+    let kind = match scopes {
+        [] => return " of the whole cluster".to_owned(),
+        _ if scopes.iter().any(|scope| matches!(scope, Scope::Environment(_))) => "",
+        [_] => "project ",
+        _ => "projects ",
+    };
+    match scopes.len().saturating_sub(SHOWN) {
+        0 => format!(" of {kind}{shown}"),
+        more => format!(" of {kind}{shown} and {more} more"),
     }
 }
 
@@ -167,6 +218,7 @@ mod tests {
             prefix: String::new(),
             role,
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
+            narrowing: Narrowing::default(),
             created_at_ms: 1_000,
             expires_at_ms: None,
             first_token: None,

@@ -23,12 +23,12 @@ impl Caller {
     /// The first project by name that the caller may read.
     pub(super) fn first_project(&self) -> Option<Name> {
         let view = self.view().ok()?;
-        view.directory.projects().map(|(name, _)| name).find(|name| self.sees(name)).cloned()
+        view.directory.projects().map(|(name, _)| name).find(|name| self.sees_within(name)).cloned()
     }
 
     pub(super) fn projects_json(&self) -> Value {
         let view = self.handle().catalog().view();
-        let seen = view.directory.projects().map(|(name, _)| name).filter(|name| self.sees(name));
+        let seen = view.directory.projects().map(|(name, _)| name).filter(|name| self.sees_within(name));
         let names: Vec<&str> = seen.take(MAX_LISTED_PROJECTS + 1).map(Name::as_str).collect();
         json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
     }
@@ -42,8 +42,12 @@ impl Caller {
         let listed = described.base.unwrap_or_default().environments;
         let mut rollouts: BTreeMap<_, _> =
             listed.into_iter().filter_map(|it| Some((it.environment, it.rollout?))).collect();
-        let environments =
-            view.directory.environments_of(project).take(MAX_ENVIRONMENTS).map(|(at, head)| {
+        let environments = view
+            .directory
+            .environments_of(project)
+            .filter(|(at, _)| self.sees_environment(at))
+            .take(MAX_ENVIRONMENTS)
+            .map(|(at, head)| {
                 let (name, version) = (at.environment.as_str(), head.head);
                 let newest = view.directory.release(at, version).map(|release| {
                 json!({ "author": release.author, "message": release.message, "time_ms": release.time_ms })
@@ -72,7 +76,7 @@ impl Caller {
             served.into_iter().map(|(node, served)| (node, by_environment(served))).collect();
         json!({
             "name": project.as_str(), "environments": environments, "served": served,
-            "may_publish": self.operator.may(Role::Publisher, Some(project)),
+            "may_publish": self.operator.token().may_within(Role::Publisher, project),
         })
     }
 
@@ -131,7 +135,7 @@ impl Caller {
                 let id = id.parse().ok()?;
                 let at = &view.directory.key_by_id(id)?.environment;
                 let allowed = own(QuotaTarget::Key(id)).or(rate(common.key));
-                self.sees(&at.project).then(|| ("key", format!("{id} of {at}"), allowed))
+                self.sees_environment(at).then(|| ("key", format!("{id} of {at}"), allowed))
             }
         }
     }

@@ -50,19 +50,20 @@ impl AdminRequest for Permission<'_> {
 }
 
 impl Console {
-    /// Checks the role in the project, or else in the token's own scope.
+    /// Checks the role in a project or a `project/environment`, or else in the token's own scope.
     pub async fn session(
         &self,
         headers: HeaderMap,
         extensions: Extensions,
         role: Role,
-        project: Option<&str>,
+        scope: Option<&str>,
     ) -> Result<Session, Status> {
         let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
         let request = self.authenticate(headers, extensions, role)?;
         let extensions = request.extensions().clone();
+        let scopes = scope.map(|scope| [scope.to_owned()]);
         let permission =
-            project.map_or(Permission::Somewhere(role), |project| Permission::Project(role, project));
+            scopes.as_ref().map_or(Permission::Somewhere(role), |it| Permission::Scopes(role, it));
         let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
         self.check_origin(&extensions)?;
         let limits =
@@ -95,9 +96,11 @@ impl Session {
     /// The operator, and the environments that they may read.
     pub fn describe(&self) -> Result<Value, Status> {
         let (view, token) = (self.caller.view()?, self.caller.operator.token());
-        let projects = view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees(name));
+        let projects =
+            view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees_within(name));
         let environments: Vec<String> = projects
             .flat_map(|name| view.directory.environments_of(name))
+            .filter(|(at, _)| self.caller.sees_environment(at))
             .map(|(at, _)| at.to_string())
             .collect();
         Ok(

@@ -37,7 +37,7 @@ mod members;
 mod objects;
 mod operators;
 mod outcome;
-pub(crate) mod permission;
+pub mod permission;
 mod projects;
 mod quotas;
 mod releases;
@@ -202,7 +202,7 @@ calls! {
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
     who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());
     create_operator(CreateOperatorRequest) -> CreateOperatorResponse:
-        |caller, asked| caller.create_operator(asked).await;
+        |caller, asked| caller.create_operator(asked, false).await;
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse: |caller, _| caller.list_operators();
     revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse:
         |caller, asked| caller.revoke_operator(asked).await;

@@ -147,9 +147,10 @@ impl EdgeStream {
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
         let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
-        // An older edge refuses a bound key that it never got, and goes on serving the other keys.
+        // An older edge refuses a bound key or a narrow token that it never got, and goes on serving the others.
         message.rows.retain(|row| {
-            !(is_unknown(&row.key) && matches!(RowKey::decode(&row.key), Ok(RowKey::BoundKey(_))))
+            !(is_unknown(&row.key)
+                && matches!(RowKey::decode(&row.key), Ok(RowKey::BoundKey(_) | RowKey::NarrowOperator(_))))
         });
         if message.rows.iter().any(|row| is_unknown(&row.key)) {
             let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";

@@ -50,6 +50,7 @@ impl Shop {
             prefix: token[..8].to_owned(),
             name: "alice".to_owned(),
             role,
+            narrowing: Default::default(),
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
             valid_for_ms: None,
         });

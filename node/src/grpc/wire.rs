@@ -2,7 +2,7 @@
 
 use meridian_model::audit::{Hash, Record};
 use meridian_model::formats::{Finding, Severity};
-use meridian_model::{EnvironmentRef, Name, Operator, Release, Role, SdkKey};
+use meridian_model::{EnvironmentRef, Operator, Release, Role, SdkKey};
 use meridian_proto::{admin, config};
 
 pub(crate) fn release(release: &Release) -> config::Release {
@@ -50,7 +50,7 @@ pub(super) fn operator(operator: &Operator, configured: bool) -> admin::Operator
         name: operator.name.clone(),
         prefix: operator.prefix.clone(),
         role: role(operator.role).into(),
-        projects: operator.projects.iter().map(Name::to_string).collect(),
+        projects: operator.scopes().iter().map(ToString::to_string).collect(),
         created_at_ms: operator.created_at_ms,
         expires_at_ms: operator.expires_at_ms,
         configured,

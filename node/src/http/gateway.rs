@@ -54,7 +54,7 @@ impl Source {
         &self,
         request: Request,
         role: Role,
-        project: Option<String>,
+        scope: Option<String>,
         call: impl FnOnce(Session, Body) -> F + Send + 'static,
     ) -> Response
     where
@@ -66,7 +66,7 @@ impl Source {
             Err(status) => return refused(&status),
         };
         let served = runtime.spawn(async move {
-            let session = console.session(head.headers, head.extensions, role, project.as_deref()).await?;
+            let session = console.session(head.headers, head.extensions, role, scope.as_deref()).await?;
             call(session, body).await
         });
         served.await.map_err(interrupted).flatten().unwrap_or_else(|status| refused(&status))

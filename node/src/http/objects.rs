@@ -37,37 +37,42 @@ async fn query(
     request: Request,
 ) -> Response {
     let mut query = Query::of(&request);
-    let served = source.serve(request, Role::Reader, Some(project.clone()), |session, _| async move {
-        let version = query.parse("version")?.unwrap_or(0);
-        if let Some(id) = query.text("id") {
-            let connection = query.text("connection").unwrap_or_default();
-            let indirect = query.parse("indirect")?.unwrap_or(false);
-            query.finish("id with version, connection or indirect")?;
-            let pins = session.pins(&project, &environment, Some(&id))?;
-            let asked = ListReferencesRequest { project, environment, version, id, connection, indirect };
-            let (object, references) = session.object(asked).await?;
-            return gateway::respond(move || with_pins(json::object(object, references), pins)).await;
-        }
-        let [r#type, kind, contains, target, after] =
-            ["type", "kind", "contains", "target", "after"].map(|name| query.text(name).unwrap_or_default());
-        let (enabled, limit) = (query.parse("enabled")?, query.parse("limit")?.unwrap_or(0));
-        query.finish("id, version, type, kind, contains, target, enabled, limit or after")?;
-        let pins = session.pins(&project, &environment, None)?;
-        let asked = ListObjectsRequest {
-            project,
-            environment,
-            version,
-            r#type,
-            kind,
-            contains,
-            target,
-            enabled,
-            limit,
-            after,
-        };
-        let listed = session.list_objects(asked).await?;
-        gateway::respond(move || with_pins(json::objects(listed), pins)).await
-    });
+    let served = source.serve(
+        request,
+        Role::Reader,
+        Some(format!("{project}/{environment}")),
+        |session, _| async move {
+            let version = query.parse("version")?.unwrap_or(0);
+            if let Some(id) = query.text("id") {
+                let connection = query.text("connection").unwrap_or_default();
+                let indirect = query.parse("indirect")?.unwrap_or(false);
+                query.finish("id with version, connection or indirect")?;
+                let pins = session.pins(&project, &environment, Some(&id))?;
+                let asked = ListReferencesRequest { project, environment, version, id, connection, indirect };
+                let (object, references) = session.object(asked).await?;
+                return gateway::respond(move || with_pins(json::object(object, references), pins)).await;
+            }
+            let [r#type, kind, contains, target, after] = ["type", "kind", "contains", "target", "after"]
+                .map(|name| query.text(name).unwrap_or_default());
+            let (enabled, limit) = (query.parse("enabled")?, query.parse("limit")?.unwrap_or(0));
+            query.finish("id, version, type, kind, contains, target, enabled, limit or after")?;
+            let pins = session.pins(&project, &environment, None)?;
+            let asked = ListObjectsRequest {
+                project,
+                environment,
+                version,
+                r#type,
+                kind,
+                contains,
+                target,
+                enabled,
+                limit,
+                after,
+            };
+            let listed = session.list_objects(asked).await?;
+            gateway::respond(move || with_pins(json::objects(listed), pins)).await
+        },
+    );
     served.await
 }
 
@@ -85,16 +90,23 @@ async fn change(
     let dry_run = query.text("dry_run");
     let validate_only = dry_run.is_some();
     let role = if validate_only { Role::Reader } else { Role::Publisher };
-    let served = source.serve(request, role, Some(project.clone()), move |session, body| async move {
-        query.finish("dry_run, and put the rest into the body")?;
-        if !matches!(dry_run.as_deref(), None | Some("" | "true" | "1")) {
-            return Err(Status::invalid_argument("dry_run needs no value: leave it out to make the change"));
-        }
-        let asked = gateway::read(body, MAX_BODY_BYTES, parse).await?;
-        let asked = ChangeObjectsRequest { project, environment, validate_only, ..asked };
-        let changed = session.change_objects(asked.clone()).await?;
-        gateway::respond(move || json::object_change(&asked, changed)).await
-    });
+    let served = source.serve(
+        request,
+        role,
+        Some(format!("{project}/{environment}")),
+        move |session, body| async move {
+            query.finish("dry_run, and put the rest into the body")?;
+            if !matches!(dry_run.as_deref(), None | Some("" | "true" | "1")) {
+                return Err(Status::invalid_argument(
+                    "dry_run needs no value: leave it out to make the change",
+                ));
+            }
+            let asked = gateway::read(body, MAX_BODY_BYTES, parse).await?;
+            let asked = ChangeObjectsRequest { project, environment, validate_only, ..asked };
+            let changed = session.change_objects(asked.clone()).await?;
+            gateway::respond(move || json::object_change(&asked, changed)).await
+        },
+    );
     served.await
 }
 

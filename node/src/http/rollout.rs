@@ -53,7 +53,7 @@ async fn change(
     request: Request,
 ) -> Response {
     let mut query = Query::of(&request);
-    let served = source.serve(request, Role::Publisher, Some(project.clone()), |session, body| async move {
+    let served = source.serve(request, Role::Publisher, Some(format!("{project}/{environment}")), |session, body| async move {
         let webhook = Webhook::of(&mut query)?;
         query.finish("action, and reason and version with it")?;
         let is_webhook = webhook.is_some();

@@ -37,6 +37,8 @@ pub(crate) enum WriteError {
         "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
     )]
     LaxPolicy { at: EnvironmentRef, named: Name, own: Name },
+    #[error(transparent)]
+    NotAllowed(crate::auth::PermissionError),
     #[error("this operator token was revoked, or it expired")]
     Revoked,
     /// The client may try again soon.
@@ -122,6 +124,7 @@ impl WriteError {
             | Self::Refused(_)
             | Self::RolloutRunning(_)
             | Self::LaxPolicy { .. }
+            | Self::NotAllowed(_)
             | Self::Index(objects::Error::TooMany(_)) => true,
             Self::Revoked
             | Self::Busy(_)

@@ -217,7 +217,11 @@ impl Job<'_> {
         Writer {
             origin,
             principal: self.sender.author.principal(),
-            based_on: options.based_on.max(options.expect_version),
+            // A program that has fetched the newest version has not decided to undo what is pinned in it.
+            based_on: options
+                .based_on
+                .max(options.expect_version)
+                .filter(|_| !self.sender.author.is_policy_only()),
             over: options.over.clone(),
             again: options.again,
             pinning: directory.pinning(&self.write.at).cloned().unwrap_or_default(),

@@ -55,11 +55,22 @@ pub(super) struct Prepared {
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Answer, WriteError> {
+        self.check_overrides(sender, write)?;
         write.check()?;
         Job::new(&self.0, sender, write)
             .run()
             .await
             .map_err(|error| super::running::explain(&self.0, &write.at, error))
+    }
+
+    /// A plan may have any option, because it uses them to find out what a change needs.
+    fn check_overrides(&self, sender: &Sender, Write { options, .. }: &Write) -> Result<(), WriteError> {
+        let flag = options.overriding_flag().filter(|_| options.mode != Mode::Plan);
+        let (Author::Operator(operator), Some(flag)) = (&sender.author, flag) else { return Ok(()) };
+        operator.must_override(flag).map_err(|lack| {
+            self.0.access.auth.denials().note(lack.reason(), sender.address, Some(operator));
+            WriteError::NotAllowed(lack)
+        })
     }
 }
 

@@ -209,7 +209,7 @@ impl Job<'_> {
         };
         let is_free = options.mode != Mode::Commit
             || !options.reason.is_empty()
-            || operator.may(Role::Admin, Some(&at.project));
+            || operator.token().may_in(Role::Admin, at);
         match directory.policy(named).zip(directory.policy_of(at)) {
             Some((policy, (own, own_policy))) if !is_free && policy.asks_less_than(own_policy) => {
                 Err(WriteError::LaxPolicy { at: at.clone(), named: named.clone(), own: own.clone() })

@@ -144,6 +144,10 @@ impl Author {
         }
     }
 
+    pub(super) fn is_policy_only(&self) -> bool {
+        matches!(self, Self::Operator(operator) if operator.is_policy_only())
+    }
+
     pub(super) fn principal(&self) -> String {
         match self {
             Self::Operator(operator) => operator.token().principal(),
@@ -153,6 +157,35 @@ impl Author {
 }
 
 impl Options {
+    /// The first option that overrides a policy, a check or a pin, by its flag.
+    pub(super) fn overriding_flag(&self) -> Option<&'static str> {
+        // Names every field, so that a new option needs a decision here.
+        let Self {
+            pace,
+            when_busy,
+            accepted,
+            again,
+            over,
+            source: _,
+            message: _,
+            reason: _,
+            expect_version: _,
+            based_on: _,
+            keep_pins: _,
+            mode: _,
+        } = self;
+        [
+            ("--now", *pace == Pace::Now),
+            ("--rollout", matches!(pace, Pace::Named(_))),
+            ("--replace", *when_busy == WhenBusy::Replace),
+            ("--accept", !accepted.0.is_empty()),
+            ("--again", *again),
+            ("--over", !over.is_empty()),
+        ]
+        .into_iter()
+        .find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
     /// The overrides as the log records them.
     pub(super) fn overrides(&self) -> Overrides {
         Overrides {

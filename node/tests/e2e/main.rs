@@ -51,6 +51,7 @@ mod restore;
 mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
+mod scopes;
 mod secrets;
 mod statsig;
 mod support;

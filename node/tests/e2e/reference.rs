@@ -8,6 +8,8 @@ use meridian::config::schema::{self, SettingSchema, Unset};
 
 use crate::support::{Behavior, Cluster, Collector, ManualCluster, http_get, meridian, meridian_with};
 
+mod permissions;
+
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
 /// The cells of a table row. The first one is its key.

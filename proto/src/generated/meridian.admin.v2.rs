@@ -603,6 +603,64 @@ pub struct ListKeyKindsResponse {
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueTokenRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// An entry of `projects` may be `project/environment`. Both versions of this API list it in that form.
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::CreateOperatorRequest>,
+    /// For a publisher. The token cannot override a policy, a check or a pin.
+    #[prost(bool, tag = "3")]
+    pub policy_only: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub operator: ::core::option::Option<DescribedOperator>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribedOperator {
+    #[prost(message, optional, tag = "1")]
+    pub base: ::core::option::Option<super::v1::Operator>,
+    #[prost(bool, tag = "2")]
+    pub policy_only: bool,
+    /// The caller does not manage this token. `base` has only its id, name and role, and its scopes in the named project.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeOperatorsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// Absent: the caller's token, and those that the caller manages.
+    #[prost(oneof = "describe_operators_request::Selection", tags = "2, 3")]
+    pub selection: ::core::option::Option<describe_operators_request::Selection>,
+}
+/// Nested message and enum types in `DescribeOperatorsRequest`.
+pub mod describe_operators_request {
+    /// Absent: the caller's token, and those that the caller manages.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Selection {
+        /// Only the caller's token.
+        #[prost(bool, tag = "2")]
+        Own(bool),
+        /// Each token with a role in this project, in a part of it, or in the whole cluster. Needs an admin of the project.
+        #[prost(string, tag = "3")]
+        Project(::prost::alloc::string::String),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeOperatorsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub operators: ::prost::alloc::vec::Vec<DescribedOperator>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
@@ -1402,6 +1460,61 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.CreateOperator` for a narrow token, which needs state version 4. A rotation keeps it narrow.
+        pub async fn issue_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::IssueTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/IssueToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "IssueToken"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// `meridian.admin.v1.ListOperators` and `WhoAmI` with the additions, or all operators of one project.
+        pub async fn describe_operators(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeOperatorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOperatorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeOperators",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "meridian.admin.v2.AdminService",
+                        "DescribeOperators",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Takes an environment or an empty project out of service, and keeps it for seven days. Raises the state version to 4.
         /// Refused as `in-use` while an environment has clients. The node answers RESOURCE_EXHAUSTED with a delay until its edges have
         /// counted theirs.
@@ -1618,6 +1731,26 @@ pub mod admin_service_server {
             request: tonic::Request<super::ListKeyKindsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListKeyKindsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.CreateOperator` for a narrow token, which needs state version 4. A rotation keeps it narrow.
+        async fn issue_token(
+            &self,
+            request: tonic::Request<super::IssueTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueTokenResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.ListOperators` and `WhoAmI` with the additions, or all operators of one project.
+        async fn describe_operators(
+            &self,
+            request: tonic::Request<super::DescribeOperatorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOperatorsResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -2215,6 +2348,97 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListKeyKindsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/IssueToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct IssueTokenSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::IssueTokenRequest>
+                    for IssueTokenSvc<T> {
+                        type Response = super::IssueTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::issue_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueTokenSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeOperators" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeOperatorsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeOperatorsRequest>
+                    for DescribeOperatorsSvc<T> {
+                        type Response = super::DescribeOperatorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeOperatorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_operators(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeOperatorsSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -633,6 +633,18 @@ pub struct CreateOperator {
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, optional, tag = "6")]
     pub valid_for_ms: ::core::option::Option<u64>,
+    /// From state version 4 on.
+    #[prost(message, optional, tag = "7")]
+    pub narrowing: ::core::option::Option<Narrowing>,
+}
+/// See `model::credential::Narrowing`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Narrowing {
+    /// Each is `project/environment`.
+    #[prost(string, repeated, tag = "1")]
+    pub environments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub is_policy_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeOperator {
@@ -1083,6 +1095,9 @@ pub struct OperatorRow {
     /// From state version 4 on: the id of the token from which this one comes by rotations.
     #[prost(bytes = "bytes", tag = "7")]
     pub first_token: ::prost::bytes::Bytes,
+    /// Only in a narrow token. Its row key is of another kind, because an older program would ignore this field.
+    #[prost(message, optional, tag = "8")]
+    pub narrowing: ::core::option::Option<Narrowing>,
 }
 /// A key or token that has expired and can be reinstated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

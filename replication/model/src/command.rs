@@ -95,6 +95,7 @@ pub enum Mutation {
         role: Role,
         /// Empty for all projects and the cluster. The proposer checks that the caller has these rights.
         projects: Vec<Name>,
+        narrowing: crate::credential::Narrowing,
         valid_for_ms: Option<u64>,
     },
     RevokeOperator {
@@ -272,6 +273,7 @@ impl Mutation {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
+            Self::CreateOperator { narrowing, .. } if !narrowing.is_empty() => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.has_additions() => 4,
             Self::SetRolloutPolicy { .. } | Self::UseRolloutPolicy { .. } | Self::StepRollout { .. } => 3,

@@ -4,9 +4,11 @@ use crate::ids::{EnvironmentRef, KeyHash};
 use crate::quota::QuotaOverride;
 use crate::row::RowKey;
 
+mod grant;
 mod operator;
 mod targets;
 
+pub use grant::{Grant, GrantError, Narrowing, Scope};
 pub use operator::{Operator, OperatorNameError, Role, parse_operator_name};
 pub use targets::{Targets, TargetsError};
 

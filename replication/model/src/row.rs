@@ -39,6 +39,7 @@ use crate::quota::QuotaTarget;
 /// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
 /// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
+/// | 30 | narrow operator | per token with environments, or policy-only | rotation | SHA-256 of the token |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,7 @@ pub enum RowKey {
     Retired(NodeId),
     Event(u64),
     Operator(KeyHash),
+    NarrowOperator(KeyHash),
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
@@ -107,6 +109,7 @@ const QUEUED: u8 = 26;
 const DELETED: u8 = 27;
 const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
+const NARROW_OPERATOR: u8 = 30;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -118,7 +121,11 @@ impl RowKey {
 
     /// The id of the valid or expired key or token in this row.
     pub(crate) fn credential(&self) -> Option<KeyId> {
-        let (Self::Key(hash) | Self::BoundKey(hash) | Self::Operator(hash) | Self::Expired(hash)) = self
+        let (Self::Key(hash)
+        | Self::BoundKey(hash)
+        | Self::Operator(hash)
+        | Self::NarrowOperator(hash)
+        | Self::Expired(hash)) = self
         else {
             return None;
         };
@@ -166,6 +173,7 @@ impl RowKey {
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
             Self::Operator(hash) => [&[OPERATOR][..], &hash.0].concat(),
+            Self::NarrowOperator(hash) => [&[NARROW_OPERATOR][..], &hash.0].concat(),
             Self::Quota(QuotaTarget::Project(name)) => {
                 [&[QUOTA, QUOTA_OF_PROJECT], name.as_str().as_bytes()].concat()
             }
@@ -198,7 +206,17 @@ impl RowKey {
     pub fn is_for_edges(bytes: &[u8]) -> bool {
         matches!(
             bytes.first(),
-            Some(&(PROJECT | ENVIRONMENT | KEY | BOUND_KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
+            Some(
+                &(PROJECT
+                    | ENVIRONMENT
+                    | KEY
+                    | BOUND_KEY
+                    | OPERATOR
+                    | NARROW_OPERATOR
+                    | QUOTA
+                    | ID_LIST
+                    | ID_LIST_CHUNK)
+            )
         )
     }
 
@@ -257,6 +275,7 @@ impl RowKey {
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
             OPERATOR => Self::Operator(KeyHash(rest.try_into().ok()?)),
+            NARROW_OPERATOR => Self::NarrowOperator(KeyHash(rest.try_into().ok()?)),
             QUOTA => Self::Quota(match rest.split_first()? {
                 (&QUOTA_OF_PROJECT, project) => QuotaTarget::Project(name(project)?),
                 (&QUOTA_OF_KEY, id) => QuotaTarget::Key(KeyId(id.try_into().ok()?)),
@@ -311,6 +330,7 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
+            (RowKey::NarrowOperator(KeyHash([7; 32])), &[&[30][..], &[7; 32]].concat()),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),
             (RowKey::Expired(KeyHash([7; 32])), &[&[18][..], &[7; 32]].concat()),

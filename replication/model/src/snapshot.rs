@@ -51,8 +51,9 @@ impl State {
         let retired = fleet.retired.iter().map(|(node, at)| (RowKey::Retired(*node), wire::retired_row(*at)));
         let events =
             fleet.events.iter().map(|(sequence, event)| (RowKey::Event(*sequence), wire::event_row(event)));
-        let operators =
-            directory.operators.iter().map(|(hash, o)| (RowKey::Operator(*hash), wire::operator_row(o)));
+        let operators = |is_narrow| {
+            directory.operators_of_kind(is_narrow).map(|token| (token.row_key(), wire::operator_row(token)))
+        };
         let expired =
             directory.expired.iter().map(|(hash, e)| (RowKey::Expired(*hash), wire::expired_row(e)));
         let floor = directory.row(&RowKey::VersionFloor).map(|row| (RowKey::VersionFloor, row));
@@ -92,7 +93,7 @@ impl State {
             .chain(drained)
             .chain(retired)
             .chain(events)
-            .chain(operators)
+            .chain(operators(false))
             .chain(quotas)
             .chain(links)
             .chain(head)
@@ -107,6 +108,7 @@ impl State {
             .chain(pinnings)
             .chain(queue)
             .chain(deletions)
+            .chain(operators(true))
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -184,7 +186,9 @@ impl Directory {
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
             RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
             RowKey::Event(sequence) => fleet.events.get(sequence).map(|event| wire::event_row(event)),
-            RowKey::Operator(hash) => self.operator(hash).map(wire::operator_row),
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                self.operator_in_row(key, hash).map(wire::operator_row)
+            }
             RowKey::IdList(at) => self.id_list(at).map(wire::id_list_row),
             RowKey::IdListChunk(at, index) => {
                 self.id_list_chunks.get(&(at.clone(), *index)).map(wire::id_list_chunk_row)
@@ -210,7 +214,11 @@ impl Directory {
             RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
             RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
-            RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                if self.operator_in_row(key, hash).is_some() {
+                    self.operators.remove_mut(hash);
+                }
+            }
             RowKey::IdList(at) => drop(self.id_lists.remove_mut(at)),
             RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
@@ -284,8 +292,12 @@ impl Directory {
             RowKey::Event(sequence) => {
                 self.fleet.events.insert_mut(*sequence, Arc::new(wire::read_event_row(row)?));
             }
-            RowKey::Operator(hash) => {
-                self.operators.insert_mut(*hash, Arc::new(wire::read_operator_row(*hash, row)?));
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                let read = wire::read_operator_row(*hash, row)?;
+                if read.row_key() != *key {
+                    return Err(DecodeError::Field("narrowing"));
+                }
+                self.operators.insert_mut(*hash, Arc::new(read));
             }
             RowKey::IdList(at) => self.id_lists.insert_mut(at.clone(), wire::read_id_list_row(row)?),
             RowKey::IdListChunk(at, index) => {

@@ -202,7 +202,7 @@ impl State {
                 self.rotate_key(id, Successor { hash, prefix, overlap_ms, valid_for_ms, time_ms }, changes)
             }
             Mutation::RevokeKey { id } => self.revoke_key(id, changes),
-            Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
+            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let created_at_ms = time_ms;
                 let operator = Operator {
@@ -211,6 +211,7 @@ impl State {
                     prefix,
                     role,
                     projects,
+                    narrowing,
                     created_at_ms,
                     expires_at_ms,
                     first_token: None,

@@ -14,6 +14,7 @@ use crate::quota::{QuotaOverride, QuotaTarget};
 
 mod deletions;
 mod facts;
+mod grants;
 mod id_lists;
 mod outcomes;
 mod rollouts;
@@ -22,6 +23,7 @@ mod rows;
 pub(crate) use deletions::{deletion_row, purged_row, read_deletion_row, read_purged_row};
 pub use facts::facts_bytes;
 pub(crate) use facts::{pin_row, pinning_row, queued_row, read_pin_row, read_pinning_row, read_queued_row};
+use grants::{narrowing_from_proto, narrowing_to_proto};
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
 pub(crate) use rollouts::{policy_row, read_policy_row, read_rollout_row, rollout_row};
 pub(crate) use rows::*;
@@ -188,13 +190,14 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             valid_for_ms: *valid_for_ms,
         }),
         Mutation::RevokeKey { id } => To::RevokeKey(pb::RevokeKey { id: Bytes::copy_from_slice(&id.0) }),
-        Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
+        Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
             To::CreateOperator(pb::CreateOperator {
                 hash: Bytes::copy_from_slice(&hash.0),
                 prefix: prefix.clone(),
                 name: name.clone(),
                 role: role_to_proto(*role).into(),
                 projects: projects.iter().map(Name::to_string).collect(),
+                narrowing: narrowing_to_proto(narrowing),
                 valid_for_ms: *valid_for_ms,
             })
         }
@@ -335,6 +338,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             prefix: m.prefix,
             name: m.name,
             projects: names(&m.projects)?,
+            narrowing: narrowing_from_proto(m.narrowing, &m.projects)?,
             valid_for_ms: m.valid_for_ms,
         },
         From::RevokeOperator(m) => Mutation::RevokeOperator { id: KeyId(array(&m.id, "id")?) },

@@ -123,6 +123,7 @@ async fn chained_edges_match_member() {
         name: "ann".to_owned(),
         role: Role::Reader,
         projects: vec![project()],
+        narrowing: Default::default(),
         valid_for_ms: None,
     };
     let quota = Some(QuotaOverride { requests_per_1000_s: 7_000, burst: 9 });

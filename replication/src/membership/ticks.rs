@@ -177,6 +177,7 @@ mod tests {
                 name: "ann".to_owned(),
                 role: Role::Reader,
                 projects: Vec::new(),
+                narrowing: Default::default(),
                 valid_for_ms: Some(valid_days * DAY_MS),
             };
             let writes = [Mutation::Tick, token].map(|mutation| {

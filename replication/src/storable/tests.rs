@@ -70,6 +70,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     name: "ann".into(),
                     role: Role::Reader,
                     projects: names,
+                    narrowing: Default::default(),
                     valid_for_ms,
                 },
                 4 => Mutation::Rollback {

@@ -5,14 +5,17 @@ use meridian_proto::admin::{
     ListOperatorsRequest, Operator, RevokeOperatorRequest, RotateOperatorRequest, VerifyAuditRequest,
     VerifyAuditResponse, WhoAmIRequest,
 };
+use meridian_proto::admin_v2::describe_operators_request::Selection;
+use meridian_proto::admin_v2::{DescribeOperatorsRequest, DescribedOperator, IssueTokenRequest};
 
+use super::writes::{NEEDS, if_old};
 use crate::admin::catalog::request_id;
 use crate::call::{any_request, downcast};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
 use crate::stubs::Stubs;
-use crate::{Client, Endpoint};
+use crate::{Client, Endpoint, Error};
 
 impl Client {
     /// Returns the operator that this client's token belongs to.
@@ -28,6 +31,26 @@ impl Client {
         Box::pin(async move {
             let send = |stubs: Stubs, request| async move { stubs.admin().list_operators(request).await };
             Ok(self.caller.read(ReadMode::Plain, ListOperatorsRequest {}, send).await?.operators)
+        })
+    }
+
+    /// [`Client::operators`] or [`Client::who_am_i`] with the additions, or all operators of one project. An older
+    /// node refuses only the last as `upgrade-needed`.
+    pub fn describe_operators(&self, selection: Option<Selection>) -> Answer<'_, Vec<DescribedOperator>> {
+        Box::pin(async move {
+            let mut message = DescribeOperatorsRequest::default();
+            message.needs = NEEDS;
+            message.selection.clone_from(&selection);
+            let send = |stubs: Stubs, request| async move {
+                let described = stubs.admin_v2().describe_operators(request).await;
+                described.map_err(|status| if_old(status, "listing the operators of a project"))
+            };
+            let released = match (self.caller.read(ReadMode::Plain, message, send).await, selection) {
+                (Err(error), None) if is_old(&error) => self.operators().await?,
+                (Err(error), Some(Selection::Own(_))) if is_old(&error) => vec![self.who_am_i().await?],
+                (described, _) => return Ok(described?.operators),
+            };
+            Ok(released.into_iter().map(described).collect())
         })
     }
 
@@ -77,6 +100,25 @@ impl Client {
         })
     }
 
+    /// Like [`Client::create_operator`]. The token may be policy-only, or be for `project/environment`. An older node
+    /// refuses such a token as `upgrade-needed`.
+    pub fn issue_token(&self, mut message: IssueTokenRequest) -> Answer<'_, DescribedOperator> {
+        Box::pin(async move {
+            message.needs = message.needs.max(NEEDS);
+            let base = message.base.get_or_insert_default();
+            if !message.policy_only && !base.projects.iter().any(|scope| scope.contains('/')) {
+                return self.create_operator(base.clone()).await.map(described);
+            }
+            let id = request_id(&mut base.request_id);
+            let send = |stubs: Stubs, request| async move {
+                let issued = stubs.admin_v2().issue_token(request).await;
+                issued.map_err(|status| if_old(status, "a token that is policy-only or for an environment"))
+            };
+            let issued = self.caller.change(Effect::Change(&id), message, send).await?;
+            issued.operator.ok_or(Error::Malformed { missing: "operator" })
+        })
+    }
+
     /// Revokes an operator's token.
     pub fn revoke_operator(&self, mut message: RevokeOperatorRequest) -> Answer<'_, Operator> {
         Box::pin(async move {
@@ -95,4 +137,14 @@ impl Client {
             Ok((required(response.operator)?, required(response.old)?))
         })
     }
+}
+
+fn described(operator: Operator) -> DescribedOperator {
+    let mut described = DescribedOperator::default();
+    described.base = Some(operator);
+    described
+}
+
+fn is_old(error: &Error) -> bool {
+    matches!(error, Error::Refused { reason, .. } if reason == "upgrade-needed")
 }

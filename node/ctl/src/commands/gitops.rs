@@ -127,6 +127,13 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         }
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
+    // The cluster would refuse the first write that has the flag, which may be in the middle.
+    if let Some(flag) = plan.overrides.flag().filter(|_| token.is_policy_only) {
+        let message =
+            format!("{flag} takes a publisher who may override policies, and the token is policy-only");
+        let hint = format!("plan and apply without {flag}, or apply with the token of a person");
+        return Err(CommandError::new(crate::error::Kind::NotAllowed, message).hint(hint).into());
+    }
     apply::run(Run { client, token, output, on_refusal, is_saved, prunes: args.prune }, plan, invalid).await
 }
 
@@ -136,5 +143,7 @@ async fn read(client: &Client, path: &Path) -> Result<(Token, Directory), Comman
     let token = Token::of(client).await?;
     let others = token.other_projects(top_level.projects())?;
     top_level.skip(others);
-    Ok((token, top_level.read_projects()?))
+    let mut directory = top_level.read_projects()?;
+    directory.keep_environments_of(&token)?;
+    Ok((token, directory))
 }

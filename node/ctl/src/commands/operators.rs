@@ -6,7 +6,9 @@ use clap::{Subcommand, ValueEnum};
 use meridian_client::proto::admin::{
     self, CreateOperatorRequest, RevokeOperatorRequest, RotateOperatorRequest,
 };
-use meridian_client::{Client, Secret};
+use meridian_client::proto::admin_v2::describe_operators_request::Selection;
+use meridian_client::proto::admin_v2::{DescribedOperator, IssueTokenRequest};
+use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 
 use super::keys::new_secret;
@@ -14,7 +16,7 @@ use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap};
-use crate::names::Name;
+use crate::names::{self, Name};
 use crate::output::{Exit, Output};
 use crate::secret::Kind;
 use crate::table::Column;
@@ -25,9 +27,10 @@ use crate::view::{View, line, list};
 pub enum OperatorCommand {
     /// Create an operator and print the token once on stdout. The cluster stores only a hash
     ///
-    /// The new token cannot exceed your own in role, projects or lifetime.
+    /// The new token cannot exceed your own in role, scope or lifetime.
     #[command(after_help = examples!(
         "meridian operator create ci --role publisher --project shop --expires 90d > token",
+        "meridian operator create deploy --role publisher --project shop/production --policy-only",
         "meridian operator create alice --role admin"
     ))]
     Create {
@@ -36,17 +39,25 @@ pub enum OperatorCommand {
         /// The operator's role
         #[arg(long, value_enum)]
         role: Role,
-        /// Restrict the token to these projects [default: all projects and the cluster itself]
-        #[arg(long = "project", value_name = "PROJECT,…", value_delimiter = ',')]
-        projects: Vec<Name>,
+        /// Restrict the token to these projects or environments [default: all projects and the cluster itself]
+        #[arg(long = "project", value_name = "PROJECT[/ENV],…", value_delimiter = ',', value_parser = names::scope)]
+        projects: Vec<String>,
+        /// For a publisher: forbid --now, --accept, --over, --rollout, --replace, --again, `rollout advance` and
+        /// `pin remove`
+        #[arg(long)]
+        policy_only: bool,
         #[command(flatten)]
         validity: Validity,
     },
     /// List operators, without their tokens
     ///
     /// LAST USED is the newest use that a member recorded. Uses at edges are not included.
-    #[command(after_help = examples!("meridian operator list"))]
-    List,
+    #[command(after_help = examples!("meridian operator list", "meridian operator list --project shop"))]
+    List {
+        /// List all who have a role in this project, also those that you do not manage. Needs its admin
+        #[arg(long)]
+        project: Option<Name>,
+    },
     /// Revoke a token
     #[command(after_help = examples!("meridian operator revoke 9f86d081884c7d65"))]
     Revoke {
@@ -96,27 +107,34 @@ impl From<Role> for admin::Role {
 
 pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), Exit> {
     match command {
-        OperatorCommand::Create { name, role, projects, validity } => {
+        OperatorCommand::Create { name, role, projects, policy_only, validity } => {
             let token = new_secret(Kind::OperatorToken)?;
-            let request = CreateOperatorRequest {
+            let mut request = IssueTokenRequest::default();
+            request.policy_only = policy_only;
+            request.base = Some(CreateOperatorRequest {
                 name,
                 role: admin::Role::from(role).into(),
-                projects: projects.iter().map(Name::to_string).collect(),
+                projects,
                 token: token.expose().to_owned(),
                 valid_for_ms: validity.valid_for_ms(),
                 request_id: String::new(),
-            };
+            });
             let hint = "the operator may have been made, and the token is lost: find it with \
                         `meridian operator list`, revoke it and create another";
-            let created = client.create_operator(request).await;
-            let operator = created.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
+            let created = client.issue_token(request).await;
+            let operator =
+                Operator::from(created.map_err(|error| CommandError::hint_if_unknown(error, hint))?);
             let (name, id) = (clean(&operator.name), clean(&operator.id));
             output.note(&format!("operator {name} with token {id}: it is shown this once"));
             output.show(&issued(operator, token, None))
         }
-        OperatorCommand::List => {
-            let operators = client.operators().await?.into_iter().map(Operator::from).collect();
-            output.show(&listed(last_use::add(client, output, operators, |operator| &operator.id).await))
+        OperatorCommand::List { project } => {
+            let selection = project.map(|project| Selection::Project(project.to_string()));
+            let operators =
+                client.describe_operators(selection).await?.into_iter().map(Operator::from).collect();
+            let mut rows = last_use::add(client, output, operators, |operator| &operator.id).await;
+            rows.iter_mut().for_each(|row| row.last_use_complete &= !row.item.partial);
+            output.show(&listed(rows))
         }
         OperatorCommand::Revoke { id, retry } => {
             let request = RevokeOperatorRequest { id: id.to_string(), request_id: retry.id() };
@@ -142,22 +160,37 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
     }
 }
 
+pub(crate) async fn own(client: &Client) -> Result<DescribedOperator, Error> {
+    let mut own = client.describe_operators(Some(Selection::Own(true))).await?;
+    own.pop().ok_or(Error::Malformed { missing: "operator" })
+}
+
 #[derive(Serialize)]
-struct Operator {
+pub(crate) struct Operator {
     id: String,
     name: String,
     prefix: String,
     role: &'static str,
-    /// Empty: all of them, and the cluster itself.
+    /// Each is a project or `project/environment`. Empty: all of them, and the cluster itself.
     projects: Vec<String>,
     created_at_ms: u64,
     /// Absent: until it is revoked.
     expires_at_ms: Option<u64>,
     /// Whether the token comes from the responding node's configuration.
     configured: bool,
+    /// The answers to a rotation and a revocation lack this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    policy_only: bool,
+    /// The caller does not manage the token, and sees no prefix, times or other projects of it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
 }
 
 impl Operator {
+    fn role(&self) -> String {
+        if self.policy_only { format!("policy-only {}", self.role) } else { self.role.to_owned() }
+    }
+
     fn scope(&self) -> String {
         if self.projects.is_empty() { "everything".to_owned() } else { self.projects.join(",") }
     }
@@ -174,7 +207,25 @@ impl From<admin::Operator> for Operator {
         };
         let admin::Operator { id, name, prefix, role: _, projects, created_at_ms, expires_at_ms, configured } =
             operator;
-        Self { id, name, prefix, role, projects, created_at_ms, expires_at_ms, configured }
+        Self {
+            id,
+            name,
+            prefix,
+            role,
+            projects,
+            created_at_ms,
+            expires_at_ms,
+            configured,
+            policy_only: false,
+            partial: false,
+        }
+    }
+}
+
+impl From<DescribedOperator> for Operator {
+    fn from(described: DescribedOperator) -> Self {
+        let base = described.base.unwrap_or_default().into();
+        Self { policy_only: described.policy_only, partial: described.is_partial, ..base }
     }
 }
 
@@ -186,13 +237,17 @@ fn listed(operators: Vec<WithLastUse<Operator>>) -> impl View {
             "PREFIX",
             |row, _| if row.item.prefix.is_empty() { "-".into() } else { format!("{}…", row.item.prefix) },
         ),
-        ("ROLE", |row, _| row.item.role.into()),
+        ("ROLE", |row, _| row.item.role()),
         ("PROJECTS", |row, _| row.item.scope()),
         ("CREATED", |row, now_ms| match row.item.configured {
             true => "configured".into(),
+            false if row.item.partial => "?".into(),
             false => age(now_ms, row.item.created_at_ms),
         }),
-        ("EXPIRES", |row, now_ms| until(now_ms, row.item.expires_at_ms)),
+        (
+            "EXPIRES",
+            |row, now_ms| if row.item.partial { "?".into() } else { until(now_ms, row.item.expires_at_ms) },
+        ),
         ("LAST USED", WithLastUse::text),
     ];
     list("operators", operators, COLUMNS)
@@ -209,7 +264,7 @@ struct IssuedToken {
 }
 
 /// The text form is the bare token, so that a shell can assign it to a variable.
-fn issued(operator: admin::Operator, token: Secret, old: Option<admin::Operator>) -> impl View {
+fn issued(operator: impl Into<Operator>, token: Secret, old: Option<admin::Operator>) -> impl View {
     let (token, old) = (token.expose().to_owned(), old.map(Operator::from));
     line(IssuedToken { operator: operator.into(), token, old }, |issued, _| issued.token.clone())
 }
@@ -218,9 +273,10 @@ fn revoked(operator: admin::Operator) -> impl View {
     line(Operator::from(operator), |Operator { id, name, .. }, _| format!("revoked token {id} of {name}"))
 }
 
-pub(crate) fn identity(operator: admin::Operator) -> impl View {
-    line(Operator::from(operator), |operator, now_ms| {
-        let Operator { id, name, role, expires_at_ms, configured, .. } = operator;
+pub(crate) fn identity(operator: impl Into<Operator>) -> impl View {
+    line(operator.into(), |operator: &Operator, now_ms| {
+        let Operator { id, name, expires_at_ms, configured, .. } = operator;
+        let role = operator.role();
         let origin = if *configured { ", by the configuration of the node that answered" } else { "" };
         let expiry = expires_at_ms.map(|at| format!(", expires {}", until(now_ms, Some(at))));
         format!("{name} (token {id}): {role} of {}{origin}{}", operator.scope(), or_empty(expiry))

@@ -26,13 +26,19 @@ impl Caller {
             |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
                 Some(name) => {
                     project.as_ref().is_none_or(|wanted| *wanted == name)
-                        && self.sees(&name)
+                        && (self.sees(&name) || self.sees_within(&name) && self.sees_subject(&name, link))
                         && sequence >= first_sequence(&name)
                 }
                 None => project.is_none() && self.operator.may(Role::Admin, None),
             };
         let records = page(&view.directory, request.after_sequence, limit, is_shown);
         Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
+    }
+
+    /// Whether a record is about an environment that the caller may read.
+    fn sees_subject(&self, project: &Name, link: &Link) -> bool {
+        let subject = link.record().map(|record| record.subject).unwrap_or_default();
+        subject.split_once('/').is_some_and(|(_, environment)| self.sees_named(project, environment))
     }
 
     pub(super) async fn verify_audit(

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_model::credential::Role;
-use meridian_model::{KeyHash, KeyId, Name, RequestId};
+use meridian_model::credential::{Role, Scope};
+use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, RequestId};
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
@@ -76,9 +76,24 @@ impl Caller {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Whether the caller may read the project.
+    /// Whether the caller may read all of the project.
     pub(crate) fn sees(&self, project: &Name) -> bool {
         self.operator.may(Role::Reader, Some(project))
+    }
+
+    /// Whether the caller may read the project, or some of its environments.
+    pub(crate) fn sees_within(&self, project: &Name) -> bool {
+        self.operator.token().may_within(Role::Reader, project)
+    }
+
+    pub(crate) fn sees_environment(&self, at: &EnvironmentRef) -> bool {
+        self.operator.token().may_in(Role::Reader, at)
+    }
+
+    /// As [`Caller::sees_environment`]. A text that is not a name stands for all of the project.
+    pub(crate) fn sees_named(&self, project: &Name, environment: &str) -> bool {
+        let named = |environment| EnvironmentRef { project: project.clone(), environment };
+        self.sees(project) || environment.parse().is_ok_and(|name| self.sees_environment(&named(name)))
     }
 
     pub(crate) fn handle(&self) -> &Handle {
@@ -112,10 +127,21 @@ impl Caller {
             Permission::Cluster(role) => self.has(role, None),
             Permission::Project(role, project) => self.has(role, Some(&lookup::name("project", project)?)),
             Permission::Somewhere(role) => self.has_somewhere(role),
-            Permission::Projects(role, []) => self.has(role, None),
-            Permission::Projects(role, projects) => projects
-                .iter()
-                .try_for_each(|project| self.has(role, Some(&lookup::name("project", project)?))),
+            Permission::Within(role, project) => {
+                let project = lookup::name("project", project)?;
+                let is_within = self.operator.token().may_within(role, &project);
+                if is_within { Ok(()) } else { self.has(role, Some(&project)) }
+            }
+            Permission::Environment(role, project, environment) => self.has_in(role, project, environment),
+            Permission::Override { command, project, environment } => {
+                self.has_in(Role::Publisher, project, environment)?;
+                self.operator.must_override(command).map_err(|lack| self.refused(&lack))
+            }
+            Permission::Scopes(role, []) => self.has(role, None),
+            Permission::Scopes(role, scopes) => scopes.iter().try_for_each(|scope| {
+                let (project, environment) = scope.split_once('/').unwrap_or((scope, ""));
+                self.has_in(role, project, environment)
+            }),
             Permission::OfCredential(role, id) => self.has_with_owner(role, lookup::id(id)?).await,
             Permission::OfOperator(role, id) => {
                 let id = self.own_or(id)?;
@@ -133,25 +159,23 @@ impl Caller {
         if id.is_empty() { Ok(self.operator.id()) } else { lookup::id(id) }
     }
 
-    /// Checks the role in the projects that own a key or token.
+    /// Checks the role in the scopes of a key or token.
     ///
     /// A missing object passes, because the request may be the retry of its removal, which the log
     /// recognizes. A read barrier first proves that it is missing. Otherwise a new leader could let the
     /// caller remove an object of another project.
     async fn has_with_owner(&self, role: Role, id: KeyId) -> Result<(), Status> {
         let owner = |view: &View| match view.directory.rows_with(id).known_key(id) {
-            Some(key) => Some(vec![key.environment.project.clone()]),
-            None => Some(view.directory.rows_with(id).known_operator(id)?.projects.clone()),
+            Some(key) => Some(vec![Scope::Environment(key.environment.clone())]),
+            None => Some(view.directory.rows_with(id).known_operator(id)?.scopes()),
         };
-        let has = |projects: &[Name]| match projects {
-            [] => self.has(role, None),
-            projects => projects.iter().try_for_each(|project| self.has(role, Some(project))),
-        };
+        let has =
+            |scopes: &[Scope]| self.operator.must_manage(role, scopes).map_err(|lack| self.refused(&lack));
         if self.operator.of_whole_cluster() {
             return self.has(role, None);
         }
-        if let Some(projects) = owner(&self.handle().catalog().view()) {
-            return has(&projects);
+        if let Some(scopes) = owner(&self.handle().catalog().view()) {
+            return has(&scopes);
         }
         self.has_somewhere(role)?;
         self.check_leader()?;
@@ -159,9 +183,18 @@ impl Caller {
         let barrier = Box::pin(self.handle().barrier(self.time_left()));
         barrier.await.map_err(|error| status::barrier(&error))?;
         match owner(&self.handle().catalog().view()) {
-            Some(projects) => has(&projects),
+            Some(scopes) => has(&scopes),
             None => Ok(()),
         }
+    }
+
+    /// A text that is not a name takes the role in all of the project. The handler then refuses it.
+    fn has_in(&self, role: Role, project: &str, environment: &str) -> Result<(), Status> {
+        let project = lookup::name("project", project)?;
+        let Ok(environment) = environment.parse() else { return self.has(role, Some(&project)) };
+        self.operator
+            .must_in(role, &EnvironmentRef { project, environment })
+            .map_err(|lack| self.refused(&lack))
     }
 
     fn has_somewhere(&self, role: Role) -> Result<(), Status> {

@@ -28,7 +28,7 @@ impl Caller {
         let problems = findings.map(|it| it.seen.clone()).collect();
         diagnoses.extend(member_checks::diagnoses(&reports, crate::now_ms()));
         // Not among the problems, because one held rollout must not stop a rolling restart.
-        diagnoses.extend(holds.into_iter().filter(|(at, _)| self.sees(&at.project)).map(|(_, hold)| hold));
+        diagnoses.extend(holds.into_iter().filter(|(at, _)| self.sees_environment(at)).map(|(_, hold)| hold));
         sort_by_severity(&mut diagnoses);
         ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),

@@ -101,7 +101,10 @@ impl Tail {
     /// Fetches the new events of every member.
     pub(crate) async fn poll(&mut self, extra: Extra) -> Polled {
         let (is_first, begins) = (self.polls == 0, self.positions.is_empty());
-        let with_counts = extra == Extra::Counts && self.polls.is_multiple_of(POLLS_PER_COUNT);
+        // Counts are sums over all environments.
+        let with_counts = extra == Extra::Counts
+            && self.caller.sees(&self.project)
+            && self.polls.is_multiple_of(POLLS_PER_COUNT);
         let with_served = extra == Extra::Served;
         self.polls += 1;
         let ask = |node| {
@@ -117,6 +120,7 @@ impl Tail {
             let Some(ActivityResponse { memory, next, skipped, events, served, .. }) = answer else {
                 continue;
             };
+            served.retain(|served| self.caller.sees_named(&self.project, &served.environment));
             all_served.insert(*node, std::mem::take(served));
             message.skipped += *skipped;
             message.events.append(events);
@@ -125,6 +129,7 @@ impl Tail {
                 self.positions.insert(*node, (*memory, *next));
             }
         }
+        message.events.retain(|event| self.caller.sees_named(&self.project, &event.environment));
         message.events.sort_by_key(|event| event.time_ms);
         if begins {
             message.events.drain(..message.events.len().saturating_sub(MAX_EVENTS));

@@ -19,7 +19,7 @@ impl Caller {
         for expired in view.directory.expired(after) {
             match expired {
                 ExpiredCredential::Key(key, _) => {
-                    page.keys.extend(self.sees(&key.environment.project).then(|| wire::sdk_key(key)));
+                    page.keys.extend(self.sees_environment(&key.environment).then(|| wire::sdk_key(key)));
                 }
                 ExpiredCredential::Operator(token) => {
                     page.operators.extend(self.sees_token(token).then(|| wire::operator(token, false)));

@@ -90,7 +90,7 @@ impl Caller {
     ) -> Result<M, Status> {
         let view = self.view()?;
         let mut keys: Vec<&SdkKey> = if request.project.is_empty() && request.environment.is_empty() {
-            view.directory.keys().filter(|key| self.sees(&key.environment.project)).collect()
+            view.directory.keys().filter(|key| self.sees_environment(&key.environment)).collect()
         } else {
             let at = lookup::environment_name(&request.project, &request.environment)?;
             view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;

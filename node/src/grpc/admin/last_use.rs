@@ -19,7 +19,7 @@ impl Caller {
             request.ids.iter().map(|id| lookup::id(id)).collect::<Result<_, _>>()?;
         let directory = &self.view()?.directory;
         ids.retain(|id| match directory.key_by_id(*id) {
-            Some(key) => self.sees(&key.environment.project),
+            Some(key) => self.sees_environment(&key.environment),
             None => {
                 let token = directory.operator_by_id(*id).or_else(|| Some(self.configured(*id)?.token()));
                 token.is_some_and(|token| self.sees_token(token))

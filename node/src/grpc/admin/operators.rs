@@ -1,10 +1,10 @@
 //! Operator tokens of the replicated state. The client generates a token, and the node keeps only its hash
 //! and prefix.
 //!
-//! A new token never exceeds its creator's projects, role or validity.
+//! A new token never exceeds its creator's scopes, role or validity.
 
-use meridian_model::credential::{Operator, parse_operator_name, parse_secret};
-use meridian_model::{KeyHash, KeyId, Mutation, Name, Refusal, Role};
+use meridian_model::credential::{Grant, Operator, parse_operator_name, parse_secret};
+use meridian_model::{KeyHash, KeyId, Mutation, Refusal, Role};
 use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
     RevokeOperatorResponse, RotateOperatorRequest, RotateOperatorResponse, WhoAmIResponse,
@@ -26,6 +26,7 @@ impl Caller {
     pub(super) async fn create_operator(
         &self,
         request: CreateOperatorRequest,
+        is_policy_only: bool,
     ) -> Result<CreateOperatorResponse, Status> {
         let change = self.change(&request.request_id)?;
         let name = parse_operator_name(&request.name)
@@ -33,25 +34,38 @@ impl Caller {
         let role = wire::parse_role(request.role).ok_or_else(|| {
             Status::invalid_argument("role is unknown to this node: use reader, publisher, admin or edge")
         })?;
-        let projects = projects(&request.projects)?;
+        let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, is_policy_only)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (hash, prefix) = self.new_secret(&request.token)?;
         let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
-        let mutation = Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms };
+        let mutation =
+            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms };
         change.commit(mutation).await?;
         // A retry after the token's revocation gets only the id.
         Ok(CreateOperatorResponse { operator: Some(self.operator_by_id(hash.id())) })
     }
 
     pub(super) fn list_operators(&self) -> Result<ListOperatorsResponse, Status> {
+        let operators = self.each_operator(|token, configured| {
+            self.sees_token(token).then(|| wire::operator(token, configured))
+        })?;
+        Ok(ListOperatorsResponse { operators })
+    }
+
+    /// Describes the configured tokens, and then the others by name.
+    pub(super) fn each_operator<T>(
+        &self,
+        describe: impl Fn(&Operator, bool) -> Option<T>,
+    ) -> Result<Vec<T>, Status> {
         let view = self.view()?;
-        let mut of_table: Vec<_> =
-            view.directory.operators().filter(|token| self.sees_token(token)).collect();
-        of_table.sort_by(|a, b| (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash)));
-        let configured = self.shared.access.auth.configured().iter().map(auth::Operator::token);
+        let mut of_table =
+            Vec::from_iter(view.directory.operators().filter_map(|it| Some((it, describe(it, false)?))));
+        of_table.sort_by(|(a, _), (b, _)| {
+            (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash))
+        });
         let configured =
-            configured.filter(|token| self.sees_token(token)).map(|token| wire::operator(token, true));
-        let of_table = of_table.into_iter().map(|operator| wire::operator(operator, false));
-        Ok(ListOperatorsResponse { operators: configured.chain(of_table).collect() })
+            self.shared.access.auth.configured().iter().filter_map(|it| describe(it.token(), true));
+        Ok(configured.chain(of_table.into_iter().map(|(_, described)| described)).collect())
     }
 
     pub(super) async fn revoke_operator(
@@ -111,9 +125,10 @@ impl Caller {
 
     /// Whether the token is the caller's own, or one that the caller manages.
     pub(super) fn sees_token(&self, token: &Operator) -> bool {
-        let manages = match token.projects.as_slice() {
-            [] => self.operator.may(Role::Admin, None),
-            projects => projects.iter().all(|project| self.operator.may(Role::Admin, Some(project))),
+        let own = self.operator.token();
+        let manages = match token.scopes().as_slice() {
+            [] => own.may(Role::Admin, None),
+            scopes => scopes.iter().all(|scope| own.may_in_scope(Role::Admin, scope)),
         };
         manages || token.hash == *self.operator.hash()
     }
@@ -130,13 +145,4 @@ impl Caller {
             .known_operator(id)
             .map_or_else(gone, |operator| wire::operator(operator, false))
     }
-}
-
-/// Parses, sorts and deduplicates project names.
-fn projects(given: &[String]) -> Result<Vec<Name>, Status> {
-    let mut projects =
-        given.iter().map(|project| lookup::name("project", project)).collect::<Result<Vec<_>, _>>()?;
-    projects.sort();
-    projects.dedup();
-    Ok(projects)
 }

@@ -7,9 +7,10 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
-    HistoryRequest, IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest,
-    PassCheckRequest, PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
+    self, AmendRequest, DeleteRequest, DescribeOperatorsRequest, DescribeRolloutsRequest,
+    FinishUpgradeRequest, ForcePlacementRequest, HistoryRequest, IssueKeyRequest, IssueTokenRequest,
+    ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, PurgeRequest,
+    SetPolicyRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -19,12 +20,24 @@ pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList", "ChangeObjects"
 
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Permission<'a> {
+pub enum Permission<'a> {
     /// In the token's own scope. The handler filters its response by that scope.
     Somewhere(Role),
+    /// In this project, or in some of its environments. The handler filters its response by the token's scope.
+    Within(Role, &'a str),
+    /// In this environment of this project.
+    Environment(Role, &'a str, &'a str),
+    /// A publisher of the environment who is not policy-only. Writes carry such options in many forms, so
+    /// `Writes::submit` checks theirs.
+    Override {
+        command: &'static str,
+        project: &'a str,
+        environment: &'a str,
+    },
+    /// In all of this project.
     Project(Role, &'a str),
-    /// In each of these projects, or in the whole cluster if the list is empty.
-    Projects(Role, &'a [String]),
+    /// In each of these projects and environments, or in the whole cluster if the list is empty.
+    Scopes(Role, &'a [String]),
     /// In the scope of the valid or expired key or token with this id.
     OfCredential(Role, &'a str),
     /// In the scope of the token with this id. A reader's role suffices for the caller's own token.
@@ -32,23 +45,35 @@ pub(crate) enum Permission<'a> {
     Cluster(Role),
 }
 
-use Permission::{Cluster, OfCredential, OfOperator, Project, Projects, Somewhere};
+use Permission::{
+    Cluster, Environment, OfCredential, OfOperator, Override, Project, Scopes, Somewhere, Within,
+};
 
 impl Permission<'_> {
     /// Checks the role alone, because the scope depends on the request.
     fn check_role(self, operator: &auth::Operator) -> Result<(), PermissionError> {
         match self {
             Cluster(role) => operator.must_somewhere(role).or_else(|_| operator.must(role, None)),
-            Somewhere(role) | Project(role, _) | Projects(role, _) | OfCredential(role, _) => {
-                operator.must_somewhere(role)
-            }
+            Somewhere(role)
+            | Within(role, _)
+            | Environment(role, ..)
+            | Project(role, _)
+            | Scopes(role, _)
+            | OfCredential(role, _) => operator.must_somewhere(role),
+            Override { .. } => operator.must_somewhere(Publisher),
             OfOperator(..) => operator.must_somewhere(Reader),
         }
     }
 
     /// The one project that the request is about, if it is about one.
     pub(super) fn project(&self) -> Option<Name> {
-        let Self::Project(_, project) = self else { return None };
+        let (Within(_, project)
+        | Environment(_, project, _)
+        | Override { project, .. }
+        | Project(_, project)) = self
+        else {
+            return None;
+        };
         project.parse().ok()
     }
 }
@@ -66,6 +91,15 @@ macro_rules! table {
                 $permission
             }
         })*
+
+        /// Passes the permission of an encoded request to `read`, for the reference page. `None` if the table has no
+        /// message of this name.
+        pub fn of_encoded<T>(name: &str, bytes: &[u8], read: impl FnOnce(Permission<'_>) -> T) -> Option<T> {
+            $(if stringify!($request) == name {
+                return Some(read(<$request as prost::Message>::decode(bytes).ok()?.permission()));
+            })*
+            None
+        }
 
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
@@ -90,17 +124,22 @@ table! {
     PurgeRequest => |request| as_for_creating(&request.project, &request.environment);
     ListDeletedRequest => |_| Somewhere(Reader);
 
-    CreateKeyRequest => |request| Project(Admin, &request.project);
-    CreateBoundKeyRequest => |request| Project(Admin, request.key.as_ref().map_or("", |key| &key.project));
-    IssueKeyRequest => |request| Project(Admin, request.base.as_ref().map_or("", |key| &key.project));
+    CreateKeyRequest => |request| Environment(Admin, &request.project, &request.environment);
+    CreateBoundKeyRequest => |request| request.key.as_ref().map_or(Project(Admin, ""), AdminRequest::permission);
+    IssueKeyRequest => |request| request.base.as_ref().map_or(Project(Admin, ""), AdminRequest::permission);
     ListKeyKindsRequest => |request| request.base.as_ref().map_or(Somewhere(Reader), AdminRequest::permission);
-    GetPayloadRequest => |request| Project(Reader, &request.project);
+    GetPayloadRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListKeysRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     RevokeKeyRequest => |request| OfCredential(Admin, &request.id);
     RotateKeyRequest => |request| OfCredential(Admin, &request.id);
 
     WhoAmIRequest => |_| Somewhere(Reader);
-    CreateOperatorRequest => |request| Projects(Admin, &request.projects);
+    CreateOperatorRequest => |request| Scopes(Admin, &request.projects);
+    IssueTokenRequest => |request| request.base.as_ref().map_or(Scopes(Admin, &[]), AdminRequest::permission);
+    DescribeOperatorsRequest => |request| match &request.selection {
+        Some(admin_v2::describe_operators_request::Selection::Project(project)) => Project(Admin, project),
+        Some(_) | None => Somewhere(Reader),
+    };
     ListOperatorsRequest => |_| Somewhere(Reader);
     GetLastUseRequest => |_| Somewhere(Reader);
     ListExpiredRequest => |_| Somewhere(Reader);
@@ -117,39 +156,43 @@ table! {
     ListLimitsRequest => |_| Somewhere(Reader);
 
     // A dry run changes no state, and reviewers need it.
-    PublishRequest => |request| Project(if request.validate_only { Reader } else { Publisher }, &request.project);
+    PublishRequest => |request| Environment(if request.validate_only { Reader } else { Publisher }, &request.project, &request.environment);
     WriteRequest => |request| {
         let is_dry_run = request.options.as_ref().is_some_and(|options| options.mode() != admin_v2::Mode::Unspecified);
-        Project(if is_dry_run { Reader } else { Publisher }, &request.project)
+        Environment(if is_dry_run { Reader } else { Publisher }, &request.project, &request.environment)
     };
-    HistoryRequest => |request| Project(Reader, &request.project);
+    HistoryRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
-    AmendRequest => |request| {
-        let sets_mode = matches!(request.amendment, Some(admin_v2::amend_request::Amendment::SetPinMode(_)));
-        Project(if sets_mode { Admin } else { Publisher }, &request.project)
+    AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {
+        Some(admin_v2::amend_request::Amendment::SetPinMode(_)) => Environment(Admin, project, environment),
+        Some(admin_v2::amend_request::Amendment::RemovePins(_)) => Override { command: "`pin remove`", project, environment },
+        Some(_) | None => Environment(Publisher, project, environment),
     };
     FinishUpgradeRequest => |_| Cluster(Admin);
-    RollbackRequest => |request| Project(Publisher, &request.project);
-    ListReleasesRequest => |request| Project(Reader, &request.project);
-    GetReleaseRequest => |request| Project(Reader, &request.project);
+    RollbackRequest => |request| Environment(Publisher, &request.project, &request.environment);
+    ListReleasesRequest => |request| Environment(Reader, &request.project, &request.environment);
+    GetReleaseRequest => |request| Environment(Reader, &request.project, &request.environment);
 
     SetRolloutPolicyRequest => |request| if request.validate_only { Somewhere(Reader) } else { Cluster(Admin) };
-    UseRolloutPolicyRequest => |request| Project(Admin, &request.project);
+    UseRolloutPolicyRequest => |request| Environment(Admin, &request.project, &request.environment);
     ListRolloutsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     SetPolicyRequest => |request| request.base.as_ref().map_or(Cluster(Admin), AdminRequest::permission);
     DescribeRolloutsRequest => |request| request.base.as_ref().map_or(Somewhere(Reader), AdminRequest::permission);
-    PassCheckRequest => |request| Project(Publisher, &request.project);
-    ChangeRolloutRequest => |request| Project(Publisher, &request.project);
+    PassCheckRequest => |request| Environment(Publisher, &request.project, &request.environment);
+    ChangeRolloutRequest => |request @ ChangeRolloutRequest { project, environment, .. }| match request.action() {
+        change_rollout_request::Action::Advance => Override { command: "`rollout advance`", project, environment },
+        _ => Environment(Publisher, project, environment),
+    };
 
-    ListObjectsRequest => |request| Project(Reader, &request.project);
-    GetObjectsRequest => |request| Project(Reader, &request.project);
-    ListReferencesRequest => |request| Project(Reader, &request.project);
-    ChangeObjectsRequest => |request| Project(if request.validate_only { Reader } else { Publisher }, &request.project);
+    ListObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    GetObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    ListReferencesRequest => |request| Environment(Reader, &request.project, &request.environment);
+    ChangeObjectsRequest => |request| Environment(if request.validate_only { Reader } else { Publisher }, &request.project, &request.environment);
 
-    ChangeIdListRequest => |request| Project(Publisher, &request.project);
-    DeleteIdListRequest => |request| Project(Publisher, &request.project);
-    ListIdListsRequest => |request| Project(Reader, &request.project);
-    GetIdListRequest => |request| Project(Reader, &request.project);
+    ChangeIdListRequest => |request| Environment(Publisher, &request.project, &request.environment);
+    DeleteIdListRequest => |request| Environment(Publisher, &request.project, &request.environment);
+    ListIdListsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    GetIdListRequest => |request| Environment(Reader, &request.project, &request.environment);
 
     // Knowing the request id is proof enough, because only its sender has it.
     GetOutcomeRequest => |request| Somewhere(if request.settle { Publisher } else { Reader });
@@ -164,7 +207,7 @@ table! {
     ForcePlacementRequest => |_| Cluster(Admin);
     ListEventsRequest => |_| Cluster(Admin);
     HoldDrillRequest => |_| Cluster(Admin);
-    TailEventsRequest => |request| Project(Reader, &request.project);
+    TailEventsRequest => |request| Within(Reader, &request.project);
 
     ListAuditRequest => |request| in_project_or_somewhere(Reader, &request.project, "");
     VerifyAuditRequest => |_| Cluster(Admin);
@@ -176,9 +219,10 @@ fn as_for_creating<'a>(project: &'a str, environment: &str) -> Permission<'a> {
     if environment.is_empty() && !project.is_empty() { Cluster(Admin) } else { Project(Admin, project) }
 }
 
-fn in_project_or_somewhere<'a>(role: Role, project: &'a str, environment: &str) -> Permission<'a> {
-    match project.is_empty() && environment.is_empty() {
-        true => Somewhere(role),
-        false => Project(role, project),
+fn in_project_or_somewhere<'a>(role: Role, project: &'a str, environment: &'a str) -> Permission<'a> {
+    match (project, environment) {
+        ("", "") => Somewhere(role),
+        (project, "") => Within(role, project),
+        (project, environment) => Environment(role, project, environment),
     }
 }

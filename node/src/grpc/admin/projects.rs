@@ -48,14 +48,21 @@ impl Caller {
     }
 
     pub(super) fn list_projects(&self) -> Result<ListProjectsResponse, Status> {
-        Ok(ListProjectsResponse { projects: projects(&self.view()?.directory, |name| self.sees(name)) })
+        let directory = &self.view()?.directory;
+        let projects = projects(directory, |name| self.sees_within(name), |at| self.sees_environment(at));
+        Ok(ListProjectsResponse { projects })
     }
 }
 
 /// Lists the visible projects with their environments, sorted by name.
-fn projects(directory: &Directory, seen: impl Fn(&Name) -> bool) -> Vec<Project> {
+fn projects(
+    directory: &Directory,
+    seen: impl Fn(&Name) -> bool,
+    seen_in: impl Fn(&EnvironmentRef) -> bool,
+) -> Vec<Project> {
     // Both are in the order of the project's name.
-    let mut environments = directory.environments().filter(|(at, _)| seen(&at.project)).peekable();
+    let mut environments =
+        directory.environments().filter(|(at, _)| seen(&at.project) && seen_in(at)).peekable();
     directory
         .projects()
         .filter(|(name, _)| seen(name))
@@ -98,7 +105,7 @@ mod tests {
             shop.environment(project, environment);
         }
         shop.publish("shop", "test", "{}");
-        let listed: Vec<_> = projects(&shop.directory(), |name| name.as_str() != "wiki")
+        let listed: Vec<_> = projects(&shop.directory(), |name| name.as_str() != "wiki", |_| true)
             .into_iter()
             .map(|project| {
                 let environments = project.environments.iter().map(|e| (e.name.clone(), e.version, e.format));

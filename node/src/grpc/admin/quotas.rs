@@ -33,7 +33,7 @@ impl Caller {
         let limits = view.directory.quotas().filter(|(target, _)| match target {
             QuotaTarget::Project(name) => self.sees(name),
             QuotaTarget::Key(id) => {
-                view.directory.key_by_id(*id).is_some_and(|key| self.sees(&key.environment.project))
+                view.directory.key_by_id(*id).is_some_and(|key| self.sees_environment(&key.environment))
             }
         });
         let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();

@@ -12,6 +12,7 @@ mod deletions;
 mod environments;
 mod history;
 mod in_use;
+mod tokens;
 mod wire;
 mod write;
 
@@ -41,6 +42,8 @@ calls! {
     pass_check(PassCheckRequest) -> PassCheckResponse;
     issue_key(IssueKeyRequest) -> IssueKeyResponse;
     list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
+    issue_token(IssueTokenRequest) -> IssueTokenResponse;
+    describe_operators(DescribeOperatorsRequest) -> DescribeOperatorsResponse;
     delete(DeleteRequest) -> DeleteResponse;
     undelete(UndeleteRequest) -> UndeleteResponse;
     purge(PurgeRequest) -> PurgeResponse;

@@ -185,6 +185,9 @@ impl Caller {
     }
 
     fn way_past_pins(&self, at: &EnvironmentRef, pins: &[Met]) -> String {
+        if self.operator.is_policy_only() {
+            return "keep that change, because a policy-only token cannot undo it".to_owned();
+        }
         if pins.iter().any(|met| met.pin.cause == Cause::TakenBack) {
             return "correct the document, or use --again".to_owned();
         }

@@ -26,7 +26,9 @@ impl From<WriteError> for Status {
             WriteError::Conflict(conflict) => self::conflict(conflict, text),
             WriteError::Refused(refused) => refusal(&refused),
             WriteError::RolloutRunning(_) => because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text),
-            WriteError::LaxPolicy { .. } | WriteError::Revoked => Self::permission_denied(text),
+            WriteError::LaxPolicy { .. } | WriteError::NotAllowed(_) | WriteError::Revoked => {
+                Self::permission_denied(text)
+            }
             WriteError::Busy(_) => busy(text),
             WriteError::ReleaseGone => Self::unavailable(text),
             WriteError::Interrupted => Self::internal(text),

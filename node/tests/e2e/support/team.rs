@@ -55,6 +55,12 @@ impl Team {
         team
     }
 
+    /// A further operator, from the arguments of `operator create`.
+    pub(crate) fn operator(&self, arguments: &str) -> Operator {
+        let token = self.admin.run(&format!("operator create {arguments}")).ok().trim().to_owned();
+        Operator { token, environment: self.admin.environment.clone(), ..self.admin }
+    }
+
     pub(crate) fn document(price: u64, title: u64) -> Value {
         json!({"banner": {"enabled": false}, "cart": {"enabled": true}, "shop": {"price": price, "title": title}})
     }

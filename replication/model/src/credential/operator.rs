@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use super::{Narrowing, Scope};
 use crate::bounds;
-use crate::ids::{KeyHash, KeyId, Name, beginning_of};
+use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, beginning_of};
+use crate::row::RowKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
@@ -54,6 +56,7 @@ pub struct Operator {
     pub role: Role,
     /// Sorted. Empty for all projects and the cluster.
     pub projects: Vec<Name>,
+    pub narrowing: Narrowing,
     pub created_at_ms: u64,
     /// The first tick at or after this time removes the operator.
     pub expires_at_ms: Option<u64>,
@@ -67,12 +70,43 @@ impl Operator {
         self.first_token.unwrap_or(self.hash.id()).to_string()
     }
 
-    /// Whether the operator has `role` in `project`. `None` means the cluster, which requires an operator
+    /// Whether the operator has `role` in all of `project`. `None` means the cluster, which requires an operator
     /// without a project list.
     pub fn may(&self, role: Role, project: Option<&Name>) -> bool {
-        let in_scope =
-            self.projects.is_empty() || project.is_some_and(|project| self.projects.contains(project));
-        self.role.includes(role) && in_scope
+        match project {
+            Some(project) => self.may_within(role, project) && !self.narrowing.splits(project),
+            None => self.role.includes(role) && self.projects.is_empty(),
+        }
+    }
+
+    /// Whether the operator has `role` in `project`, or in some of its environments.
+    pub fn may_within(&self, role: Role, project: &Name) -> bool {
+        self.role.includes(role) && (self.projects.is_empty() || self.projects.contains(project))
+    }
+
+    pub fn may_in(&self, role: Role, at: &EnvironmentRef) -> bool {
+        self.may(role, Some(&at.project))
+            || self.role.includes(role) && self.narrowing.environments.contains(at)
+    }
+
+    pub fn may_in_scope(&self, role: Role, scope: &Scope) -> bool {
+        match scope {
+            Scope::Project(project) => self.may(role, Some(project)),
+            Scope::Environment(at) => self.may_in(role, at),
+        }
+    }
+
+    /// Empty for the whole cluster.
+    pub fn scopes(&self) -> Vec<Scope> {
+        self.narrowing.scopes(&self.projects)
+    }
+
+    pub(crate) fn row_key(&self) -> RowKey {
+        if self.narrowing.is_empty() {
+            RowKey::Operator(self.hash)
+        } else {
+            RowKey::NarrowOperator(self.hash)
+        }
     }
 }
 
@@ -107,6 +141,7 @@ mod tests {
             prefix: String::new(),
             role,
             projects: projects.iter().map(|name| (*name).clone()).collect(),
+            narrowing: Narrowing::default(),
             created_at_ms: 0,
             expires_at_ms: None,
             first_token: None,

@@ -7,7 +7,7 @@ use super::expiry::Credential;
 use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Amendment, Command, Mutation};
-use crate::credential::{KeyKind, Operator, Role, SdkKey, Targets};
+use crate::credential::{KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
@@ -138,13 +138,10 @@ impl State {
                 self.about_key(action::ROTATE_KEY, *id, &joined([&detail, &validity(*valid_for_ms)]))
             }
             Mutation::RevokeKey { id } => self.about_key(action::REVOKE_KEY, *id, ""),
-            Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
-                let who = operator_detail(*role, prefix, name, projects);
-                plain(
-                    action::CREATE_OPERATOR,
-                    hash.id().to_string(),
-                    joined([&validity(*valid_for_ms), &who]),
-                )
+            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
+                let who = operator_detail(*role, prefix, name, projects, narrowing);
+                let detail = joined([&validity(*valid_for_ms), &who]);
+                self.about_token(action::CREATE_OPERATOR, hash.id(), projects, detail)
             }
             Mutation::RotateOperator { id, hash, overlap_ms, valid_for_ms, .. } => {
                 let detail = format!("replaced by token {} after {overlap_ms} ms", hash.id());
@@ -306,12 +303,21 @@ impl State {
 
     fn about_operator(&self, action: &str, id: KeyId, detail: &str) -> Record {
         match self.directory.rows_with(id).known_operator(id) {
-            Some(Operator { name, role, prefix, projects, .. }) => {
-                let who = operator_detail(*role, prefix, name, projects);
-                plain(action, id.to_string(), joined([detail, &who]))
+            Some(Operator { name, role, prefix, projects, narrowing, .. }) => {
+                let who = operator_detail(*role, prefix, name, projects, narrowing);
+                self.about_token(action, id, projects, joined([detail, &who]))
             }
             None => plain(action, id.to_string(), detail),
         }
+    }
+
+    /// From state version 4 on, the record of a token for one project is that project's, so that its admins see it.
+    fn about_token(&self, action: &str, id: KeyId, projects: &[Name], detail: String) -> Record {
+        let project = match projects {
+            [only] if self.directory.state_version() >= 4 => only.to_string(),
+            _ => String::new(),
+        };
+        Record { project, ..plain(action, id.to_string(), detail) }
     }
 }
 
@@ -342,16 +348,17 @@ fn key_detail(
     joined([&format!("{prefix}… of {environment}"), kind, validity, &bound, label])
 }
 
-fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> String {
+fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narrowing: &Narrowing) -> String {
     const NAME_BYTES: usize = 64;
     let scope = match projects.len() {
         0 => "everywhere".to_owned(),
         1 => "in 1 project".to_owned(),
         count => format!("in {count} projects"),
     };
-    let projects: Vec<&str> = projects.iter().map(Name::as_str).collect();
+    let scopes = Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string));
+    let policy_only = if narrowing.is_policy_only { "policy-only" } else { "" };
     let name = audit::truncate(name.to_owned(), NAME_BYTES);
-    joined([&format!("{role} {scope}"), &format!("{name} ({prefix}…)"), &projects.join(", ")])
+    joined([&format!("{role} {scope}"), policy_only, &format!("{name} ({prefix}…)"), &scopes.join(", ")])
 }
 
 fn policy_detail(policy: &Policy) -> String {

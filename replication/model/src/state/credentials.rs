@@ -10,7 +10,6 @@ use crate::credential::{ExpiredCredential, Operator, SdkKey};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
-use crate::row::RowKey;
 
 /// The new credential of a rotation.
 pub(super) struct Successor {
@@ -121,6 +120,9 @@ impl State {
         within(operator.projects.len(), bounds::MAX_PROJECTS_PER_OPERATOR + 1, "projects of one operator")?;
         for project in &operator.projects {
             self.directory.find_project(project)?;
+        }
+        for at in &operator.narrowing.environments {
+            self.directory.find_environment(at)?;
         }
         self.refuse_taken(&operator.hash)?;
         within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
@@ -235,7 +237,7 @@ impl State {
         let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));
-        self.edit_row(RowKey::Operator(hash), changes, |directory| {
+        self.edit_row(operator.row_key(), changes, |directory| {
             directory.operators.insert_mut(hash, Arc::new(operator));
         });
     }
@@ -243,6 +245,6 @@ impl State {
     /// The caller must also call [`State::touch_readable`].
     pub(super) fn drop_operator(&mut self, operator: &Operator, changes: &mut Changes) {
         self.expiring.remove(operator.expires_at_ms, Credential::Operator(operator.hash));
-        self.remove_row(RowKey::Operator(operator.hash), changes);
+        self.remove_row(operator.row_key(), changes);
     }
 }

@@ -143,7 +143,7 @@ impl Directory {
             let tokens = operators.values().filter(|token| is_only_project(&token.projects));
             rows.extend(projects.get(project).map(|_| RowKey::Project(project.clone())));
             rows.extend(quota(QuotaTarget::Project(project.clone())));
-            rows.extend(tokens.map(|token| RowKey::Operator(token.hash)));
+            rows.extend(tokens.map(|token| token.row_key()));
             return rows;
         };
         rows.extend(environments.get(at).map(|_| RowKey::Environment(at.clone())));

@@ -210,6 +210,16 @@ impl Directory {
         self.keys.range(id.hashes()).next().map(|(_, key)| key.as_ref())
     }
 
+    /// The tokens of one of the two kinds of row, by hash.
+    pub(crate) fn operators_of_kind(&self, is_narrow: bool) -> impl Iterator<Item = &Operator> {
+        self.operators().filter(move |token| token.narrowing.is_empty() != is_narrow)
+    }
+
+    /// A revoked token can come back as the other kind, and the removal of its old row must not remove it.
+    pub(crate) fn operator_in_row(&self, key: &crate::row::RowKey, hash: &KeyHash) -> Option<&Operator> {
+        self.operator(hash).filter(|token| token.row_key() == *key)
+    }
+
     /// All operators stored in the cluster, by hash.
     pub fn operators(&self) -> impl Iterator<Item = &Operator> {
         self.operators.values().map(Arc::as_ref)

@@ -6,7 +6,7 @@
 use std::slice::from_ref;
 
 use super::Directory;
-use crate::credential::SdkKey;
+use crate::credential::{Operator, SdkKey};
 use crate::ids::{EnvironmentRef, Name};
 use crate::quota::QuotaTarget;
 use crate::row::RowKey;
@@ -19,7 +19,7 @@ impl Directory {
             projects,
             environments,
             keys,
-            operators,
+            operators: _,
             quotas,
             id_lists: _,
             id_list_chunks: _,
@@ -47,10 +47,11 @@ impl Directory {
         projects
             .chain(environments.keys().cloned().map(RowKey::Environment))
             .chain(keys.unbound().map(SdkKey::row_key))
-            .chain(operators.keys().copied().map(RowKey::Operator))
+            .chain(self.operators_of_kind(false).map(Operator::row_key))
             .chain(quotas.keys().cloned().map(RowKey::Quota))
             .chain(self.id_list_keys())
             .chain(keys.bound().map(SdkKey::row_key))
+            .chain(self.operators_of_kind(true).map(Operator::row_key))
     }
 
     /// Encodes a row. `None` if it does not exist or is not part of the subset.
@@ -79,7 +80,9 @@ impl Directory {
             RowKey::IdList(at) | RowKey::IdListChunk(at, _) => from_ref(&at.environment.project),
             RowKey::Key(hash) | RowKey::BoundKey(hash) => of_key(self.keys.in_row(key, hash)),
             RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
-            RowKey::Operator(hash) => self.operator(hash).map_or(&[][..], |operator| &operator.projects),
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                self.operator_in_row(key, hash).map_or(&[][..], |operator| &operator.projects)
+            }
             RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
@@ -110,7 +113,7 @@ impl Directory {
             RowKey::Key(hash) | RowKey::BoundKey(hash) => {
                 self.key(hash).map(|key| key.environment.clone()).into_iter().collect()
             }
-            RowKey::Operator(hash) => {
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
                 let Some(operator) = self.operator(hash) else { return Vec::new() };
                 let readable = |at: &&EnvironmentRef| {
                     operator.projects.is_empty() || operator.projects.contains(&at.project)

@@ -83,7 +83,7 @@ fn valid_until(directory: &Directory, key: &RowKey) -> Option<(u64, Credential)>
         RowKey::Key(hash) | RowKey::BoundKey(hash) => {
             Some((directory.key(&hash)?.expires_at_ms?, Credential::Key(hash)))
         }
-        RowKey::Operator(hash) => {
+        RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
             Some((directory.operator(&hash)?.expires_at_ms?, Credential::Operator(hash)))
         }
         _ => None,

@@ -8,6 +8,7 @@ use meridian_proto::raft as pb;
 use prost::Message as _;
 
 use super::facts::{changed_from_proto, changed_to_proto, optional_array, optional_bytes, origin};
+use super::grants::{narrowing_from_proto, narrowing_to_proto};
 use super::outcomes::{outcome_from_proto, outcome_to_proto};
 use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
@@ -174,6 +175,7 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
         prefix: operator.prefix.clone(),
         role: role_to_proto(operator.role).into(),
         projects: operator.projects.iter().map(Name::to_string).collect(),
+        narrowing: narrowing_to_proto(&operator.narrowing),
         created_at_ms: operator.created_at_ms,
         expires_at_ms: operator.expires_at_ms,
         first_token: optional_bytes(operator.first_token.map(|id| id.0)),
@@ -187,6 +189,7 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         hash,
         role: role_from_proto(row.role())?,
         projects: names(&row.projects)?,
+        narrowing: narrowing_from_proto(row.narrowing, &row.projects)?,
         first_token: optional_array(&row.first_token, "first_token")?.map(KeyId),
         name: row.name,
         prefix: row.prefix,

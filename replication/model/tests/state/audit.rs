@@ -146,7 +146,15 @@ fn audit_detail_keeps_facts_despite_long_texts() {
     );
     let (role, projects) = (Role::Admin, names(&["shop"]));
     check(
-        Mutation::CreateOperator { hash: hash(3), prefix: prefix(), name, role, projects, valid_for_ms },
+        Mutation::CreateOperator {
+            hash: hash(3),
+            prefix: prefix(),
+            name,
+            role,
+            projects,
+            narrowing: Default::default(),
+            valid_for_ms,
+        },
         &["admin in 1 project", "visible-…", "valid for 8 ms", "; shop"],
     );
     check(

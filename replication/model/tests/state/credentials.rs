@@ -151,6 +151,7 @@ fn mass_expiry_spreads_over_ticks() {
             name: "ci".into(),
             role: Role::Reader,
             projects: Vec::new(),
+            narrowing: Default::default(),
             valid_for_ms: Some(10),
         });
     }
@@ -223,4 +224,40 @@ fn expired_credential_is_gone_after_revocation_reuse_or_a_week() {
         let gone = Outcome::Refused(Refusal::NotExpired(id(n).to_string()));
         assert_eq!(cluster.apply(reinstate(n, Some(DAY_MS))).outcome, gone);
     }
+}
+
+#[test]
+fn narrow_token_keeps_its_row_kind_through_rotation_and_expiry() {
+    use meridian_model::credential::Grant;
+    use meridian_model::row::RowKey;
+    let mut cluster = Cluster::with_shop();
+    cluster.done(Mutation::RaiseStateVersion { version: 4 });
+    cluster.tick(0);
+    let Grant { role, projects, narrowing } =
+        Grant::parse(Role::Publisher, &[shop().to_string()], true).unwrap();
+    let create = Mutation::CreateOperator {
+        hash: hash(1),
+        prefix: String::new(),
+        name: "ci".to_owned(),
+        role,
+        projects,
+        narrowing: narrowing.clone(),
+        valid_for_ms: None,
+    };
+    assert_eq!(create.state_version(), 4);
+    cluster.done(create);
+    cluster.done(rotate_operator(1, 2, 0, Some(2_000)));
+    cluster.tick_through(1_000, 5_000);
+    assert!(cluster.state.directory().operator(&hash(2)).is_none());
+    cluster.done(Mutation::Reinstate { id: id(2), valid_for_ms: Some(DAY_MS) });
+    cluster.tick_through(6_000, 1_000);
+
+    let mut directory = cluster.state.directory().clone();
+    assert_eq!(directory.operator(&hash(2)).unwrap().narrowing, narrowing);
+    assert_eq!(directory.edge_keys().last(), Some(RowKey::NarrowOperator(hash(2))));
+    // An older edge would read this row as a token for the whole project.
+    let ordinary = RowKey::Operator(hash(2));
+    assert_eq!(directory.edge_row(&ordinary), None);
+    directory.remove_row(&ordinary);
+    assert!(directory.operator(&hash(2)).is_some());
 }

@@ -46,9 +46,11 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         | RowKey::Pinning(at)
         | RowKey::Queued(at, _) => Some(at.into()),
         RowKey::IdList(list) | RowKey::IdListChunk(list, _) => Some(Owner::from(&list.environment)),
-        RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::Operator(hash) | RowKey::Expired(hash) => {
-            of_credential(hash.id())
-        }
+        RowKey::Key(hash)
+        | RowKey::BoundKey(hash)
+        | RowKey::Operator(hash)
+        | RowKey::NarrowOperator(hash)
+        | RowKey::Expired(hash) => of_credential(hash.id()),
         RowKey::Quota(QuotaTarget::Key(id)) => of_credential(*id),
         RowKey::Clock
         | RowKey::Request(_)

@@ -21,6 +21,7 @@ use meridian_client::proto::admin::Quota;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::token::Token;
 use crate::commands::id_lists::difference::ListName;
 use crate::commands::rollout::settings::{Definition, Settings};
 use crate::error::CommandError;
@@ -47,6 +48,9 @@ pub(super) struct LeftOut {
     /// The projects that are not the token's.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) skipped_projects: BTreeSet<String>,
+    /// The other environments in the token's projects, and the quotas of those projects.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) skipped_in_projects: BTreeSet<String>,
 }
 
 /// The contents of a directory, sorted by name and never empty.
@@ -85,7 +89,7 @@ struct Project {
 }
 
 pub(super) const POLICY_FILE: &str = "rollouts.toml";
-const PROJECT_FILE: &str = "project.toml";
+pub(super) const PROJECT_FILE: &str = "project.toml";
 
 const POLICY_HINT: &str = r#"write [default], and below it stages = ["canary", "eu-west"] and bake = "10m""#;
 const PROJECT_HINT: &str =
@@ -149,6 +153,21 @@ impl TopLevel {
 }
 
 impl Directory {
+    /// Drops the environments that are not the token's. Fails if all are, because a pipeline with the wrong token must
+    /// not be green.
+    pub(super) fn keep_environments_of(&mut self, token: &Token) -> Result<(), CommandError> {
+        let Self { configs, lists, limits, choices, left_out, .. } = self;
+        let skipped = &mut left_out.skipped_in_projects;
+        configs.retain(|file| token.keeps(file.environment.to_string(), skipped));
+        lists.retain(|file| token.keeps(file.environment(), skipped));
+        choices.retain(|(at, _)| token.keeps(at.to_string(), skipped));
+        limits.retain(|(project, _)| token.keeps(format!("{project}/{PROJECT_FILE}"), skipped));
+        if !skipped.is_empty() && configs.len() + lists.len() + limits.len() + choices.len() == 0 {
+            return Err(token.is_for_none_of(skipped));
+        }
+        Ok(())
+    }
+
     /// Each `project/environment` that has a document or a list.
     pub(super) fn environments(&self) -> BTreeSet<String> {
         let configs = self.configs.iter().map(|file| file.environment.to_string());
@@ -200,6 +219,7 @@ impl LeftOut {
         ignored
             .into_iter()
             .chain(line(&self.skipped_projects, "skipped", "the token is for other projects"))
+            .chain(line(&self.skipped_in_projects, "skipped", "the token is only for some environments"))
             .collect()
     }
 }

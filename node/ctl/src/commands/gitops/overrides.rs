@@ -46,6 +46,16 @@ impl Overrides {
         self.over.extend(over);
     }
 
+    /// The first flag that overrides something.
+    pub(super) fn flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--accept", !self.accepted.is_empty()),
+            ("--again", self.again),
+            ("--over", !self.over.is_empty()),
+        ];
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
     pub(super) fn has(&self, accept: Accept) -> bool {
         self.accepted.iter().any(|name| name == accept.as_str())
     }

@@ -178,7 +178,7 @@ impl Plan {
         names.filter(|name| !state.environments.contains_key(name)).collect()
     }
 
-    /// Drops the projects that are not the token's, so that each team's pipeline can apply its part of one plan.
+    /// Drops the projects and environments that are not the token's, so that each team's pipeline can apply its part of one plan.
     pub(super) fn keep_projects_of(&mut self, token: &Token) -> Result<(), CommandError> {
         let mut named = self.changed_projects();
         named.extend(self.projects.iter().cloned());
@@ -191,6 +191,15 @@ impl Plan {
         self.agreements.retain(|it| !others.contains(&it.project));
         self.without_file.retain(|it| !others.contains(&it.project));
         self.left_out.skipped_projects.extend(others);
+        let skipped = &mut self.left_out.skipped_in_projects;
+        let mut keeps = |project: &str, name: &str| token.keeps(format!("{project}/{name}"), skipped);
+        self.changes.retain(|it| keeps(&it.project, &it.environment));
+        self.lists.retain(|it| keeps(&it.name().project, &it.name().environment));
+        self.limits.retain(|it| keeps(&it.project, super::directory::PROJECT_FILE));
+        self.rollouts.policy_choices.retain(|it| keeps(&it.project, &it.environment));
+        self.on_its_way.retain(|it| keeps(&it.project, &it.environment));
+        self.agreements.retain(|it| keeps(&it.project, &it.environment));
+        self.without_file.retain(|it| keeps(&it.project, &it.environment));
         Ok(())
     }
 

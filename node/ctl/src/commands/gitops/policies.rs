@@ -41,7 +41,7 @@ pub(super) struct ChangedPolicy {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ChangedChoice {
     pub(super) project: String,
-    environment: String,
+    pub(super) environment: String,
     now: String,
     directory: String,
 }

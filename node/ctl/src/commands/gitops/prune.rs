@@ -21,7 +21,7 @@ const MAX_NAMED: usize = 20;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct WithoutFile {
     pub(super) project: String,
-    environment: String,
+    pub(super) environment: String,
     /// The newest version when the plan was made.
     version: u64,
     prune: Prune,

@@ -10,7 +10,10 @@ use crate::error::{CommandError, Kind};
 use crate::output::{Exit, Output};
 use crate::view::line;
 
-pub(super) struct Token(Operator);
+pub(super) struct Token {
+    operator: Operator,
+    pub(super) is_policy_only: bool,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Right {
@@ -21,16 +24,17 @@ pub(super) enum Right {
 
 impl Token {
     pub(super) async fn of(client: &Client) -> Result<Self, CommandError> {
-        Ok(Self(client.who_am_i().await?))
+        let own = crate::commands::operators::own(client).await?;
+        Ok(Self { operator: own.base.unwrap_or_default(), is_policy_only: own.policy_only })
     }
 
     /// Whether the token has this right in its own projects.
     pub(super) fn has(&self, right: Right) -> bool {
-        let is_admin = self.0.role() == Role::Admin;
+        let is_admin = self.operator.role() == Role::Admin;
         match right {
-            Right::Publisher => is_admin || self.0.role() == Role::Publisher,
+            Right::Publisher => is_admin || self.operator.role() == Role::Publisher,
             Right::Admin => is_admin,
-            Right::ClusterAdmin => is_admin && self.0.projects.is_empty(),
+            Right::ClusterAdmin => is_admin && self.operator.projects.is_empty(),
         }
     }
 
@@ -42,21 +46,44 @@ impl Token {
             Right::ClusterAdmin => "a cluster admin",
         };
         (!self.has(right))
-            .then(|| format!("{action} needs {needed}, and the token {} is not one", self.0.name))
+            .then(|| format!("{action} needs {needed}, and the token {} is not one", self.operator.name))
     }
 
     /// Returns the projects that are not the token's. Fails if all are, because a pipeline with the wrong token
     /// must not be green.
     pub(super) fn other_projects(&self, named: BTreeSet<String>) -> Result<BTreeSet<String>, CommandError> {
-        let Operator { name, projects: own, .. } = &self.0;
         let count = named.len();
-        let others = BTreeSet::from_iter(named.into_iter().filter(|it| !own.is_empty() && !own.contains(it)));
+        let others = BTreeSet::from_iter(named.into_iter().filter(|it| !self.is_within(it)));
         if others.is_empty() || others.len() < count {
             return Ok(others);
         }
-        let others = Vec::from_iter(others).join(", ");
+        Err(self.is_for_none_of(&others))
+    }
+
+    pub(super) fn is_for_none_of(&self, named: &BTreeSet<String>) -> CommandError {
+        let Operator { name, projects: own, .. } = &self.operator;
+        let others = Vec::from_iter(named.iter().map(String::as_str)).join(", ");
         let message = format!("the token {name} is for {}, and the files are for {others}", own.join(", "));
-        Err(CommandError::new(Kind::NotAllowed, message).hint("use a token for one of these projects"))
+        CommandError::new(Kind::NotAllowed, message).hint("use a token for one of these")
+    }
+
+    /// Whether the token is for all of the project.
+    fn is_for_project(&self, project: &str) -> bool {
+        let own = &self.operator.projects;
+        own.is_empty() || own.iter().any(|scope| scope == project)
+    }
+
+    /// Whether the token is for this `project/environment`. If not, the name goes into `skipped`.
+    pub(super) fn keeps(&self, environment: String, skipped: &mut BTreeSet<String>) -> bool {
+        let is_own =
+            self.is_for_project(project_of(&environment)) || self.operator.projects.contains(&environment);
+        skipped.extend((!is_own).then_some(environment));
+        is_own
+    }
+
+    fn is_within(&self, project: &str) -> bool {
+        self.is_for_project(project)
+            || self.operator.projects.iter().any(|scope| project_of(scope) == project)
     }
 
     /// Drops the policies unless the token may set them, so that the pipeline of a publisher goes on.
@@ -69,4 +96,8 @@ impl Token {
             format!("skipped {POLICY_FILE}, because only a cluster admin sets policies")
         }))
     }
+}
+
+fn project_of(scope: &str) -> &str {
+    scope.split_once('/').map_or(scope, |(project, _)| project)
 }

@@ -110,7 +110,7 @@ impl Caller {
         let ListRolloutsRequest { project, environment, version, .. } = request;
         if environment.is_empty() && *version == 0 {
             let is_asked = |at: &EnvironmentRef| project.is_empty() || at.project.as_str() == project;
-            let rows = directory.rollouts().filter(|(at, _)| is_asked(at) && self.sees(&at.project));
+            let rows = directory.rollouts().filter(|(at, _)| is_asked(at) && self.sees_environment(at));
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
         }
         let at = lookup::environment_name(project, environment)?;

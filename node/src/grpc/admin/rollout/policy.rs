@@ -157,13 +157,14 @@ impl Caller {
 
     /// Names the policy's environments whose canary stage has no key, as far as the caller may read them.
     fn lack_of_canary_keys(&self, directory: &Directory, name: &Name) -> Option<String> {
-        let canaries =
-            directory.keys().filter(|key| key.kind == KeyKind::Canary && self.sees(&key.environment.project));
+        let canaries = directory
+            .keys()
+            .filter(|key| key.kind == KeyKind::Canary && self.sees_environment(&key.environment));
         let covered = BTreeSet::from_iter(canaries.map(|key| &key.environment));
         let uses = |at| directory.chosen_policy(at).map_or(DEFAULT_POLICY, Name::as_str) == name.as_str();
         let environments = directory.environments().map(|(at, _)| at);
         let mut lacking =
-            environments.filter(|at| self.sees(&at.project) && uses(*at) && !covered.contains(at));
+            environments.filter(|at| self.sees_environment(at) && uses(*at) && !covered.contains(at));
         let (subject, example) = match (lacking.next(), lacking.count()) {
             (None, _) if covered.is_empty() => ("no environment has a".to_owned(), "PROJECT/ENV".to_owned()),
             (None, _) => return None,
@@ -179,7 +180,7 @@ impl Caller {
     /// Counts the environments that the caller may read, by policy.
     pub(super) fn policy_users(&self, directory: &Directory) -> BTreeMap<Name, u32> {
         let mut users = BTreeMap::new();
-        let visible = directory.environments().filter(|(at, _)| self.sees(&at.project));
+        let visible = directory.environments().filter(|(at, _)| self.sees_environment(at));
         for (name, _) in visible.filter_map(|(at, _)| directory.policy_of(at)) {
             *users.entry(name.clone()).or_default() += 1;
         }

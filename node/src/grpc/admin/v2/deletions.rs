@@ -79,7 +79,9 @@ impl Caller {
             (!after_project.is_empty()).then(|| owner(&after_project, &after_environment)).transpose()?;
         let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
         let directory = &self.view()?.directory;
-        let mut visible = directory.all_deleted(after).filter(|(owner, _)| self.sees(&owner.project));
+        let mut visible = directory
+            .all_deleted(after)
+            .filter(|(owner, _)| self.sees_named(&owner.project, owner.environment_name()));
         let mut response = ListDeletedResponse::default();
         let page = visible.by_ref().take(PAGE_SIZE);
         response.deleted = page.map(|(owner, deleted)| entry(directory, owner, deleted)).collect();

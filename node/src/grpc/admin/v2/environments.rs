@@ -41,7 +41,7 @@ impl Caller {
         let is_asked =
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
         let visible =
-            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
+            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees_environment(at));
         let has_news = |it: &pb::Environment| {
             it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0
         };

@@ -1,0 +1,126 @@
+//! What a token is for: a role, its scopes, and whether it may override policies.
+
+use super::Role;
+use crate::bounds::MAX_PROJECTS_PER_OPERATOR;
+use crate::ids::{EnvironmentRef, Name, NameError};
+
+/// What a token lacks of its role in its projects. It needs state version 4 unless it is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Narrowing {
+    /// Sorted. In their projects, the role holds only in these environments. Each of their projects is among the token's.
+    pub environments: Vec<EnvironmentRef>,
+    /// The token cannot override a policy, a check or a pin.
+    pub is_policy_only: bool,
+}
+
+impl Narrowing {
+    pub fn is_empty(&self) -> bool {
+        self.environments.is_empty() && !self.is_policy_only
+    }
+
+    /// Whether the role holds only in some environments of this project.
+    pub fn splits(&self, project: &Name) -> bool {
+        self.environments.iter().any(|at| at.project == *project)
+    }
+
+    /// The scopes of a token with these projects, whole projects first. Empty for the whole cluster.
+    pub fn scopes(&self, projects: &[Name]) -> Vec<Scope> {
+        let whole = projects.iter().filter(|project| !self.splits(project)).cloned().map(Scope::Project);
+        whole.chain(self.environments.iter().cloned().map(Scope::Environment)).collect()
+    }
+}
+
+/// A place in which a role holds, written `project` or `project/environment`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Project(Name),
+    Environment(EnvironmentRef),
+}
+
+impl Scope {
+    pub fn project(&self) -> &Name {
+        match self {
+            Self::Project(project) => project,
+            Self::Environment(at) => &at.project,
+        }
+    }
+}
+
+impl std::str::FromStr for Scope {
+    type Err = NameError;
+
+    fn from_str(text: &str) -> Result<Self, NameError> {
+        match text.split_once('/') {
+            Some((project, environment)) => {
+                EnvironmentRef::parse(project, environment).map(Self::Environment)
+            }
+            None => text.parse().map(Self::Project),
+        }
+    }
+}
+
+impl std::fmt::Display for Scope {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Project(project) => project.fmt(f),
+            Self::Environment(at) => at.fmt(f),
+        }
+    }
+}
+
+/// The rights that an operator asks for, in the form in which a token stores them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    pub role: Role,
+    /// Sorted. Empty for all projects and the cluster.
+    pub projects: Vec<Name>,
+    pub narrowing: Narrowing,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GrantError {
+    #[error("project: {0}")]
+    Name(#[from] NameError),
+    #[error("the token would be for {0} and for all of its project: name one of the two")]
+    Overlap(EnvironmentRef),
+    #[error("a token is for at most {MAX_PROJECTS_PER_OPERATOR} environments: name their projects instead")]
+    TooMany,
+    #[error("an edge copies whole projects: name a project instead of an environment")]
+    EdgeOfEnvironment,
+    #[error(
+        "only a publisher can be policy-only, because an admin chooses the policy and other roles change nothing"
+    )]
+    PolicyOnly,
+}
+
+impl Grant {
+    /// No scope means the whole cluster.
+    pub fn parse(role: Role, scopes: &[String], is_policy_only: bool) -> Result<Self, GrantError> {
+        let mut projects = Vec::new();
+        let mut environments = Vec::new();
+        for scope in scopes {
+            match scope.parse()? {
+                Scope::Project(project) => projects.push(project),
+                Scope::Environment(at) => environments.push(at),
+            }
+        }
+        environments.sort_unstable();
+        environments.dedup();
+        if environments.len() > MAX_PROJECTS_PER_OPERATOR {
+            return Err(GrantError::TooMany);
+        }
+        if let Some(at) = environments.iter().find(|at| projects.contains(&at.project)) {
+            return Err(GrantError::Overlap(at.clone()));
+        }
+        if role == Role::Edge && !environments.is_empty() {
+            return Err(GrantError::EdgeOfEnvironment);
+        }
+        if role != Role::Publisher && is_policy_only {
+            return Err(GrantError::PolicyOnly);
+        }
+        projects.extend(environments.iter().map(|at| at.project.clone()));
+        projects.sort_unstable();
+        projects.dedup();
+        Ok(Self { role, projects, narrowing: Narrowing { environments, is_policy_only } })
+    }
+}

@@ -39,7 +39,7 @@ mod objects;
 mod operators;
 mod outcome;
 mod pace;
-pub(crate) mod permission;
+pub mod permission;
 mod projects;
 mod quotas;
 mod releases;
@@ -207,7 +207,7 @@ calls! {
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
     who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());
     create_operator(CreateOperatorRequest) -> CreateOperatorResponse:
-        |caller, asked| caller.create_operator(asked).await;
+        |caller, asked| caller.create_operator(asked, false).await;
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse: |caller, _| caller.list_operators();
     revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse:
         |caller, asked| caller.revoke_operator(asked).await;

@@ -40,6 +40,7 @@ use crate::quota::QuotaTarget;
 /// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
 /// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
+/// | 30 | narrow operator | per token with environments, or policy-only | rotation | SHA-256 of the token |
 /// | 33 | issuer | per issuer | by hand | name |
 /// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
 /// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
@@ -59,6 +60,7 @@ pub enum RowKey {
     Retired(NodeId),
     Event(u64),
     Operator(KeyHash),
+    NarrowOperator(KeyHash),
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
@@ -115,6 +117,7 @@ const QUEUED: u8 = 26;
 const DELETED: u8 = 27;
 const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
+const NARROW_OPERATOR: u8 = 30;
 const ISSUER: u8 = 33;
 const ISSUER_RULE: u8 = 34;
 const REPEATS: u8 = 38;
@@ -129,7 +132,11 @@ impl RowKey {
 
     /// The id of the valid or expired key or token in this row.
     pub(crate) fn credential(&self) -> Option<KeyId> {
-        let (Self::Key(hash) | Self::BoundKey(hash) | Self::Operator(hash) | Self::Expired(hash)) = self
+        let (Self::Key(hash)
+        | Self::BoundKey(hash)
+        | Self::Operator(hash)
+        | Self::NarrowOperator(hash)
+        | Self::Expired(hash)) = self
         else {
             return None;
         };
@@ -181,6 +188,7 @@ impl RowKey {
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
             Self::Operator(hash) => [&[OPERATOR][..], &hash.0].concat(),
+            Self::NarrowOperator(hash) => [&[NARROW_OPERATOR][..], &hash.0].concat(),
             Self::Quota(QuotaTarget::Project(name)) => {
                 [&[QUOTA, QUOTA_OF_PROJECT], name.as_str().as_bytes()].concat()
             }
@@ -214,7 +222,17 @@ impl RowKey {
     pub fn is_for_edges(bytes: &[u8]) -> bool {
         matches!(
             bytes.first(),
-            Some(&(PROJECT | ENVIRONMENT | KEY | BOUND_KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
+            Some(
+                &(PROJECT
+                    | ENVIRONMENT
+                    | KEY
+                    | BOUND_KEY
+                    | OPERATOR
+                    | NARROW_OPERATOR
+                    | QUOTA
+                    | ID_LIST
+                    | ID_LIST_CHUNK)
+            )
         )
     }
 
@@ -278,6 +296,7 @@ impl RowKey {
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
             OPERATOR => Self::Operator(KeyHash(rest.try_into().ok()?)),
+            NARROW_OPERATOR => Self::NarrowOperator(KeyHash(rest.try_into().ok()?)),
             QUOTA => Self::Quota(match rest.split_first()? {
                 (&QUOTA_OF_PROJECT, project) => QuotaTarget::Project(name(project)?),
                 (&QUOTA_OF_KEY, id) => QuotaTarget::Key(KeyId(id.try_into().ok()?)),
@@ -335,6 +354,7 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
+            (RowKey::NarrowOperator(KeyHash([7; 32])), &[&[30][..], &[7; 32]].concat()),
             (RowKey::Repeats([7; 16]), &[&[38][..], &[7; 16]].concat()),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),

@@ -48,25 +48,32 @@ impl Caller {
     }
 
     pub(super) fn list_projects(&self) -> Result<ListProjectsResponse, Status> {
-        Ok(ListProjectsResponse { projects: projects(&self.view()?.directory, |name| self.sees(name)) })
+        let directory = &self.view()?.directory;
+        let projects = projects(directory, |name| self.sees_within(name), |at| self.sees_environment(at));
+        Ok(ListProjectsResponse { projects })
     }
 }
 
 /// Lists the visible projects with their environments, sorted by name.
-fn projects(directory: &Directory, seen: impl Fn(&Name) -> bool) -> Vec<Project> {
+fn projects(
+    directory: &Directory,
+    seen: impl Fn(&Name) -> bool,
+    seen_in: impl Fn(&EnvironmentRef) -> bool,
+) -> Vec<Project> {
     directory
         .projects()
         .map(|(name, _)| name)
         .filter(|name| seen(name))
-        .filter_map(|name| project(directory, name))
+        .filter_map(|name| project(directory, name, &seen_in))
         .collect()
 }
 
-pub(super) fn project(directory: &Directory, name: &Name) -> Option<Project> {
+pub(super) fn project(directory: &Directory, name: &Name, seen_in: impl Fn(&EnvironmentRef) -> bool) -> Option<Project> {
+    let environments = directory.environments_of(name).filter(|(at, _)| seen_in(at));
     Some(Project {
         name: name.to_string(),
         created_at_ms: directory.project(name)?.created_at_ms,
-        environments: directory.environments_of(name).map(|(at, _)| environment(directory, at)).collect(),
+        environments: environments.map(|(at, _)| environment(directory, at)).collect(),
     })
 }
 
@@ -99,7 +106,7 @@ mod tests {
             shop.environment(project, environment);
         }
         shop.publish("shop", "test", "{}");
-        let listed: Vec<_> = projects(&shop.directory(), |name| name.as_str() != "wiki")
+        let listed: Vec<_> = projects(&shop.directory(), |name| name.as_str() != "wiki", |_| true)
             .into_iter()
             .map(|project| {
                 let environments = project.environments.iter().map(|e| (e.name.clone(), e.version, e.format));

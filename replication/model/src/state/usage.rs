@@ -32,7 +32,7 @@ impl Usage {
                 self.add(Shared::Lists, project, rows);
                 self.add(Shared::Ids, project, ids(new).saturating_sub(ids(old)));
             }
-            RowKey::Operator(hash) => {
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
                 for (row, sign) in [(old, -1), (new, 1)] {
                     let token = row.and_then(|row| wire::read_operator_row(*hash, row).ok());
                     // Tokens from sign-ins have a bound of their own.

@@ -59,7 +59,7 @@ impl Caller {
         directory: &Directory,
         projects: &[Name],
     ) -> DescribeRolloutsResponse {
-        let rows = projects.iter().flat_map(|project| rows_of(directory, project)).collect();
+        let rows = projects.iter().flat_map(|project| self.rows_of(directory, project)).collect();
         self.describe_rows(directory, rows, &ListRolloutsRequest::default(), false).await
     }
 
@@ -129,10 +129,9 @@ impl Caller {
         let ListRolloutsRequest { project, environment, version, .. } = request;
         if environment.is_empty() && *version == 0 {
             if !project.is_empty() {
-                let project = project.parse().ok().filter(|project| self.sees(project));
-                return Ok(project.map(|project| rows_of(directory, &project)).unwrap_or_default());
+                return Ok(project.parse().map(|project| self.rows_of(directory, &project)).unwrap_or_default());
             }
-            let rows = directory.rollouts().filter(|(at, _)| self.sees(&at.project));
+            let rows = directory.rollouts().filter(|(at, _)| self.sees_environment(at));
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
         }
         let at = lookup::environment_name(project, environment)?;
@@ -143,10 +142,11 @@ impl Caller {
         let row = directory.rollouts_at(&at).cloned();
         Ok(vec![(at, row.unwrap_or_default())])
     }
-}
 
-fn rows_of(directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
-    directory.rollouts_of(project).map(|(at, row)| (at.clone(), row.clone())).collect()
+    fn rows_of(&self, directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
+        let rows = directory.rollouts_of(project).filter(|(at, _)| self.sees_environment(at));
+        rows.map(|(at, row)| (at.clone(), row.clone())).collect()
+    }
 }
 
 /// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions

@@ -40,7 +40,7 @@ impl Caller {
         let is_asked =
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
         let visible =
-            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
+            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees_environment(at));
         Ok(with_news(directory, visible))
     }
 

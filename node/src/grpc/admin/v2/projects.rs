@@ -18,13 +18,16 @@ impl Caller {
         let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
         let directory = &self.view()?.directory;
         let mut names = Vec::from_iter(request.projects.iter().filter_map(|name| name.parse::<Name>().ok()));
-        names.retain(|name| self.sees(name) && directory.project(name).is_some());
+        names.retain(|name| self.sees_within(name) && directory.project(name).is_some());
         names.sort_unstable();
         names.dedup();
 
         let mut response = GetProjectsResponse::default();
         for name in &names {
-            response.projects.extend(projects::project(directory, name));
+            response.projects.extend(projects::project(directory, name, |at| self.sees_environment(at)));
+            if !self.sees(name) {
+                continue;
+            }
             let target = QuotaTarget::Project(name.clone());
             response
                 .limits
@@ -34,7 +37,7 @@ impl Caller {
             }
         }
         let environments = names.iter().flat_map(|name| directory.environments_of(name)).map(|(at, _)| at);
-        response.environments = Some(with_news(directory, environments));
+        response.environments = Some(with_news(directory, environments.filter(|at| self.sees_environment(at))));
         let mut total = usage(|what| directory.total(what));
         total.projects = directory.total(Shared::Projects) as u64;
         total.quotas = directory.total(Shared::Quotas) as u64;

@@ -59,6 +59,7 @@ fn history() -> Vec<Command> {
             projects: vec![project],
             narrowing: Default::default(),
             valid_for_ms: Some(10_000),
+            ends_by_ms: None,
         },
         Mutation::Publish {
             environment,

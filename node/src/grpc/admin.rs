@@ -207,7 +207,7 @@ calls! {
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
     who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());
     create_operator(CreateOperatorRequest) -> CreateOperatorResponse:
-        |caller, asked| caller.create_operator(asked, false).await;
+        |caller, asked| caller.create_operator(asked, operators::Terms::default()).await;
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse: |caller, _| caller.list_operators();
     revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse:
         |caller, asked| caller.revoke_operator(asked).await;

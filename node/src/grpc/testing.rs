@@ -53,6 +53,7 @@ impl Shop {
             narrowing: Default::default(),
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
             valid_for_ms: None,
+            ends_by_ms: None,
         });
     }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_model::Name;
 use meridian_model::issuer::{Condition, Rule};
 use meridian_model::state::Directory;
+use meridian_model::{Name, Role};
 
 use super::claims::OF_THE_TOKEN;
 use super::{Claims, Identity};
@@ -100,8 +100,8 @@ impl Identity {
         let rules =
             directory.rules_of(&self.issuer_name).filter(|(name, _)| asked.is_none_or(|it| it == *name));
         let matching = Vec::from_iter(rules.filter(|(_, rule)| self.claims.meet(&rule.conditions)));
-        let is_highest = |rule: &Rule| matching.iter().all(|(_, other)| rule.role.includes(other.role));
-        let highest = matching.iter().filter(|(_, rule)| is_highest(rule));
+        let top = matching.iter().map(|(_, rule)| rank(rule)).max();
+        let highest = matching.iter().filter(|(_, rule)| Some(rank(rule)) == top);
         let highest = BTreeMap::from_iter(highest.map(|&(name, rule)| (name.clone(), rule.clone())));
         if !highest.is_empty() {
             return Ok(highest);
@@ -117,6 +117,16 @@ impl Identity {
             self.claims.name(),
             self.claims.all_shown(),
         ))
+    }
+}
+
+/// Only rules of one rank are joined, because a token has the same rights in all of its scopes.
+fn rank(rule: &Rule) -> u8 {
+    match rule.grant.role {
+        Role::Edge | Role::Reader => 0,
+        Role::Publisher if rule.grant.narrowing.is_policy_only => 1,
+        Role::Publisher => 2,
+        Role::Admin => 3,
     }
 }
 

@@ -218,6 +218,49 @@ fn token_ends_with_its_rule_and_keeps_its_end() {
 }
 
 #[test]
+fn narrow_rules_join_without_widening() {
+    let cluster = own_cluster();
+    let issuer = trust(&cluster, &format!("--audience {AUDIENCE}"));
+    for line in [
+        "env create demo/live",
+        "env create demo/test",
+        "issuer allow ci live --claim sub=bot --role publisher --project demo/live --policy-only",
+        "issuer allow ci test --claim sub=bot --role publisher --project demo/test --policy-only",
+        "issuer allow ci free --claim sub=bot --claim ref=free --role publisher --project demo/test",
+    ] {
+        cluster.meridian(&words(line)).ok();
+    }
+    for (branch, told) in
+        [("other", ": policy-only publisher of demo/live,demo/test,"), ("free", ": publisher of demo/test,")]
+    {
+        let token = login(&cluster, &issuer.signer.token(&json!({ "sub": "bot", "ref": branch })), &[]).ok();
+        with_token(&cluster, &token, "whoami").says(&[told]);
+        with_token(&cluster, &token, "get demo/production").fails(6, &[]);
+    }
+}
+
+#[test]
+fn token_that_is_not_renewable_finds_no_way_past_its_end() {
+    let cluster = own_cluster();
+    cluster
+        .meridian(&words("operator create guest --role admin --not-renewable"))
+        .fails(1, &["add --expires"]);
+    let create =
+        |line: &str| cluster.meridian(&words(&format!("operator create {line} --output json"))).json();
+    let (guest, lasting) =
+        (create("guest --role admin --expires 1h --not-renewable"), create("ci --role reader"));
+    let by = |token: &Value, line: &str| with_token(&cluster, token["token"].as_str().unwrap(), line);
+
+    let child = by(&guest, "operator create child --role admin --output json").json();
+    for successor in [&guest, &child].map(|token| by(token, "operator rotate --output json").json()) {
+        assert_eq!(successor["expires_at_ms"], guest["expires_at_ms"]);
+    }
+    for verb in ["operator rotate", "expired reinstate"] {
+        by(&guest, &format!("{verb} {}", lasting["id"].as_str().unwrap())).fails(6, &["use a lasting token"]);
+    }
+}
+
+#[test]
 fn rule_that_admits_strangers_is_refused() {
     let cluster = own_cluster();
     let _issuer = trust(&cluster, &format!("--audience {AUDIENCE}"));

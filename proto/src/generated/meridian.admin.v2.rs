@@ -660,6 +660,9 @@ pub struct IssueTokenRequest {
     /// For a publisher. The token cannot override a policy, a check or a pin.
     #[prost(bool, tag = "3")]
     pub policy_only: bool,
+    /// No rotation moves the end of the token. Needs `valid_for_ms`, unless the caller's own token has an end.
+    #[prost(bool, tag = "7")]
+    pub not_renewable: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -677,6 +680,8 @@ pub struct DescribedOperator {
     /// The caller does not manage this token. `base` has only its id, name and role, and its scopes in the named project.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
+    #[prost(bool, tag = "7")]
+    pub not_renewable: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -876,9 +881,11 @@ pub struct IssuerRule {
     pub conditions: ::prost::alloc::vec::Vec<ClaimCondition>,
     #[prost(enumeration = "super::v1::Role", tag = "4")]
     pub role: i32,
-    /// Empty: every project, and the cluster itself.
+    /// As in `IssueTokenRequest`.
     #[prost(string, repeated, tag = "5")]
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub policy_only: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -987,7 +994,7 @@ pub struct SignInRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignInResponse {
     #[prost(message, optional, tag = "1")]
-    pub operator: ::core::option::Option<super::v1::Operator>,
+    pub operator: ::core::option::Option<DescribedOperator>,
     #[prost(string, tag = "2")]
     pub issuer: ::prost::alloc::string::String,
     /// The rules from which the token has its rights.

@@ -641,6 +641,21 @@ pub struct CreateOperator {
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, optional, tag = "6")]
     pub valid_for_ms: ::core::option::Option<u64>,
+    /// From state version 4 on.
+    #[prost(message, optional, tag = "7")]
+    pub narrowing: ::core::option::Option<Narrowing>,
+    /// From state version 4 on: the token keeps its end, which is this time at the latest.
+    #[prost(uint64, optional, tag = "11")]
+    pub ends_by_ms: ::core::option::Option<u64>,
+}
+/// See `model::credential::Narrowing`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Narrowing {
+    /// Each is `project/environment`.
+    #[prost(string, repeated, tag = "1")]
+    pub environments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub is_policy_only: bool,
 }
 /// Also the row of an issuer. See `model::issuer::Issuer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -675,6 +690,8 @@ pub struct IssuerRule {
     pub role: i32,
     #[prost(string, repeated, tag = "3")]
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub narrowing: ::core::option::Option<Narrowing>,
 }
 /// Nested message and enum types in `IssuerRule`.
 pub mod issuer_rule {
@@ -1181,6 +1198,9 @@ pub struct OperatorRow {
     /// From state version 4 on: the id of the token from which this one comes by rotations.
     #[prost(bytes = "bytes", tag = "7")]
     pub first_token: ::prost::bytes::Bytes,
+    /// Only in a narrow token. Its row key is of another kind, because an older program would ignore this field.
+    #[prost(message, optional, tag = "8")]
+    pub narrowing: ::core::option::Option<Narrowing>,
     /// From state version 4 on: no rotation moves `expires_at_ms` to a later time.
     #[prost(bool, tag = "11")]
     pub keeps_end: bool,

@@ -98,6 +98,9 @@ pub enum Mutation {
         projects: Vec<Name>,
         narrowing: crate::credential::Narrowing,
         valid_for_ms: Option<u64>,
+        /// If set, the token keeps its end, which is this time at the latest. It is the end of the creator's token, or
+        /// `u64::MAX`. A retry may have another one.
+        ends_by_ms: Option<u64>,
     },
     RevokeOperator {
         id: KeyId,
@@ -292,6 +295,7 @@ impl Mutation {
             Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
+            Self::CreateOperator { ends_by_ms: Some(_), .. } => 4,
             Self::CreateOperator { narrowing, .. } if !narrowing.is_empty() => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.has_additions() => 4,

@@ -3,12 +3,12 @@
 //! The leader verifies a token and matches its claims. The log only checks that the issuer and the rules are
 //! still those that the leader saw, so no decision of the log depends on a provider.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::credential::Role;
+use crate::credential::Grant;
 use crate::ids::{KeyHash, Name};
 
 /// The proposer validates its fields.
@@ -38,9 +38,7 @@ pub struct People {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     pub conditions: Vec<Condition>,
-    pub role: Role,
-    /// Sorted. Empty for all projects and the cluster.
-    pub projects: Vec<Name>,
+    pub grant: Grant,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,21 +65,26 @@ pub struct SignIn {
     pub subject: String,
     pub issuer_name: Name,
     pub issuer: Issuer,
-    /// They have one role. The token gets the scopes of all.
+    /// They have one role, and all or none of them are policy-only. The token gets the scopes of all.
     pub rules: BTreeMap<Name, Rule>,
 }
 
 impl SignIn {
-    /// The role and the projects of the token. `None` without a rule.
-    pub fn grant(&self) -> Option<(Role, Vec<Name>)> {
-        let role = self.rules.values().next()?.role;
-        if self.rules.values().any(|rule| rule.projects.is_empty()) {
-            return Some((role, Vec::new()));
+    /// The rights of the token. `None` without a rule.
+    pub fn grant(&self) -> Option<Grant> {
+        let grants = || self.rules.values().map(|rule| &rule.grant);
+        if let Some(everywhere) = grants().find(|grant| grant.projects.is_empty()) {
+            return Some(everywhere.clone());
         }
-        let mut projects = Vec::from_iter(self.rules.values().flat_map(|rule| &rule.projects).cloned());
-        projects.sort_unstable();
-        projects.dedup();
-        Some((role, projects))
+        let is_whole =
+            |project| grants().any(|it| it.projects.contains(project) && !it.narrowing.splits(project));
+        let environments = grants().flat_map(|grant| &grant.narrowing.environments);
+        let environments = BTreeSet::from_iter(environments.filter(|at| !is_whole(&at.project)).cloned());
+        let projects = BTreeSet::from_iter(grants().flat_map(|grant| &grant.projects).cloned());
+        let mut all = grants().next()?.clone();
+        all.projects = Vec::from_iter(projects);
+        all.narrowing.environments = Vec::from_iter(environments);
+        Some(all)
     }
 }
 

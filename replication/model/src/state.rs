@@ -217,8 +217,17 @@ impl State {
                 self.rotate_key(id, Successor { hash, prefix, overlap_ms, valid_for_ms, time_ms }, changes)
             }
             Mutation::RevokeKey { id } => self.revoke_key(id, changes),
-            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
-                let expires_at_ms = expires_at(time_ms, valid_for_ms);
+            Mutation::CreateOperator {
+                hash,
+                prefix,
+                name,
+                role,
+                projects,
+                narrowing,
+                valid_for_ms,
+                ends_by_ms,
+            } => {
+                let expires_at_ms = expires_at(time_ms, valid_for_ms).into_iter().chain(ends_by_ms).min();
                 let created_at_ms = time_ms;
                 let operator = Operator {
                     hash,
@@ -230,7 +239,7 @@ impl State {
                     created_at_ms,
                     expires_at_ms,
                     first_token: None,
-                    keeps_end: false,
+                    keeps_end: ends_by_ms.is_some(),
                     signed_in: None,
                 };
                 self.create_operator(operator, changes)

@@ -112,6 +112,10 @@ pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
             document.stored = Bytes::new();
         }
     }
+    // A rotation with an overlap may bring the creator's end forward between attempts.
+    if let pb::command::Mutation::CreateOperator(create) = &mut mutation {
+        create.ends_by_ms = create.ends_by_ms.and(Some(0));
+    }
     // The pins may change between attempts too.
     if let pb::command::Mutation::Rollback(rollback) = &mut mutation {
         rollback.kept = None;
@@ -196,17 +200,25 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             valid_for_ms: *valid_for_ms,
         }),
         Mutation::RevokeKey { id } => To::RevokeKey(pb::RevokeKey { id: Bytes::copy_from_slice(&id.0) }),
-        Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
-            To::CreateOperator(pb::CreateOperator {
-                hash: Bytes::copy_from_slice(&hash.0),
-                prefix: prefix.clone(),
-                name: name.clone(),
-                role: role_to_proto(*role).into(),
-                projects: projects.iter().map(Name::to_string).collect(),
-                narrowing: narrowing_to_proto(narrowing),
-                valid_for_ms: *valid_for_ms,
-            })
-        }
+        Mutation::CreateOperator {
+            hash,
+            prefix,
+            name,
+            role,
+            projects,
+            narrowing,
+            valid_for_ms,
+            ends_by_ms,
+        } => To::CreateOperator(pb::CreateOperator {
+            ends_by_ms: *ends_by_ms,
+            hash: Bytes::copy_from_slice(&hash.0),
+            prefix: prefix.clone(),
+            name: name.clone(),
+            role: role_to_proto(*role).into(),
+            projects: projects.iter().map(Name::to_string).collect(),
+            narrowing: narrowing_to_proto(narrowing),
+            valid_for_ms: *valid_for_ms,
+        }),
         Mutation::RevokeOperator { id } => {
             To::RevokeOperator(pb::RevokeOperator { id: Bytes::copy_from_slice(&id.0) })
         }
@@ -350,6 +362,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         },
         From::RevokeKey(m) => Mutation::RevokeKey { id: KeyId(array(&m.id, "id")?) },
         From::CreateOperator(m) => Mutation::CreateOperator {
+            ends_by_ms: m.ends_by_ms,
             role: role_from_proto(m.role())?,
             hash: KeyHash(array(&m.hash, "hash")?),
             prefix: m.prefix,

@@ -125,6 +125,7 @@ async fn chained_edges_match_member() {
         projects: vec![project()],
         narrowing: Default::default(),
         valid_for_ms: None,
+        ends_by_ms: None,
     };
     let quota = Some(QuotaOverride { requests_per_1000_s: 7_000, burst: 9 });
     let rollback = Mutation::Rollback {

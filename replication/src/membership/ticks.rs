@@ -179,6 +179,7 @@ mod tests {
                 projects: Vec::new(),
                 narrowing: Default::default(),
                 valid_for_ms: Some(valid_days * DAY_MS),
+                ends_by_ms: None,
             };
             let writes = [Mutation::Tick, token].map(|mutation| {
                 raft.client_write(EncodedCommand(wire::encode_command(&Command::by_cluster(

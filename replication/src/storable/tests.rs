@@ -72,6 +72,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     projects: names,
                     narrowing: Default::default(),
                     valid_for_ms,
+                    ends_by_ms: None,
                 },
                 4 => Mutation::Rollback {
                     environment,

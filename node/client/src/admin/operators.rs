@@ -106,13 +106,18 @@ impl Client {
         Box::pin(async move {
             message.needs = message.needs.max(NEEDS);
             let base = message.base.get_or_insert_default();
-            if !message.policy_only && !base.projects.iter().any(|scope| scope.contains('/')) {
+            if !message.policy_only
+                && !message.not_renewable
+                && !base.projects.iter().any(|scope| scope.contains('/'))
+            {
                 return self.create_operator(base.clone()).await.map(described);
             }
             let id = request_id(&mut base.request_id);
             let send = |stubs: Stubs, request| async move {
                 let issued = stubs.admin_v2().issue_token(request).await;
-                issued.map_err(|status| if_old(status, "a token that is policy-only or for an environment"))
+                issued.map_err(|status| {
+                    if_old(status, "a token that is policy-only, not renewable or for an environment")
+                })
             };
             let issued = self.caller.change(Effect::Change(&id), message, send).await?;
             issued.operator.ok_or(Error::Malformed { missing: "operator" })

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::operators::{Role, role_name};
 use crate::exit::examples;
 use crate::flags::{Retry, up_to_a_day};
-use crate::names::Name;
+use crate::names::{self, Name};
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::{millis, span};
@@ -71,9 +71,12 @@ pub enum IssuerCommand {
         /// The role of the tokens
         #[arg(long, value_enum)]
         role: Role,
-        /// Restrict the tokens to these projects [default: all projects and the cluster itself]
-        #[arg(long = "project", value_name = "PROJECT,…", value_delimiter = ',')]
-        projects: Vec<Name>,
+        /// Restrict the tokens to these projects or environments [default: all projects and the cluster itself]
+        #[arg(long = "project", value_name = "PROJECT[/ENV],…", value_delimiter = ',', value_parser = names::scope)]
+        projects: Vec<String>,
+        /// For a publisher: forbid each way around a policy, a check or a pin, as `operator create` does
+        #[arg(long)]
+        policy_only: bool,
         #[command(flatten)]
         retry: Retry,
     },
@@ -130,11 +133,12 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             response.warnings.iter().for_each(|warning| output.warn(warning));
             Ok(())
         }
-        IssuerCommand::Allow { issuer, rule: name, conditions, role, projects, retry } => {
+        IssuerCommand::Allow { issuer, rule: name, conditions, role, projects, policy_only, retry } => {
             let mut rule = named_rule(&issuer, &name);
             rule.conditions = conditions;
             rule.role = admin::Role::from(role).into();
-            rule.projects = projects.iter().map(Name::to_string).collect();
+            rule.projects = projects;
+            rule.policy_only = policy_only;
             let mut request = SetIssuerRuleRequest::default();
             request.request_id = retry.id();
             request.rule = Some(rule.clone());
@@ -145,7 +149,7 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
                     it.name,
                     it.issuer,
                     it.claims(),
-                    it.role,
+                    it.role(),
                     it.scope()
                 )
             }))
@@ -218,8 +222,9 @@ struct Rule {
     name: String,
     conditions: Vec<Condition>,
     role: &'static str,
-    /// Empty: all of them, and the cluster itself.
+    /// Each is a project or `project/environment`. Empty: all of them, and the cluster itself.
     projects: Vec<String>,
+    policy_only: bool,
 }
 
 #[derive(Serialize)]
@@ -239,6 +244,7 @@ impl From<pb::IssuerRule> for Rule {
             conditions: conditions.collect(),
             role,
             projects: rule.projects,
+            policy_only: rule.policy_only,
         }
     }
 }
@@ -246,6 +252,10 @@ impl From<pb::IssuerRule> for Rule {
 impl Rule {
     fn claims(&self) -> String {
         Vec::from_iter(self.conditions.iter().map(|it| format!("{}={}", it.claim, it.pattern))).join(" and ")
+    }
+
+    fn role(&self) -> String {
+        if self.policy_only { format!("policy-only {}", self.role) } else { self.role.to_owned() }
     }
 
     fn scope(&self) -> String {
@@ -281,7 +291,7 @@ impl View for Listed {
         const RULES: &[Column<Rule>] = &[
             ("ISSUER", |row, _| row.issuer.clone()),
             ("RULE", |row, _| row.name.clone()),
-            ("ROLE", |row, _| row.role.to_owned()),
+            ("ROLE", |row, _| row.role()),
             ("PROJECTS", |row, _| row.scope()),
             ("CLAIMS", |row, _| row.claims()),
         ];

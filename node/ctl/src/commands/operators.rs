@@ -46,6 +46,9 @@ pub enum OperatorCommand {
         /// `pin remove`
         #[arg(long)]
         policy_only: bool,
+        /// The token keeps its end through a rotation, and the tokens that it creates end with it
+        #[arg(long)]
+        not_renewable: bool,
         #[command(flatten)]
         validity: Validity,
     },
@@ -107,10 +110,11 @@ impl From<Role> for admin::Role {
 
 pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), Exit> {
     match command {
-        OperatorCommand::Create { name, role, projects, policy_only, validity } => {
+        OperatorCommand::Create { name, role, projects, policy_only, not_renewable, validity } => {
             let token = new_secret(Kind::OperatorToken)?;
             let mut request = IssueTokenRequest::default();
             request.policy_only = policy_only;
+            request.not_renewable = not_renewable;
             request.base = Some(CreateOperatorRequest {
                 name,
                 role: admin::Role::from(role).into(),
@@ -181,6 +185,9 @@ pub(crate) struct Operator {
     /// The answers to a rotation and a revocation lack this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     policy_only: bool,
+    /// The answers to a rotation and a revocation lack this too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    not_renewable: bool,
     /// The caller does not manage the token, and sees no prefix, times or other projects of it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     partial: bool,
@@ -228,6 +235,7 @@ impl From<admin::Operator> for Operator {
             expires_at_ms,
             configured,
             policy_only: false,
+            not_renewable: false,
             partial: false,
         }
     }
@@ -236,7 +244,12 @@ impl From<admin::Operator> for Operator {
 impl From<DescribedOperator> for Operator {
     fn from(described: DescribedOperator) -> Self {
         let base = described.base.unwrap_or_default().into();
-        Self { policy_only: described.policy_only, partial: described.is_partial, ..base }
+        Self {
+            policy_only: described.policy_only,
+            not_renewable: described.not_renewable,
+            partial: described.is_partial,
+            ..base
+        }
     }
 }
 

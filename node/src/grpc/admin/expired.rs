@@ -44,6 +44,7 @@ impl Caller {
         }
         if before.known_key(id).is_none() {
             self.within_own_validity(valid_for_ms)?;
+            self.must_be_renewable("reinstate a token")?;
         }
         change.commit(Mutation::Reinstate { id, valid_for_ms }).await?;
         let after = &self.handle().catalog().view().directory;

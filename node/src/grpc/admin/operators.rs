@@ -16,6 +16,13 @@ use super::change::overlap;
 use crate::auth;
 use crate::grpc::{lookup, reason, status, wire};
 
+/// What `meridian.admin.v1` cannot ask of a new token.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Terms {
+    pub(super) is_policy_only: bool,
+    pub(super) keeps_end: bool,
+}
+
 impl Caller {
     /// Works on a node that is not ready too, if it knows the token.
     pub(super) fn who_am_i(&self) -> WhoAmIResponse {
@@ -26,7 +33,7 @@ impl Caller {
     pub(super) async fn create_operator(
         &self,
         request: CreateOperatorRequest,
-        is_policy_only: bool,
+        terms: Terms,
     ) -> Result<CreateOperatorResponse, Status> {
         let change = self.change(&request.request_id)?;
         let name = parse_operator_name(&request.name)
@@ -34,12 +41,28 @@ impl Caller {
         let role = wire::parse_role(request.role).ok_or_else(|| {
             Status::invalid_argument("role is unknown to this node: use reader, publisher, admin or edge")
         })?;
-        let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, is_policy_only)
+        let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, terms.is_policy_only)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (hash, prefix) = self.new_secret(&request.token)?;
         let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
-        let mutation =
-            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms };
+        if terms.keeps_end && valid_for_ms.is_none() {
+            return Err(Status::invalid_argument(
+                "a token that is not renewable needs an end: add --expires",
+            ));
+        }
+        // Otherwise the caller could outlive its own end by a token that it creates.
+        let own = self.operator.token();
+        let ends_by_ms = own.expires_at_ms.filter(|_| own.keeps_end).or(terms.keeps_end.then_some(u64::MAX));
+        let mutation = Mutation::CreateOperator {
+            hash,
+            prefix,
+            name,
+            role,
+            projects,
+            narrowing,
+            valid_for_ms,
+            ends_by_ms,
+        };
         change.commit(mutation).await?;
         // A retry after the token's revocation gets only the id.
         Ok(CreateOperatorResponse { operator: Some(self.operator_by_id(hash.id())) })
@@ -88,6 +111,9 @@ impl Caller {
         let change = self.change(&request.request_id)?;
         let id = self.own_or(&request.id)?;
         self.must_be_of_table(id)?;
+        if id != self.operator.id() {
+            self.must_be_renewable("rotate another token")?;
+        }
         let overlap_ms = overlap(request.overlap_ms)?;
         let (hash, prefix) = self.new_secret(&request.token)?;
         let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
@@ -109,6 +135,17 @@ impl Caller {
             Some(operator) => Err(status::refusal(&Refusal::Exists(operator.to_string()))),
             None => Ok((hash, prefix)),
         }
+    }
+
+    /// Refuses a way to a token that ends later than the caller's, if that one keeps its end.
+    pub(super) fn must_be_renewable(&self, to: &str) -> Result<(), Status> {
+        if !self.operator.token().keeps_end {
+            return Ok(());
+        }
+        Err(Status::permission_denied(format!(
+            "the token of {} is from a sign-in or not renewable, so it cannot {to}: use a lasting token",
+            self.operator
+        )))
     }
 
     fn must_be_of_table(&self, id: KeyId) -> Result<(), Status> {

@@ -8,9 +8,10 @@ use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
     self, AmendRequest, DeleteRequest, DescribeOperatorsRequest, DescribeRolloutsRequest,
-    FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest, ListIssuersRequest, SetIssuerRequest, SetIssuerRuleRequest, SignOutRequest, IssueTokenRequest,
-    ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, PurgeRequest,
-    SetPolicyRequest, UndeleteRequest, WriteRequest,
+    FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest,
+    IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest,
+    PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest,
+    UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};

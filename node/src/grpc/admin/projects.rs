@@ -68,7 +68,11 @@ fn projects(
         .collect()
 }
 
-pub(super) fn project(directory: &Directory, name: &Name, seen_in: impl Fn(&EnvironmentRef) -> bool) -> Option<Project> {
+pub(super) fn project(
+    directory: &Directory,
+    name: &Name,
+    seen_in: impl Fn(&EnvironmentRef) -> bool,
+) -> Option<Project> {
     let environments = directory.environments_of(name).filter(|(at, _)| seen_in(at));
     Some(Project {
         name: name.to_string(),

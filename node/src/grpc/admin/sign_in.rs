@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_model::bounds::MAX_PROJECTS_PER_OPERATOR;
 use meridian_model::credential::parse_secret;
 use meridian_model::issuer::SignIn;
 use meridian_model::{Mutation, Outcome, Refusal};
@@ -18,9 +19,9 @@ use tonic::{Request, Response, Status};
 
 use super::Admin;
 use super::change::parse_request_id;
-use super::v2::{check_revision, issuers};
+use super::v2::{check_revision, issuers, tokens};
 use crate::auth::{self, Reason};
-use crate::grpc::{lookup, status, wire};
+use crate::grpc::{lookup, status};
 use crate::identity::IdentityError;
 
 /// Covers an election.
@@ -96,7 +97,7 @@ impl Admin {
         response.rules = rules.keys().map(ToString::to_string).collect();
         let actor = auth::actor(&name, hash.id());
         let address = origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
-        let mutation = Mutation::SignIn(Box::new(SignIn {
+        let sign_in = SignIn {
             hash,
             prefix,
             name,
@@ -104,7 +105,16 @@ impl Admin {
             issuer_name: identity.issuer_name,
             issuer: Arc::unwrap_or_clone(identity.issuer),
             rules,
-        }));
+        };
+        if sign_in.grant().is_some_and(|it| {
+            it.projects.len().max(it.narrowing.environments.len()) > MAX_PROJECTS_PER_OPERATOR
+        }) {
+            return Err(Status::permission_denied(format!(
+                "the matching rules name more than {MAX_PROJECTS_PER_OPERATOR} projects or environments: choose one with \
+                 `meridian login --rule`, or ask for a rule without projects"
+            )));
+        }
+        let mutation = Mutation::SignIn(Box::new(sign_in));
         let committed = handle.propose(id, actor, address, mutation, PROPOSAL_TIMEOUT).await;
         match committed.map_err(|error| status::propose(&error, id))?.outcome {
             Outcome::Refused(Refusal::Stale) => {
@@ -117,7 +127,7 @@ impl Admin {
         let operator = view.directory.operator(&hash);
         let operator = operator
             .ok_or_else(|| Status::unauthenticated("the new token has ended already: sign in again"))?;
-        response.operator = Some(wire::operator(operator, false));
+        response.operator = Some(tokens::describe(operator, false));
         Ok(response)
     }
 }

@@ -12,9 +12,9 @@ mod deletions;
 mod environments;
 mod history;
 mod in_use;
-mod tokens;
 pub(super) mod issuers;
 mod projects;
+pub(super) mod tokens;
 mod wire;
 mod write;
 

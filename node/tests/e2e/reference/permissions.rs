@@ -105,6 +105,7 @@ const MORE_ROUTES: &[(&str, &str)] = &[
     ("admin GET /console/events", ""),
     ("admin GET /console/events/{project}", ""),
     ("admin GET /console/session", ""),
+    ("admin GET /console/issuers", ""),
     ("admin POST /objects/{project}/{environment}?dry_run", ""),
     ("admin POST /rollout/{project}/{environment}", r#"{"action":"advance"}"#),
 ];

@@ -7,7 +7,7 @@ use super::expiry::Credential;
 use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Amendment, Command, Mutation};
-use crate::credential::{KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
+use crate::credential::{Grant, KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
@@ -136,9 +136,19 @@ impl State {
                 self.about_key(action::ROTATE_KEY, *id, &joined([&detail, &validity(*valid_for_ms)]))
             }
             Mutation::RevokeKey { id } => self.about_key(action::REVOKE_KEY, *id, ""),
-            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms } => {
+            Mutation::CreateOperator {
+                hash,
+                prefix,
+                name,
+                role,
+                projects,
+                narrowing,
+                valid_for_ms,
+                ends_by_ms,
+            } => {
                 let who = operator_detail(*role, prefix, name, projects, narrowing);
-                let detail = joined([&validity(*valid_for_ms), &who]);
+                let renewal = if ends_by_ms.is_some() { "not renewable" } else { "" };
+                let detail = joined([&validity(*valid_for_ms), renewal, &who]);
                 self.about_token(action::CREATE_OPERATOR, hash.id(), projects, detail)
             }
             Mutation::RotateOperator { id, hash, overlap_ms, valid_for_ms, .. } => {
@@ -160,14 +170,19 @@ impl State {
             Mutation::SetIssuer { name, issuer: None } => plain(action::REMOVE_ISSUER, name.to_string(), ""),
             Mutation::SetIssuerRule { issuer, name, rule: Some(rule) } => {
                 let conditions = Vec::from_iter(rule.conditions.iter().map(ToString::to_string)).join(", ");
-                let detail = operator_detail(rule.role, "", name.as_str(), &rule.projects);
+                let Grant { role, projects, narrowing } = &rule.grant;
+                let scopes =
+                    Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string)).join(", ");
+                let scopes = if scopes.is_empty() { "everything" } else { &scopes };
+                let policy_only = if narrowing.is_policy_only { "policy-only " } else { "" };
+                let detail = format!("{policy_only}{role} of {scopes}");
                 plain(action::SET_ISSUER_RULE, format!("{issuer}/{name}"), joined([&conditions, &detail]))
             }
             Mutation::SetIssuerRule { issuer, name, rule: None } => {
                 plain(action::REMOVE_ISSUER_RULE, format!("{issuer}/{name}"), "")
             }
             Mutation::SignIn(sign_in) => {
-                let role = sign_in.grant().map_or("", |(role, _)| role.as_str());
+                let role = sign_in.grant().map_or("", |grant| grant.role.as_str());
                 let rules = Vec::from_iter(sign_in.rules.keys().map(Name::as_str)).join(", ");
                 let detail = joined([
                     &validity(Some(sign_in.issuer.valid_for_ms)),
@@ -342,7 +357,11 @@ impl State {
         let record = plain(action, id.to_string(), detail);
         let first = projects.iter().min().filter(|_| self.directory.has_shares());
         let first = first.map(Name::to_string).unwrap_or_default();
-        if projects.len() == 1 { Record { project: first, ..record } } else { Record { charged_to: first, ..record } }
+        if projects.len() == 1 {
+            Record { project: first, ..record }
+        } else {
+            Record { charged_to: first, ..record }
+        }
     }
 }
 

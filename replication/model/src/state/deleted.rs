@@ -87,7 +87,7 @@ impl Directory {
         }
         // The rule would give its role in the next project of this name.
         if let Some(((issuer, rule), _)) =
-            self.issuer_rules().find(|(_, rule)| rule.projects.contains(project))
+            self.issuer_rules().find(|(_, rule)| rule.grant.projects.contains(project))
         {
             return Err(Refusal::ProjectInRule { issuer: issuer.to_string(), rule: rule.to_string() });
         }

@@ -9,7 +9,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::{Changes, Directory, State, within};
 use crate::bounds;
-use crate::credential::Operator;
+use crate::credential::{Grant, Operator};
 use crate::ids::{KeyHash, KeyId, Name};
 use crate::issuer::{Issuer, Principal, Rule, SignIn, SignedIn};
 use crate::outcome::{Outcome, Refusal};
@@ -166,9 +166,16 @@ impl State {
                         "rules of issuers",
                     )?;
                 }
-                within(rule.projects.len(), bounds::MAX_PROJECTS_PER_OPERATOR + 1, "projects of one rule")?;
-                for project in &rule.projects {
+                within(
+                    rule.grant.projects.len(),
+                    bounds::MAX_PROJECTS_PER_OPERATOR + 1,
+                    "projects of one rule",
+                )?;
+                for project in &rule.grant.projects {
                     self.directory.find_project(project)?;
+                }
+                for at in &rule.grant.narrowing.environments {
+                    self.directory.find_environment(at)?;
                 }
                 self.edit_row(key, changes, |directory| {
                     directory.issuers.rules.insert_mut((issuer.clone(), name.clone()), rule);
@@ -185,7 +192,7 @@ impl State {
         time_ms: u64,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
-        let (role, projects) = sign_in.grant().ok_or(Refusal::Stale)?;
+        let Grant { role, projects, narrowing } = sign_in.grant().ok_or(Refusal::Stale)?;
         let SignIn { hash, prefix, name, subject, issuer_name, issuer, rules } = sign_in;
         let principal = Principal::of(&issuer.url, &subject);
         let signed_in = SignedIn { issuer: issuer_name, principal, rules: rules.into_keys().collect() };
@@ -195,6 +202,7 @@ impl State {
             prefix,
             role,
             projects,
+            narrowing,
             created_at_ms: time_ms,
             expires_at_ms: Some(time_ms.saturating_add(issuer.valid_for_ms)),
             first_token: None,

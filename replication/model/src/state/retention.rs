@@ -14,7 +14,7 @@ use crate::wire;
 /// each other. Only an action that is new in its state version may be added, because old logs must replay alike.
 const OWN_ROOMS: &[(&str, usize)] = &[
     (action::TRIM_AUDIT, 100), // Only the newest one is needed to verify the chain.
-    (action::SIGN_IN, 20_000), // Two days of a large company, which is more than the life of any of their tokens.
+    (action::SIGN_IN, 20_000), // Two days of a large company. A token from a sign-in lives for one at most.
     (action::SIGN_OUT, 5_000),
 ];
 

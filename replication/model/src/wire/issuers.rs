@@ -4,7 +4,9 @@ use bytes::Bytes;
 use meridian_proto::raft as pb;
 use prost::Message as _;
 
+use super::grants::{narrowing_from_proto, narrowing_to_proto};
 use super::{DecodeError, array, names, role_from_proto, role_to_proto};
+use crate::credential::Grant;
 use crate::ids::{KeyHash, Name};
 use crate::issuer::{Condition, Issuer, People, Principal, Rule, SignIn, SignedIn};
 
@@ -40,16 +42,20 @@ pub(super) fn rule_to_proto(rule: &Rule) -> pb::IssuerRule {
     let condition = |Condition { claim, pattern }| pb::issuer_rule::Condition { claim, pattern };
     pb::IssuerRule {
         conditions: rule.conditions.iter().cloned().map(condition).collect(),
-        role: role_to_proto(rule.role).into(),
-        projects: rule.projects.iter().map(Name::to_string).collect(),
+        role: role_to_proto(rule.grant.role).into(),
+        projects: rule.grant.projects.iter().map(Name::to_string).collect(),
+        narrowing: narrowing_to_proto(&rule.grant.narrowing),
     }
 }
 
 pub(super) fn rule_from_proto(rule: pb::IssuerRule) -> Result<Rule, DecodeError> {
     let condition = |pb::issuer_rule::Condition { claim, pattern }| Condition { claim, pattern };
     Ok(Rule {
-        role: role_from_proto(rule.role())?,
-        projects: names(&rule.projects)?,
+        grant: Grant {
+            role: role_from_proto(rule.role())?,
+            projects: names(&rule.projects)?,
+            narrowing: narrowing_from_proto(rule.narrowing, &rule.projects)?,
+        },
         conditions: rule.conditions.into_iter().map(condition).collect(),
     })
 }

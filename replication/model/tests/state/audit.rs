@@ -154,6 +154,7 @@ fn audit_detail_keeps_facts_despite_long_texts() {
             projects,
             narrowing: Default::default(),
             valid_for_ms,
+            ends_by_ms: None,
         },
         &["admin in 1 project", "visible-…", "valid for 8 ms", "; shop"],
     );

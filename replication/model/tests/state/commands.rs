@@ -86,7 +86,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         }),
         1 => id().prop_map(|id| Mutation::RevokeKey { id }),
         2 => (hash(), role, projects, soon()).prop_map(|(hash, role, projects, valid_for_ms)| {
-            Mutation::CreateOperator { hash, prefix: "token-aa".into(), name: "ada".into(), role, projects, narrowing: Default::default(), valid_for_ms }
+            Mutation::CreateOperator { hash, prefix: "token-aa".into(), name: "ada".into(), role, projects, narrowing: Default::default(), valid_for_ms, ends_by_ms: None }
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
             Mutation::RotateOperator { id, hash, prefix: "token-bb".into(), overlap_ms, valid_for_ms }

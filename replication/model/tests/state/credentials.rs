@@ -153,6 +153,7 @@ fn mass_expiry_spreads_over_ticks() {
             projects: Vec::new(),
             narrowing: Default::default(),
             valid_for_ms: Some(10),
+            ends_by_ms: None,
         });
     }
     cluster.create(&shop());
@@ -243,6 +244,7 @@ fn narrow_token_keeps_its_row_kind_through_rotation_and_expiry() {
         projects,
         narrowing: narrowing.clone(),
         valid_for_ms: None,
+        ends_by_ms: None,
     };
     assert_eq!(create.state_version(), 4);
     cluster.done(create);

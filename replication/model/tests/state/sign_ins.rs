@@ -2,10 +2,11 @@
 
 use meridian_model::audit::action;
 use meridian_model::bounds::{MAX_SIGN_IN_MS, MAX_SIGN_INS_PER_PRINCIPAL};
+use meridian_model::credential::Grant;
 use meridian_model::issuer::{Condition, Issuer, People, Rule, SignIn};
 use meridian_model::{Command, KeyHash, Mutation, Name, Outcome, Refusal, Role, State, wire};
 
-use crate::fixture::{Cluster, names, new_operator};
+use crate::fixture::{Cluster, new_operator};
 
 fn name(text: &str) -> Name {
     text.parse().unwrap()
@@ -27,8 +28,7 @@ fn issuer() -> Issuer {
 pub fn rule(role: Role) -> Rule {
     Rule {
         conditions: vec![Condition { claim: "groups".into(), pattern: "shop".into() }],
-        role,
-        projects: names(&["shop"]),
+        grant: Grant::parse(role, &["shop/live".to_owned()], false).unwrap(),
     }
 }
 

@@ -129,7 +129,10 @@ impl Caller {
         let ListRolloutsRequest { project, environment, version, .. } = request;
         if environment.is_empty() && *version == 0 {
             if !project.is_empty() {
-                return Ok(project.parse().map(|project| self.rows_of(directory, &project)).unwrap_or_default());
+                return Ok(project
+                    .parse()
+                    .map(|project| self.rows_of(directory, &project))
+                    .unwrap_or_default());
             }
             let rows = directory.rollouts().filter(|(at, _)| self.sees_environment(at));
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());

@@ -2,6 +2,7 @@
 
 use meridian_ctl::provider::safe_url;
 use meridian_model::bounds::MAX_SIGN_IN_MS;
+use meridian_model::credential::Grant;
 use meridian_model::issuer::{Condition, Issuer, People, Rule};
 use meridian_model::{Mutation, Name, Role};
 use meridian_proto::admin_v2::{
@@ -11,7 +12,6 @@ use meridian_proto::admin_v2::{
 use tonic::Status;
 
 use crate::grpc::admin::caller::Caller;
-use crate::grpc::admin::operators::projects;
 use crate::grpc::{lookup, status, wire};
 use crate::identity::{IdentityError, rules};
 
@@ -167,8 +167,10 @@ fn rule_to_proto(issuer: &Name, name: &Name, rule: &Rule) -> pb::IssuerRule {
     message.issuer = issuer.to_string();
     message.name = name.to_string();
     message.conditions = rule.conditions.iter().cloned().map(condition).collect();
-    message.role = wire::role(rule.role).into();
-    message.projects = rule.projects.iter().map(Name::to_string).collect();
+    let Grant { role, projects, narrowing } = &rule.grant;
+    message.role = wire::role(*role).into();
+    message.projects = narrowing.scopes(projects).iter().map(ToString::to_string).collect();
+    message.policy_only = narrowing.is_policy_only;
     message
 }
 
@@ -177,10 +179,11 @@ fn rule_from_proto(asked: pb::IssuerRule) -> Result<Rule, Status> {
     let condition = |it: pb::ClaimCondition| {
         Ok(Condition { claim: text("a claim", it.claim)?, pattern: text("a pattern", it.pattern)? })
     };
+    let role =
+        role.ok_or_else(|| Status::invalid_argument("a rule gives the role reader, publisher or admin"))?;
+    let grant = Grant::parse(role, &asked.projects, asked.policy_only);
     Ok(Rule {
-        role: role
-            .ok_or_else(|| Status::invalid_argument("a rule gives the role reader, publisher or admin"))?,
-        projects: projects(&asked.projects)?,
+        grant: grant.map_err(|error| Status::invalid_argument(error.to_string()))?,
         conditions: each("claims", asked.conditions, condition)?,
     })
 }

@@ -37,7 +37,8 @@ impl Caller {
             }
         }
         let environments = names.iter().flat_map(|name| directory.environments_of(name)).map(|(at, _)| at);
-        response.environments = Some(with_news(directory, environments.filter(|at| self.sees_environment(at))));
+        response.environments =
+            Some(with_news(directory, environments.filter(|at| self.sees_environment(at))));
         let mut total = usage(|what| directory.total(what));
         total.projects = directory.total(Shared::Projects) as u64;
         total.quotas = directory.total(Shared::Quotas) as u64;

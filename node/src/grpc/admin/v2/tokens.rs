@@ -11,13 +11,15 @@ use meridian_proto::admin_v2::{
 use tonic::Status;
 
 use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::operators::Terms;
 use crate::grpc::wire;
 
 impl Caller {
     pub(super) async fn issue_token(&self, request: IssueTokenRequest) -> Result<IssueTokenResponse, Status> {
         let mut operator = DescribedOperator::default();
-        operator.base =
-            self.create_operator(request.base.unwrap_or_default(), request.policy_only).await?.operator;
+        let terms = Terms { is_policy_only: request.policy_only, keeps_end: request.not_renewable };
+        operator.base = self.create_operator(request.base.unwrap_or_default(), terms).await?.operator;
+        operator.not_renewable = terms.keeps_end || self.operator.token().keeps_end;
         operator.policy_only = request.policy_only;
         let mut response = IssueTokenResponse::default();
         response.operator = Some(operator);
@@ -50,10 +52,11 @@ impl Caller {
     }
 }
 
-fn describe(token: &Operator, configured: bool) -> DescribedOperator {
+pub(in crate::grpc::admin) fn describe(token: &Operator, configured: bool) -> DescribedOperator {
     let mut described = DescribedOperator::default();
     described.base = Some(wire::operator(token, configured));
     described.policy_only = token.narrowing.is_policy_only;
+    described.not_renewable = token.keeps_end;
     described
 }
 

@@ -13,7 +13,7 @@ use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use serde_json::Value;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;

@@ -256,7 +256,7 @@ impl From<Error> for CommandError {
             }
             Error::Invalid { .. } | Error::Malformed { .. } => Self::new(Kind::Failed, message),
             Error::Unauthenticated { .. } => Self::new(Kind::NotAllowed, message)
-                .hint("give the operator token with --token-file, --token or MERIDIAN_TOKEN, or choose a --context"),
+                .hint("give the operator token with --token-file, --token or MERIDIAN_TOKEN, choose a --context, or run `meridian login`"),
             Error::PermissionDenied { .. } => Self::new(Kind::NotAllowed, message).hint(
                 "`meridian whoami` shows whose token this is, and its role; an admin can grant the missing role \
                  with `meridian operator create`. An SDK key only reads its own environment",

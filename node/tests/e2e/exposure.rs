@@ -71,7 +71,8 @@ fn hidden_names_need_a_token_that_may_read_them() {
     let ann: serde_json::Value = serde_json::from_str(&ann).unwrap();
     let refused = cluster.meridian(&["operator", "revoke", ann["id"].as_str().unwrap(), "--token", &of_blog]);
     assert!(
-        refused.stderr.contains("may not read") && !refused.stderr.contains("shop"),
+        refused.stderr.contains("everything that this key or token is for")
+            && !refused.stderr.contains("shop"),
         "{}",
         refused.stderr
     );

@@ -64,6 +64,8 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         | RowKey::StateVersion
         | RowKey::VersionFloor
         | RowKey::Policy(_)
+        | RowKey::Issuer(_)
+        | RowKey::IssuerRule(..)
         | RowKey::Deletion(_)
         | RowKey::Deleted(..)
         | RowKey::Purged(_)

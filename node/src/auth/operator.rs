@@ -120,16 +120,6 @@ impl Operator {
         Err(self.lacks(role, &of(self.token.scopes().first().cloned().as_slice())))
     }
 
-    /// Checks the role in all scopes of a key or token. The error does not name them, because they may be another
-    /// team's.
-    pub fn must_manage(&self, role: Role, scopes: &[Scope]) -> Result<(), PermissionError> {
-        match scopes {
-            [] => self.must(role, None),
-            scopes if scopes.iter().all(|scope| self.token.may_in_scope(role, scope)) => Ok(()),
-            _ => Err(self.lacks(role, " of everything that this key or token is for")),
-        }
-    }
-
     /// Refuses a policy-only token. `what` is the option or the command that overrides a policy, a check or a pin.
     pub fn must_override(&self, what: &str) -> Result<(), PermissionError> {
         if !self.is_policy_only() {

@@ -8,6 +8,7 @@
 //! and sent data, which the client has to acknowledge, reduce it.
 
 use std::io::{self, IoSlice};
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,8 +19,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::proxy_protocol;
+
 /// About 60,000 pings, or four receive windows.
 const MAX_CONTROL_BYTES: u64 = 1 << 20;
+
+/// Above this count, each read is followed by a pause. HTTP/2 hands over requests only when it cannot read, so
+/// the headers of thousands of streams that a proxy opens at once would otherwise count as a flood.
+const PAUSE_BYTES: u64 = MAX_CONTROL_BYTES / 4;
 
 /// Decay per second. A client that pings once a second uses a thousandth of it.
 const CONTROL_BYTES_PER_S: u64 = 16 << 10;
@@ -31,11 +38,16 @@ const CONTROL_BYTES_PER_FRAME: u64 = 128;
 /// Sent bytes per byte of credit. Clients acknowledge 16 KiB with 26 bytes.
 const SENT_PER_CONTROL_BYTE: u64 = 64;
 
+/// The headers of an HTTP/1 response, and a body such as "no updates".
+const MAX_JOINED_BYTES: usize = 1 << 10;
+
 /// Reports the traffic of a socket to its [`SocketGuard`].
 #[derive(Debug)]
 pub(super) struct GuardedSocket<S> {
     socket: S,
     guard: SocketGuard,
+    is_first_read: bool,
+    must_pause: bool,
 }
 
 /// Detects a stalled reader and a flood of control frames. Cheap to clone.
@@ -56,6 +68,7 @@ struct Traffic {
     /// Sent bytes that are not yet credited.
     sent: u64,
     is_flooded: bool,
+    has_seen_proxy_header: bool,
 }
 
 impl<S> GuardedSocket<S> {
@@ -66,9 +79,10 @@ impl<S> GuardedSocket<S> {
             control_at: Instant::now(),
             sent: 0,
             is_flooded: false,
+            has_seen_proxy_header: false,
         };
         let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
-        (Self { socket, guard: guard.clone() }, guard)
+        (Self { socket, guard: guard.clone(), is_first_read: true, must_pause: false }, guard)
     }
 }
 
@@ -90,6 +104,11 @@ impl SocketGuard {
     /// Whether the client exceeded [`MAX_CONTROL_BYTES`]. Reads fail from then on.
     pub(super) fn is_flooded(&self) -> bool {
         self.traffic.lock().is_flooded
+    }
+
+    /// Whether the client began with a PROXY header. That read fails.
+    pub(super) fn has_seen_proxy_header(&self) -> bool {
+        self.traffic.lock().has_seen_proxy_header
     }
 
     /// Resolves at most half a grace period after the reader became too slow.
@@ -116,8 +135,9 @@ impl SocketGuard {
 impl Traffic {
     /// Returns whether the connection is flooded.
     fn received(&mut self, bytes: usize) -> bool {
-        // Reads the clock only for a count that matters, because each request resets the count.
-        let forgotten = if self.control_bytes > CONTROL_BYTES_PER_S { self.decay() } else { 0 };
+        // Spares an ordinary request the clock.
+        let is_small = self.control_bytes + (bytes as u64) < CONTROL_BYTES_PER_S;
+        let forgotten = if is_small { 0 } else { self.decay() };
         let answered = self.sent / SENT_PER_CONTROL_BYTE;
         self.sent %= SENT_PER_CONTROL_BYTE;
         self.control_bytes =
@@ -157,11 +177,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let Self { socket, guard, is_first_read, must_pause } = &mut *self;
+        if mem::take(must_pause) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
-        if self.guard.traffic.lock().received(buffer.filled().len() - before) {
+        ready!(Pin::new(socket).poll_read(context, buffer))?;
+        let read = &buffer.filled()[before..];
+        let mut traffic = guard.traffic.lock();
+        traffic.has_seen_proxy_header |= mem::take(is_first_read) && proxy_protocol::is_header(read);
+        if traffic.received(read.len()) || traffic.has_seen_proxy_header {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
+        *must_pause = traffic.control_bytes > PAUSE_BYTES;
         Poll::Ready(Ok(()))
     }
 }
@@ -197,9 +226,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let socket = Pin::new(&mut self.socket);
+        // `send` skips the file layer that `writev` passes, which costs more than copying a short response.
         let written = match slices {
-            // `send` skips the file layer that `writev` passes.
             [only] => socket.poll_write(context, only),
+            [head, body] if head.len() + body.len() <= MAX_JOINED_BYTES => {
+                let mut buffer = [0; MAX_JOINED_BYTES];
+                let joined = &mut buffer[..head.len() + body.len()];
+                joined[..head.len()].copy_from_slice(head);
+                joined[head.len()..].copy_from_slice(body);
+                socket.poll_write(context, joined)
+            }
             _ => socket.poll_write_vectored(context, slices),
         };
         self.written(written)

@@ -169,8 +169,13 @@ impl Caller {
             Some(key) => Some(vec![Scope::Environment(key.environment.clone())]),
             None => Some(view.directory.rows_with(id).known_operator(id)?.scopes()),
         };
-        let has =
-            |scopes: &[Scope]| self.operator.must_manage(role, scopes).map_err(|lack| self.refused(&lack));
+        let sees = |scope: &Scope| self.operator.token().may_in_scope(Role::Reader, scope);
+        let has = |scopes: &[Scope]| match scopes {
+            [] => self.has(role, None),
+            // A token has the same role in all of its scopes.
+            scopes if scopes.iter().all(sees) => self.has_somewhere(role),
+            _ => Err(self.of_other_project()),
+        };
         if self.operator.of_whole_cluster() {
             return self.has(role, None);
         }
@@ -195,6 +200,15 @@ impl Caller {
         self.operator
             .must_in(role, &EnvironmentRef { project, environment })
             .map_err(|lack| self.refused(&lack))
+    }
+
+    /// Does not name the project, because the caller gave only an id.
+    fn of_other_project(&self) -> Status {
+        self.shared.access.auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
+        Status::permission_denied(format!(
+            "this id belongs to a project or an environment that {} may not read: ask an admin of the whole cluster",
+            self.operator
+        ))
     }
 
     fn has_somewhere(&self, role: Role) -> Result<(), Status> {

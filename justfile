@@ -110,6 +110,10 @@ reference:
 cdn BINARY="target/release/meridian":
     node/tests/cdn/run.sh {{BINARY}}
 
+# A node behind HAProxy and nginx. Needs Debian's haproxy, nginx and libnginx-mod-stream, else SKIPPED.
+balancers BINARY="target/release/meridian":
+    node/tests/balancers/run.sh {{BINARY}}
+
 # Fuzz each parser, starting from the seeds of the tests. Needs a nightly compiler and cargo-fuzz.
 fuzz SECONDS="10" *TARGETS:
     chaos/fuzz/run.sh {{SECONDS}} {{TARGETS}}
@@ -201,8 +205,9 @@ crash-loop KILLS="100" *ARGS:
 power-loss CUTS="10" *ARGS:
     @just scenario power-loss --duration "$(({{CUTS}} * 10))s" {{ARGS}}
 
-# Measure serving beside bare servers and publishing beside etcd; redraw the charts. Needs a quiet machine.
+# Measure polls beside nginx, fetches beside bare servers, and publishes beside etcd; redraw the charts. Needs a quiet machine.
 bench *ARGS: build-dist
+    chaos/bench/loopback.sh python3 chaos/bench/polls.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
 

@@ -184,7 +184,7 @@ fn pins_know_the_principal_across_sign_ins() {
     let publish = format!("publish demo/live {} --format statsig", file.path().display());
     cluster.meridian(&words("env create demo/live")).ok();
     with_token(&cluster, &token_of("ada"), &publish).ok();
-    with_token(&cluster, &token_of("ada"), "flag disable demo/live cart").ok();
+    with_token(&cluster, &token_of("ada"), "flag disable demo/live cart --now --reason outage").ok();
     with_token(&cluster, &token_of("bob"), &publish).fails(4, &["ada"]);
     with_token(&cluster, &token_of("ada"), &publish).ok();
 }

@@ -6,7 +6,7 @@ use meridian_model::credential::Grant;
 use meridian_model::issuer::{Condition, Issuer, People, Rule, SignIn};
 use meridian_model::{Command, KeyHash, Mutation, Name, Outcome, Refusal, Role, State, wire};
 
-use crate::fixture::{Cluster, new_operator};
+use crate::fixture::{Cluster, new_operator, shop};
 
 fn name(text: &str) -> Name {
     text.parse().unwrap()
@@ -95,6 +95,14 @@ fn sign_in_by_a_changed_rule_is_stale() {
 }
 
 #[test]
+fn deleted_environment_of_a_rule_stops_no_sign_in() {
+    let mut cluster = trusting();
+    let owner = (&shop()).into();
+    cluster.done(Mutation::Delete { owner, expect_version: None, is_forced: false, reason: String::new() });
+    cluster.done(sign_in(1, "ada"));
+}
+
+#[test]
 fn principal_loses_its_oldest_token_at_the_bound() {
     let mut cluster = trusting();
     cluster.done(sign_in(1_000, "bob"));
@@ -112,7 +120,7 @@ fn ten_thousand_sign_ins_a_day_take_no_room_from_others() {
     let mut cluster = trusting();
     let records = |cluster: &Cluster| {
         let records = cluster.state.directory().audit(0).filter_map(|(_, link)| link.record().ok());
-        records.filter(|record| record.action != action::SIGN_IN).count()
+        records.filter(|record| ![action::SIGN_IN, action::TRIM_AUDIT].contains(&&*record.action)).count()
     };
     let before = records(&cluster);
     for number in 0..DAYS * PER_DAY {

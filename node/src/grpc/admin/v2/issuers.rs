@@ -100,7 +100,7 @@ impl Caller {
         let id = self.operator.id();
         if self.operator.token().signed_in.is_none() {
             return Err(Status::invalid_argument(format!(
-                "the token of {} is not from a sign-in: `meridian operator revoke {id}` ends it for good",
+                "the token of {} is not from a sign-in, so there is no session to end",
                 self.operator
             )));
         }

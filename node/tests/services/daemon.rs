@@ -96,6 +96,7 @@ impl Cluster {
                 http: listeners.http.local_addr().unwrap(),
                 admin: listeners.admin.local_addr().unwrap(),
                 sdk_grpc: None,
+                console: None,
             };
             let mut node = Daemon { config, listen, running: None, _data_dir: data_dir };
             node.run(listeners);

@@ -54,6 +54,7 @@ impl Edge {
             admin: listeners.admin.local_addr().unwrap(),
             peer: any,
             sdk_grpc: None,
+            console: None,
         };
         let data_dir = tempfile::tempdir().unwrap();
         let endpoints: Vec<String> = upstream.iter().map(SocketAddr::to_string).collect();

@@ -1,18 +1,23 @@
 //! One project floods the operators' API, and another one goes on working.
 
-use std::fs;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::{StreamExt as _, stream};
+use http_body_util::StreamBody;
 use meridian_proto::admin::{
     ChangeIdListRequest, CreateEnvironmentRequest, PublishRequest, TailEventsRequest,
 };
+use meridian_proto::admin_v2::GetProjectsRequest;
+use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
 use meridian_proto::config::Format;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
+use tower::ServiceExt as _;
 
-use super::support::{Cluster, CommandOutput, admin, bearer, file, meridian_with, until};
+use super::support::{Cluster, CommandOutput, admin, bearer, channel, file, meridian_with, until};
 
 mod measure;
 
@@ -150,7 +155,7 @@ fn project_works_while_another_floods() {
     });
     let document = file(r#"{"cart": {"enabled": true}}"#);
     calm.run(&format!("publish calm/live {} --format json", document.path().display())).ok();
-    calm.run("flag off calm/live cart --reason broken").ok();
+    calm.run("flag disable calm/live cart").ok();
     let ids = file("u1\n");
     calm.run(&format!("list add calm/live blocked {}", ids.path().display())).says(&["1 added"]);
     drop(flood);
@@ -164,20 +169,13 @@ fn project_works_while_another_floods() {
 
 #[test]
 fn request_bytes_of_a_project_leave_room_for_another() {
-    use std::convert::Infallible;
-
-    use futures::{StreamExt as _, stream};
-    use http_body_util::StreamBody;
-    use tower::ServiceExt as _;
-
     let cluster = Cluster::start(&["--regions", "solo"]);
     let [loud, calm] = ["loud", "calm"].map(|project| Tenant::new(&cluster, project));
     let tokens =
         (0..5).map(|nth| loud.run(&format!("operator create ci-{nth} --role publisher --project loud")).ok());
     let tokens = Vec::from_iter(tokens);
     let runtime = Runtime::new().unwrap();
-    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.solo())).unwrap();
-    let channel = runtime.block_on(endpoint.connect()).unwrap();
+    let channel = runtime.block_on(channel(cluster.solo()));
     // Each upload declares 4 MiB and then stalls. Together they would take more than the node has.
     let mut uploads = JoinSet::new();
     for token in tokens.iter().cycle().take(20) {
@@ -199,15 +197,21 @@ fn request_bytes_of_a_project_leave_room_for_another() {
 }
 
 #[test]
-fn plan_refuses_more_than_the_share_of_its_project() {
+fn node_tells_a_project_what_it_holds_and_nothing_of_others() {
     let cluster = Cluster::start(&["--regions", "solo"]);
-    let tenant = Tenant::new(&cluster, "shop");
-    let directory = tempfile::tempdir().unwrap();
-    for number in 0..5_100 {
-        let lists = directory.path().join(format!("shop/e{}.lists", number / 100));
-        fs::create_dir_all(&lists).unwrap();
-        fs::write(lists.join(format!("l{number}.txt")), "u1").unwrap();
+    let [shop, blog] = ["shop", "blog"].map(|project| Tenant::new(&cluster, project));
+    for (tenant, ids) in [(&shop, "u1\nu2\n"), (&blog, "u3\n")] {
+        let ids = file(ids);
+        tenant.run(&format!("list add {}/live blocked {}", tenant.project, ids.path().display())).ok();
     }
-    let sum = "adds 5100 to the 0 lists of project shop, and the limit is 5000";
-    tenant.run(&format!("plan {}", directory.path().display())).fails(1, &[sum, "meridian list delete"]);
+    let mut request = GetProjectsRequest::default();
+    request.projects = ["blog", "shop", "Not a name", "wiki"].map(str::to_owned).into();
+    let found = Runtime::new().unwrap().block_on(async {
+        let mut client = AdminServiceClient::new(channel(cluster.solo()).await);
+        client.get_projects(bearer(&shop.token, request)).await.unwrap().into_inner()
+    });
+    assert_eq!(Vec::from_iter(found.projects.iter().map(|project| &*project.name)), ["shop"]);
+    let own = &found.usage["shop"];
+    assert_eq!((found.usage.len(), own.environments, own.lists, own.ids), (1, 1, 1, 2));
+    assert_eq!(found.total.unwrap().ids, 3);
 }

@@ -5,7 +5,7 @@ use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyCl
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
-async fn channel(address: &str) -> Channel {
+pub(crate) async fn channel(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
 

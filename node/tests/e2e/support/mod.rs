@@ -19,7 +19,7 @@ pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
-pub(crate) use grpc::{admin, bearer, statsig};
+pub(crate) use grpc::{admin, bearer, channel, statsig};
 pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
 pub(crate) use process::{Process, command, is_alive, signal};
 pub(crate) use staged::Staged;

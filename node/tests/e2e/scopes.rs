@@ -115,7 +115,9 @@ fn apply_skips_the_environments_of_others() {
     let apply = format!("apply {}", configs.display());
     write(2);
     ci.run(&format!("{apply} --accept removed")).fails(6, &["--accept", "policy-only"]);
-    ci.run(&apply).says(&["skipped files/project.toml, files/secret"]);
+    let applied = ci.run(&apply);
+    assert!(applied.stderr.contains("skipped files/project.toml, files/secret"), "{applied:?}");
+    applied.ok();
     assert_eq!(versions(), [2, 1]);
     ci.run(&format!("plan {}", configs.display())).ok();
     ci.run(&format!("drift {}", configs.display())).ok();

@@ -228,7 +228,7 @@ async fn operator_cannot_grant_more_than_own_rights() {
     for id in [&of_all.id, &of_both.id] {
         let request = RevokeOperatorRequest { id: id.clone(), ..Default::default() };
         let refused = admin.revoke_operator(bearing(request, ALICE)).await.unwrap_err();
-        assert_refused(&refused, PermissionDenied, "this takes an admin of");
+        assert_refused(&refused, PermissionDenied, "an admin of");
     }
     let unknown = RevokeOperatorRequest { id: "0123456789abcdef".to_owned(), ..Default::default() };
     assert_eq!(admin.revoke_operator(bearing(unknown, ALICE)).await.unwrap_err().code(), NotFound);

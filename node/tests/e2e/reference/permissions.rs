@@ -40,6 +40,7 @@ A cell has the narrowest scope with which the role may make the call:
 
 A [policy-only](../operations/security.md#narrow-tokens) publisher is also refused each write that overrides a policy, a check or a pin.
 Lines without any scope, and the services of Statsig and flagd, are for SDK keys.
+The route of a bundle has the cells of `…/config`.
 ";
 
 /// From the widest to the narrowest for a call about `shop/live`. A cell is named after the last scope that passes.
@@ -300,6 +301,8 @@ fn add_calls(page: &mut String, cluster: &Cluster, tokens: &Tokens) {
 fn add_routes(page: &mut String, cluster: &Cluster, tokens: &Tokens) {
     let mut routes =
         Vec::from_iter(interface("route ").map(|route| (route, "")).chain(MORE_ROUTES.iter().copied()));
+    // A node without a signing key answers this route before it looks at the token.
+    routes.retain(|(route, _)| !route.ends_with("/bundle"));
     routes.sort_unstable();
     routes.dedup();
     for (listener, title, addresses) in

@@ -51,7 +51,7 @@ fn audit_tail_shows_actor_and_outcome_of_each_change() {
             "create-environment shop/live - done",
         ),
         (
-            json!(["operator", "create-operator", "", null, null, "done"]),
+            json!(["operator", "create-operator", "shop", null, null, "done"]),
             "create-operator ID - done (publisher in 1 project; ann (",
         ),
         (

@@ -127,7 +127,8 @@ fn id_list_above_a_bound_is_refused() {
     let mut state = shop();
     for number in 0..100 {
         let ids = if number < 10 { 999_999 } else { 0 };
-        state.directory.id_lists.insert_mut(named(&number.to_string()), IdList { ids, ..IdList::default() });
+        let list = IdList { ids, ..IdList::default() };
+        state.put_id_list(named(&number.to_string()), list, &mut Changes::default());
     }
     for (name, fits, expected) in [("0", 1, "1000000 ids in a list"), ("10", 10, "10000000 ids in all lists")]
     {

@@ -30,6 +30,7 @@ mod edge;
 mod edge_admin_stub;
 mod health;
 mod lookup;
+mod message_limit;
 mod methods;
 pub mod reason;
 mod response;
@@ -45,6 +46,7 @@ pub use admin::Admin;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};
 pub use health::report_health;
+pub(crate) use message_limit::MessageLimit;
 pub(crate) use methods::{Handler, decode};
 pub use methods::{Metrics, SdkService};
 pub(crate) use response::{FrameStream, GrpcFrame, SharedFields};
@@ -89,17 +91,23 @@ impl Backend {
     }
 }
 
-/// Fits the largest document, with enough margin to tell a client by how much its document is too large.
+/// Fits a whole ID list, or a change of objects.
 const MAX_UPLOAD_BYTES: usize = 8 << 20;
+
+/// Fits the largest document, with enough margin to tell a client the size of one that is too large.
+const MAX_DOCUMENT_UPLOAD_BYTES: usize = 26_000_000;
+
+/// Fits the largest document as it is stored. The edge's log takes as much.
+const MAX_RELAYED_BYTES: usize = 8 << 20;
 
 /// Fits a few names and a key. Also applies to calls without a credential.
 const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
 
-/// The default limit of clients. Fits the largest document with its release.
+/// The default limit of clients. Fits an ordinary document with its release.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
-/// What the client library takes. The references of one object can be longer than their document.
-const MAX_ADMIN_RESPONSE_BYTES: usize = 16 << 20;
+/// What the client library takes. Fits the largest document.
+const MAX_ADMIN_RESPONSE_BYTES: usize = 32 << 20;
 
 pub const PROTOCOL: Protocol = Protocol {
     // For browsers.
@@ -130,7 +138,7 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
     let sdks = sdk_services(&foreign);
     let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
     let edges = edge::EdgeService { access: access.clone(), state: state.clone() };
-    let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RESPONSE_BYTES);
+    let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RELAYED_BYTES);
 
     let descriptor_sets = [meridian_proto::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET];
     let reflection = || {
@@ -144,7 +152,7 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
     };
     let methods = methods::Methods::new(&offered, &sdks, &descriptor_sets)?;
 
-    // Authenticates before the body is read, so that anonymous clients cannot claim 8 MB each.
+    // Authenticates before the body is read, so that anonymous clients cannot claim megabytes each.
     let interceptor = admin::OperatorsOnly(access.clone());
     let bodies = admin::Bodies::new(access.clone());
     let routes = Routes::new(InterceptedService::new(bodies.guard(edges), interceptor.clone()))
@@ -159,10 +167,10 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
         Backend::Member(handle) => {
             let admin = admin.unwrap_or_else(|| Admin::new(Writes::new(handle, access.clone())));
             let released = AdminServiceServer::new(admin.clone())
-                .max_decoding_message_size(MAX_UPLOAD_BYTES)
+                .max_decoding_message_size(MAX_DOCUMENT_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             let growing = admin_v2_server::AdminServiceServer::new(admin)
-                .max_decoding_message_size(MAX_UPLOAD_BYTES)
+                .max_decoding_message_size(MAX_DOCUMENT_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             routes
                 .add_service(InterceptedService::new(bodies.guard(released), interceptor.clone()))

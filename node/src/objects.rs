@@ -10,7 +10,7 @@ mod questions;
 use std::sync::Arc;
 
 use meridian_model::objects::{Index, ObjectError, TooManyObjects};
-use meridian_model::{Digest, Document, Format};
+use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -24,8 +24,11 @@ use tokio::time::Instant;
 
 use crate::render::cache;
 
-/// For indexes, and as much for answers. Fits the indexes of ten documents of the largest size.
+/// For indexes, and as much for answers. Fits the indexes of ten documents of 4 MB.
 const CAPACITY_BYTES: u64 = 64 << 20;
+
+/// For indexes, once the node has indexed a large document. Fits four of those, which a switch during a rollout needs.
+const LARGE_CAPACITY_BYTES: u64 = 256 << 20;
 
 /// Key and bookkeeping: small entries must not be free.
 const ENTRY_BYTES: usize = 256;
@@ -182,8 +185,15 @@ impl Objects {
     }
 
     pub(crate) fn keep_index(&self, document: &Document, index: Indexed) {
+        if document.is_large() {
+            self.0.indexes.set_capacity(LARGE_CAPACITY_BYTES);
+        }
         self.0.indexes.insert((document.format, document.digest), index);
         self.set_cache_bytes("indexes", self.0.indexes.weight());
+    }
+
+    pub(crate) fn forget_index(&self, release: &Release) {
+        self.0.indexes.remove(&(release.format, release.digest));
     }
 
     pub fn count(&self, query: Query, from: Source) {

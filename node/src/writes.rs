@@ -7,7 +7,7 @@
 //! | `request`, `answer`, `error` | what goes in and comes out |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
 //! | `queue` | changes of objects that wait for a rollout |
-//! | `validation`, `checks`, `targets` | the rules of formats, of policies and for bound keys |
+//! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
 //! | `pins` | what a write does to pins, and its warnings about them |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
@@ -25,6 +25,7 @@ mod request;
 mod rollback;
 mod running;
 mod schedule;
+mod size;
 mod targets;
 mod turns;
 mod validation;
@@ -45,7 +46,7 @@ use tokio::sync::Semaphore;
 use crate::reads::access::Access;
 use crate::shares::Shares;
 
-/// Large documents that are checked at once for writes. Each takes a core for tens of milliseconds.
+/// Documents that are checked at once for writes. Each takes a core for up to a second.
 const MAX_VALIDATIONS: usize = 2;
 
 /// The same for dry runs, which have a lane of their own, so that a publish never waits for one.

@@ -22,6 +22,13 @@ pub const STATE: u32 = 4;
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
 
+/// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
+/// 4,304 bytes for framing and the other fields.
+pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;
+
+/// The bound in an environment that takes large documents, from [`STATE`] 4 on.
+pub const MAX_LARGE_DOCUMENT_BYTES: usize = 25_000_000;
+
 /// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
 pub const STATE_METADATA: &str = "meridian-state-version";
 

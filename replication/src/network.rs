@@ -23,7 +23,7 @@ pub(crate) mod rtt;
 pub(crate) mod snapshot;
 pub(crate) mod tls;
 
-/// Append batches are cut at 2 MB, but one entry may hold an incompressible document of 4,190,000 bytes.
+/// Append batches are cut at 2 MB, but one entry may hold two documents of over 7 MiB.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// HTTP/2 windows. The defaults (1 MB) would cap a stream at 12 MB/s over an 80 ms round trip.

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Config;
 
-/// Bounds a cache file or a bundle: a document has at most 4.2 MB, and a header a few KB.
-pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
+/// Bounds a cache file or a bundle: a document has at most 25.3 MB, and a header a few KB.
+pub(crate) const MAX_FILE_BYTES: u64 = 32 << 20;
 
 /// The field names are part of both file formats. Each of them encodes the document format in its own way.
 #[derive(Serialize, Deserialize)]

@@ -16,8 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::channel::Channel;
 use crate::peer::Connection;
 
-/// A document has at most 4.2 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
+/// A document has at most 25.3 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
 /// A connection, with the headers for each request on it.
 #[derive(Clone)]

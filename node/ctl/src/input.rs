@@ -8,17 +8,17 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use meridian_client::Secret;
-use meridian_client::proto::formats::{DocumentFormat, without_byte_order_mark};
+use meridian_client::proto::formats::{DocumentFormat, MAX_LARGE_DOCUMENT_BYTES, without_byte_order_mark};
 
 use crate::error::{CommandError, Kind};
 
-/// The largest document that SDKs take. The cluster refuses it too; here it is refused before it is sent.
-const MAX_DOCUMENT_BYTES: u64 = 4_190_000;
+/// No environment takes a larger document, so it is refused before it is sent.
+const MAX_DOCUMENT_BYTES: u64 = MAX_LARGE_DOCUMENT_BYTES as u64;
 
 /// Well over the longest secret, with its line end.
 const MAX_SECRET_BYTES: u64 = 1_024;
 
-/// Holds a few dozen of the largest documents: a file given by mistake does not fill the memory.
+/// Holds ten of the largest documents: a file given by mistake does not fill the memory.
 const MAX_PLAN_BYTES: u64 = 256 << 20;
 
 /// The document in this file, or on stdin for `-`, as the cluster will store it.

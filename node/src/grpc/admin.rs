@@ -43,6 +43,7 @@ mod quotas;
 mod releases;
 mod rollout;
 mod targets;
+mod uploads;
 mod v2;
 mod write_headers;
 mod writes;

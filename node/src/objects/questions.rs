@@ -17,7 +17,7 @@ const DEFAULT_PAGE_SIZE: usize = 200;
 /// Also bounds the kinds and targets that a list offers as filters.
 const MAX_PAGE_SIZE: usize = 1_000;
 
-/// The client library takes messages of 16 MiB.
+/// Released clients take messages of 16 MiB.
 const MAX_ANSWER_BYTES: usize = 15 << 20;
 
 impl Question for ListObjectsRequest {

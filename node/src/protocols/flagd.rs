@@ -21,7 +21,7 @@ use super::Protocol;
 use crate::admission::BytePermit;
 use crate::auth;
 use crate::grpc::{
-    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, watch,
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode, watch,
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -120,7 +120,8 @@ async fn admit(
     if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS) {
         let _ = access.checker.catch_up().await;
     }
-    let feed = FlagdFeed { position: Position::after(0), flag_set: flag_set.map(str::to_owned) };
+    let limit = MessageLimit::from_headers(headers)?;
+    let feed = FlagdFeed { position: Position::after(0), flag_set: flag_set.map(str::to_owned), limit };
     Ok((reader, consistency, feed))
 }
 
@@ -139,6 +140,7 @@ struct FlagdFeed {
     position: Position,
     /// The `flagSetId` that the client selects.
     flag_set: Option<String>,
+    limit: MessageLimit,
 }
 
 impl FlagdFeed {
@@ -179,6 +181,7 @@ impl Feed for FlagdFeed {
             }
             (_, None) => render::empty(at),
         };
+        self.limit.check(&flags, "use a key from `meridian key create --target FLAG_SET`")?;
         Ok(Some((SyncFlagsResponse::default(), SharedFields::plain(FLAGS_FIELD, flags))))
     }
 }

@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::Protocol;
 use crate::grpc::{
-    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, watch,
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode, watch,
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -50,9 +50,6 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 /// Keeps proxies from closing an idle stream.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Leaves room for the other fields within the clients' message limit.
-const MAX_SPEC_BYTES: usize = crate::grpc::MAX_RESPONSE_BYTES - 1_024;
-
 /// The field number of `spec` in a response.
 const SPEC_FIELD: u32 = 1;
 
@@ -74,7 +71,8 @@ async fn admit(
     let version = spec_version(&request)?;
     let consistency = Consistency::from_headers(caller.headers)?;
     let reader = caller.admit(&consistency, || caller.by_key(kind, &request.sdk_key)).await?;
-    let feed = StatsigFeed::new(version, request.since_time());
+    let limit = MessageLimit::from_headers(caller.headers)?;
+    let feed = StatsigFeed { limit, ..StatsigFeed::new(version, request.since_time()) };
     Ok((reader, consistency, feed))
 }
 
@@ -101,11 +99,17 @@ struct StatsigFeed {
     /// Statsig's version is the `time` of a project.
     position: Position,
     served_ms: u64,
+    limit: MessageLimit,
 }
 
 impl StatsigFeed {
     fn new(version: SpecVersion, since_ms: u64) -> Self {
-        Self { version, position: Position::after(since_ms), served_ms: since_ms }
+        Self {
+            version,
+            position: Position::after(since_ms),
+            served_ms: since_ms,
+            limit: MessageLimit::default(),
+        }
     }
 
     /// The empty project stands in for a missing release. Only a client without values is older than it.
@@ -146,12 +150,7 @@ impl Feed for StatsigFeed {
             }
             (Step::Send, None) => self.version.empty_project(),
         };
-        if spec.len() > MAX_SPEC_BYTES {
-            return Err(Status::out_of_range(format!(
-                "the project is {} bytes for this sdk, which takes {MAX_SPEC_BYTES} at most over grpc: poll over http",
-                spec.len()
-            )));
-        }
+        self.limit.check(&spec, "poll over http")?;
         Ok(Some((self.response(String::new()), SharedFields::plain(SPEC_FIELD, spec))))
     }
 

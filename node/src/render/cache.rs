@@ -19,7 +19,8 @@ use super::coding::Coding;
 use super::patch::Patches;
 use super::{event, patch};
 
-/// Fits the plain and Statsig forms of 30 projects of the largest size, or 300 of a typical size.
+/// Fits the plain and Statsig forms of 30 projects of 4 MB, or 300 of a typical size. Each of its four shards
+/// fits a rendering of the largest document.
 pub const DEFAULT_CAPACITY_BYTES: u64 = 256 << 20;
 
 /// A document up to this size is rendered inline, because a hand-off to another thread would take longer.

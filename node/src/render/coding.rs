@@ -13,7 +13,7 @@ use super::cache::Error;
 pub enum Coding {
     Identity,
     Gzip,
-    /// The window is within the 8 MB of RFC 9659, because documents are smaller.
+    /// The window is within the 8 MB of RFC 9659, because the default level uses 2 MB.
     Zstd,
 }
 
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn codings_round_trip() {
-        // Noise is stored uncompressed, and the largest document needs the largest window.
+        // Noise is stored uncompressed, and a document of megabytes needs the largest window.
         let mut random = fastrand::Rng::with_seed(7);
         let noise: Vec<u8> = (0..2_000).map(|_| random.u8(..)).collect();
         let large: Vec<u8> = (0..MAX_DOCUMENT_BYTES).map(|_| random.u8(b'a'..b'e')).collect();

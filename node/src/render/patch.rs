@@ -31,14 +31,14 @@ const MIN_DOCUMENT_BYTES: usize = 2 << 10;
 /// The minimum ratio of compressed document size to patch size.
 const MIN_SAVING_RATIO: usize = 2;
 
-/// Each takes about 30 MB for the largest documents.
+/// Each holds both documents, and room for a third.
 const MAX_WORKERS: usize = 2;
 
 /// After this wait for a worker, the client gets the whole document.
 const WORKER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Fits two of the largest documents. Decompressors accept up to 27 by default.
-const WINDOW_LOG: u32 = 23;
+/// Fits two of the largest documents, and zstd lowers it for smaller ones. Decompressors accept up to 27 by default.
+const WINDOW_LOG: u32 = 26;
 
 #[derive(Debug)]
 pub(super) struct Patches {

@@ -92,10 +92,11 @@ pub(crate) enum Conflict {
     #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
     NoRollout(EnvironmentRef),
     #[error(
-        "this environment has keys with targets, which need a document of at most {} objects and {} references: \
-         split it, or revoke these keys",
+        "this environment has keys with targets, which need a document of at most {} objects and {} references, \
+         or {} times as many if it is large: split it, or revoke these keys",
         meridian_model::bounds::MAX_OBJECTS,
-        meridian_model::bounds::MAX_REFERENCES
+        meridian_model::bounds::MAX_REFERENCES,
+        meridian_model::bounds::LARGE_OBJECTS_FACTOR
     )]
     NoPayloads,
     #[error(

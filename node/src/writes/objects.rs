@@ -58,6 +58,8 @@ impl Job<'_> {
             let facts = self.object_facts(directory, changes, &derived, &mut answer).await?;
             return Ok(Prepared { mutation: None, facts, answer });
         }
+        let bounds = self.bounds(directory);
+        draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
         // No check stands in the way of a kill switch.
         let checked = async || {
             if only_switches { Ok(Vec::new()) } else { self.check_draft(directory, bases, draft).await }
@@ -98,6 +100,7 @@ impl Job<'_> {
 
         let mut answer = describe(draft, plan.version);
         answer.warnings.extend(checked().await?);
+        answer.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
         answer.schedule = match (&plan.policy, running) {
             (_, Some(running)) => Some(schedule::of_switch(running, plan.version, directory)),
             (Some((_, policy)), None) => Some(schedule::of_objects(policy, plan.version, 0)),
@@ -113,6 +116,14 @@ impl Job<'_> {
         answer.release = Some(self.draft_release(&edited.document, version, message.clone()));
         let facts = self.object_facts(directory, changes, &derived, &mut answer).await?;
         if options.mode == Mode::Commit {
+            // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
+            if document.is_large() && plan.policy.is_none() {
+                bases
+                    .settled
+                    .into_iter()
+                    .chain(bases.newest)
+                    .for_each(|old| self.shared.access.objects.forget_index(old));
+            }
             for edited in draft.documents() {
                 self.shared.access.objects.keep_index(&edited.document, Ok(edited.new.clone()));
             }

@@ -43,6 +43,9 @@ impl Job<'_> {
             self.meet_pins(directory, &valid.document, is_by_hand.then_some(Cause::ByHand), &mut verdict)
                 .await?;
         }
+        if let Some(kept) = &verdict.kept {
+            self.bounds(directory).check(kept)?;
+        }
         let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
         overrides.again |= verdict.lifts_take_back();
         let plan = self.plan(directory, &document, &overrides);

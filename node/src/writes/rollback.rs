@@ -183,6 +183,10 @@ impl Job<'_> {
             let facts = self.record(directory, verdict, &mut answer);
             return Ok(Prepared { mutation: None, facts, answer });
         }
+        let bounds = self.bounds(directory);
+        let released = kept.as_ref().unwrap_or(&document);
+        bounds.check_rollback(released)?;
+        answer.warnings.extend(bounds.warning(released));
         // Undoing the last publish is the way out of a wrong format.
         let may_change_format = matches!(what, super::What::Rollback(To::Previous));
         let content = self.content(&target).await?;

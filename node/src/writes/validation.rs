@@ -32,6 +32,8 @@ pub(super) struct Valid {
 
 impl Job<'_> {
     pub(super) async fn validate(&self, format: Format, plain: &Bytes) -> Result<Valid, WriteError> {
+        let plain = &plain.slice_ref(without_byte_order_mark(plain));
+        self.admit_length(format, plain.len()).await?;
         let options = &self.write.options;
         let directory = &self.view().directory;
         let id_lists = self.id_lists(directory);
@@ -99,13 +101,15 @@ pub(super) async fn run<T: Send + 'static>(
 }
 
 fn validate(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, WriteError> {
-    let plain = plain.slice_ref(without_byte_order_mark(plain));
-    let report = formats::check_with(format, &plain, options).ok_or(WriteError::Interrupted)?;
+    // Sealing comes first, because it takes a fraction of the time of the rules.
+    let document = Document::seal(format, plain.clone());
+    super::size::check_stored(&document, 0)?;
+    let report = formats::check_with(format, plain, options).ok_or(WriteError::Interrupted)?;
     if !report.is_accepted() {
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
-    let (content, warnings) = (Content::of(format, &plain), report.findings().to_vec());
-    Ok(Valid { document: Document::seal(format, plain), content, warnings })
+    let (content, warnings) = (Content::of(format, plain), report.findings().to_vec());
+    Ok(Valid { document, content, warnings })
 }
 
 #[cfg(test)]
@@ -116,15 +120,11 @@ mod tests {
     #[test]
     fn document_is_sealed_or_refused_whole() {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
-        let valid = validate(Format::Json, &"\u{feff}{\"a\":1}".into(), options).unwrap();
+        let valid = validate(Format::Json, &"{\"a\":1}".into(), options).unwrap();
         assert_eq!(valid.document.open().unwrap(), "{\"a\":1}");
         assert!(valid.warnings.is_empty());
-        for (format, document) in [
-            (Format::Json, "{\"a\":"),
-            (Format::Statsig, "{}"),
-            (Format::Flagd, "{}"),
-            (Format::Json, &*format!("\"{}\"", "x".repeat(5_000_000))),
-        ] {
+        for (format, document) in [(Format::Json, "{\"a\":"), (Format::Statsig, "{}"), (Format::Flagd, "{}")]
+        {
             let refused = validate(format, &document.to_owned().into(), options).err().unwrap();
             assert!(matches!(refused, WriteError::InvalidDocument(_)));
             assert!(refused.to_string().starts_with("the document is refused: error at $"), "{refused}");

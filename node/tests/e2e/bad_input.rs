@@ -76,7 +76,7 @@ async fn publish_oversized_document_is_refused() {
     let padded = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2));
     environment.refuses("json", padded(DOCUMENT_BYTES + 1), &["4190000 bytes"]);
 
-    // The command checks the size before sending, so the node's check needs a plain client.
+    // The command checks the highest bound before sending, so the node's check needs a plain client.
     let (project, name) = environment.environment.split_once('/').unwrap();
     let publish = |bytes: usize| PublishRequest {
         project: project.to_owned(),
@@ -87,7 +87,7 @@ async fn publish_oversized_document_is_refused() {
     };
     let cluster = environment.cluster;
     let mut admin = admin(cluster.solo()).await;
-    for bytes in [DOCUMENT_BYTES + 1, 7 << 20, 9 << 20] {
+    for bytes in [DOCUMENT_BYTES + 1, 9 << 20, 25_000_001, 26_000_001] {
         let refused = admin.publish(bearer(&cluster.operator_token, publish(bytes))).await.unwrap_err();
         assert!([Code::InvalidArgument, Code::OutOfRange].contains(&refused.code()), "{bytes}: {refused:?}");
         assert!(refused.message().len() < MESSAGE_BYTES);

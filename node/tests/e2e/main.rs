@@ -34,6 +34,7 @@ mod health;
 mod hostile;
 mod id_lists;
 mod init;
+mod large;
 mod members;
 mod objects;
 mod pins;

@@ -158,3 +158,25 @@ async fn largest_flag_set_fits_default_client() {
     assert_eq!(fetch(&mut client).await.unwrap(), flags);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_flag_set_goes_only_to_client_that_names_its_limit() {
+    let node = Node::start().await;
+    node.take_large_documents(true).await;
+    let rule = r#""targeting":{"if":[{"$ref":"city"},"on","off"]},"state""#;
+    let city = format!(r#"{{"in":[{{"var":"city"}},["Köln","{}"]]}}"#, "x".repeat(5_000_000));
+    let set = format!(r#"{{"$evaluators":{{"city":{city}}},{}}}"#, flags("on").replace(r#""state""#, rule));
+    node.publish(Format::Flagd, &set).await;
+    let mut client = FlagSyncServiceClient::new(node.channel()).max_decoding_message_size(32 << 20);
+    let refused = fetch(&mut client).await.unwrap_err();
+    assert!(
+        refused.code() == Code::OutOfRange && refused.message().contains("--target FLAG_SET"),
+        "{refused:?}"
+    );
+
+    let mut request = ask(FetchAllFlagsRequest::default(), KEY);
+    request.metadata_mut().insert("meridian-max-message-bytes", (32 << 20).into());
+    let served = client.fetch_all_flags(request).await.unwrap().into_inner().flag_configuration;
+    assert!(served.contains(&city) && !served.contains("$ref"));
+    node.stop().await;
+}

@@ -42,6 +42,14 @@ impl Node {
             .remove(0)
     }
 
+    pub(crate) async fn take_large_documents(&self, is_on: bool) {
+        let mut request = AmendRequest::default();
+        (request.project, request.environment) = (shop(), live());
+        request.amendment = Some(amend_request::Amendment::SetLargeDocuments(is_on));
+        let after = self.admin_v2().amend(operator(request)).await.unwrap().into_inner().environment;
+        assert_eq!(after.unwrap().large_documents, is_on);
+    }
+
     /// Each later change waits for an operator in its first stage.
     async fn set_policy(&self) {
         let stages = vec![Stage { regions: vec!["here".to_owned()] }];
@@ -127,12 +135,12 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
     (history.project, history.environment) = (shop(), live());
     let mut list = ListEnvironmentsRequest::default();
     list.project = shop();
-    // A dry run, a history, a list, a write, a resume, a mode and an upgrade.
+    // A dry run, a history, a list, a write, a resume, two settings and an upgrade.
     for (role, project, allowed) in [
         (Role::Admin, "blog", 0),
         (Role::Reader, "shop", 3),
         (Role::Publisher, "shop", 5),
-        (Role::Admin, "shop", 6),
+        (Role::Admin, "shop", 7),
     ] {
         let token = format!("token-of-{role:?}-of-{project}");
         node.add_operator(&token, role, &[project]).await;
@@ -144,6 +152,10 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
             node.write(&token, request(document(ON), |_| {})).await.map(drop),
             admin.amend(bearing(amend(amend_request::Amendment::ResumeQueue(true)), &token)).await.map(drop),
             admin.amend(bearing(amend(amend_request::Amendment::SetPinMode(1)), &token)).await.map(drop),
+            admin
+                .amend(bearing(amend(amend_request::Amendment::SetLargeDocuments(true)), &token))
+                .await
+                .map(drop),
             admin.finish_upgrade(bearing(FinishUpgradeRequest::default(), &token)).await.map(drop),
             admin.force_placement(bearing(Default::default(), &token)).await.map(drop),
         ];
@@ -305,5 +317,39 @@ async fn watch_service_shows_the_request_for_a_report() {
     assert_eq!(next(&mut stream).await.unwrap().document, ON);
     node.publish(Format::Json, &ON.replace("10", "11")).await;
     assert!(next(&mut stream).await.unwrap().report_within_ms > 0);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compressed_write_that_expands_too_far_is_refused() {
+    let node = Node::start().await;
+    let mut admin = node.admin_v2().send_compressed(tonic::codec::CompressionEncoding::Zstd);
+    let mut changes = Objects::default();
+    changes.changes = vec![ObjectChange::default(); 100_000];
+    for (what, part) in [
+        (document(&" ".repeat(40_000_000)), "expands to more than 26000000 bytes"),
+        (What::Objects(changes), "more than 65536 items"),
+    ] {
+        let refused = admin.write(operator(request(what, |_| {}))).await.unwrap_err();
+        assert!(refused.code() == Code::OutOfRange && refused.message().contains(part), "{refused:?}");
+    }
+    assert_eq!(
+        admin.write(operator(request(document(ON), |_| {}))).await.unwrap().get_ref().newest_version,
+        1
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_of_large_write_gets_first_outcome_after_setting_is_off() {
+    let node = Node::start().await;
+    node.take_large_documents(true).await;
+    let mut write = request(document(&format!("{ON}{}", " ".repeat(5_000_000))), |_| {});
+    write.request_id = "7f0c2b1e-5a4d-4c3b-9e8f-0a1b2c3d4e5f".to_owned();
+    assert_eq!(node.write(OPERATOR, write.clone()).await.unwrap().newest_version, 1);
+    node.take_large_documents(false).await;
+    assert_eq!(node.write(OPERATOR, write.clone()).await.unwrap().newest_version, 1);
+    write.request_id.clear();
+    assert_eq!(node.write(OPERATOR, write).await.unwrap_err().code(), Code::InvalidArgument);
     node.stop().await;
 }

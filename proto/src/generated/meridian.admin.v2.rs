@@ -336,7 +336,7 @@ pub struct ListEnvironmentsResponse {
     /// Below 4 the cluster keeps no origins, pins or queues.
     #[prost(uint32, tag = "1")]
     pub state_version: u32,
-    /// Unless the request names an environment, only those that have a source, a pin mode, pins or a queue.
+    /// Unless the request names an environment, only those that have a source, a pin mode, pins, a queue or large documents.
     #[prost(message, repeated, tag = "2")]
     pub environments: ::prost::alloc::vec::Vec<Environment>,
 }
@@ -361,6 +361,9 @@ pub struct Environment {
     pub pins: ::prost::alloc::vec::Vec<Pin>,
     #[prost(message, repeated, tag = "8")]
     pub queue: ::prost::alloc::vec::Vec<QueuedChange>,
+    /// It takes documents of up to 25,000,000 bytes instead of 4,190,000.
+    #[prost(bool, tag = "20")]
+    pub large_documents: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -397,7 +400,7 @@ pub struct AmendRequest {
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
     /// A name that is not pinned or queued is refused as `unknown-object`.
-    #[prost(oneof = "amend_request::Amendment", tags = "10, 11, 12, 13")]
+    #[prost(oneof = "amend_request::Amendment", tags = "10, 11, 12, 13, 25")]
     pub amendment: ::core::option::Option<amend_request::Amendment>,
 }
 /// Nested message and enum types in `AmendRequest`.
@@ -416,6 +419,9 @@ pub mod amend_request {
         RemoveQueued(super::Selection),
         #[prost(bool, tag = "13")]
         ResumeQueue(bool),
+        /// Needs an admin. Turning it off leaves the served documents as they are.
+        #[prost(bool, tag = "25")]
+        SetLargeDocuments(bool),
     }
 }
 #[non_exhaustive]
@@ -1123,6 +1129,7 @@ pub mod admin_service_client {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
+        /// The request may be compressed with zstd.
         pub async fn write(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteRequest>,
@@ -1196,7 +1203,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the pins or the queue of an environment, and makes no release.
+        /// Changes the pins, the queue or a setting of an environment, and makes no release.
         pub async fn amend(
             &mut self,
             request: impl tonic::IntoRequest<super::AmendRequest>,
@@ -1518,6 +1525,7 @@ pub mod admin_service_server {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
+        /// The request may be compressed with zstd.
         async fn write(
             &self,
             request: tonic::Request<super::WriteRequest>,
@@ -1544,7 +1552,7 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Changes the pins or the queue of an environment, and makes no release.
+        /// Changes the pins, the queue or a setting of an environment, and makes no release.
         async fn amend(
             &self,
             request: tonic::Request<super::AmendRequest>,

@@ -418,7 +418,7 @@ pub struct Amend {
     pub environment: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9, 21")]
     pub amendment: ::core::option::Option<amend::Amendment>,
 }
 /// Nested message and enum types in `Amend`.
@@ -443,6 +443,8 @@ pub mod amend {
         RemoveQueued(Selection),
         #[prost(bool, tag = "9")]
         ResumeQueue(bool),
+        #[prost(bool, tag = "21")]
+        LargeDocuments(bool),
     }
 }
 /// See `model::rollout::Overrides`.
@@ -912,6 +914,9 @@ pub struct EnvironmentRow {
     /// Present while a rollout runs.
     #[prost(message, optional, tag = "11")]
     pub staged: ::core::option::Option<Staged>,
+    /// From state version 4 on.
+    #[prost(bool, tag = "23")]
+    pub large_documents: bool,
 }
 /// See `model::rollout::Staged`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

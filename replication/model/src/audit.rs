@@ -70,6 +70,7 @@ pub mod action {
     ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
+        SET_LARGE_DOCUMENTS = "set-large-documents";
         SET_LIMIT = "set-limit";
         SET_PIN_MODE = "set-pin-mode";
         SET_PLACEMENT = "set-placement";

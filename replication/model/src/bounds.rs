@@ -1,13 +1,27 @@
 //! The fixed sizes of the model, each with its reason. Request rates are in [`crate::quota`].
 
-/// The size as an SDK receives it. SDKs accept 4 MiB per gRPC message, which leaves 4,304 bytes for framing
-/// and the other fields.
-pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;
+pub use meridian_proto::formats::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES};
 
-/// Ten times the objects of a real project of the largest size. A document with more has no index.
+/// A document after compression. A log entry takes 16 MiB, and a switch during a rollout carries two documents.
+pub const MAX_STORED_BYTES: usize = 7 << 20;
+
+/// Switches and rollbacks may exceed each bound of a document by this much, so that a full document never blocks
+/// them. A switch adds one byte, so this suffices for all objects of a large document.
+pub const SWITCH_ROOM_BYTES: usize = 256 << 10;
+
+/// The bound of a text that is made from `source_bytes` of a document. It rises only above the 4 MiB that default
+/// gRPC clients accept, so that a switch in a full document does not change what those clients get.
+pub const fn max_derived_bytes(source_bytes: usize) -> usize {
+    if source_bytes <= 4 << 20 { MAX_DOCUMENT_BYTES } else { MAX_LARGE_DOCUMENT_BYTES }
+}
+
+/// Ten times the objects of a real project of [`MAX_DOCUMENT_BYTES`]. A document with more has no index.
 pub const MAX_OBJECTS: usize = 50_000;
 /// See [`MAX_OBJECTS`].
 pub const MAX_REFERENCES: usize = 200_000;
+
+/// A larger document may have this many times the objects and references. Its index then takes up to 250 MB.
+pub const LARGE_OBJECTS_FACTOR: usize = 4;
 
 /// Bounds the work for each reference. An object with a longer id belongs to `rest`.
 pub const MAX_OBJECT_ID_BYTES: usize = 1_024;
@@ -91,6 +105,9 @@ pub const MAX_AUDIT_TEXT_BYTES: usize = 256;
 
 /// Releases kept per environment. Older ones are dropped with their documents, unless a region serves them.
 pub const MAX_RELEASES: usize = 1_000;
+
+/// The kept releases above [`MAX_DOCUMENT_BYTES`] of one environment, because each snapshot writes all of them.
+pub const MAX_LARGE_RELEASES_BYTES: u64 = 100 * MAX_LARGE_DOCUMENT_BYTES as u64;
 
 /// Outcomes kept for retries. At 10,000 changes per second they cover 13 s, more than a client's deadline of
 /// 10 s.

@@ -148,7 +148,7 @@ pub enum Mutation {
         /// The document to release instead, which has the pinned switches off. From state version 4 on.
         kept: Option<Document>,
     },
-    /// Changes the pins or the queue of an environment, and makes no release.
+    /// Changes the pins, the queue or a setting of an environment, and makes no release.
     Amend {
         environment: EnvironmentRef,
         amendment: Amendment,
@@ -222,6 +222,7 @@ pub enum Amendment {
     /// The ids or names of the objects. Empty: all.
     RemoveQueued(Vec<String>),
     ResumeQueue,
+    SetLargeDocuments(bool),
 }
 
 impl Mutation {
@@ -270,6 +271,7 @@ impl Mutation {
     pub fn state_version(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
+            Self::Publish { .. } if self.documents().any(Document::is_large) => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,

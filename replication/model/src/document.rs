@@ -8,8 +8,10 @@ use bytes::Bytes;
 pub use meridian_proto::formats::DocumentFormat as Format;
 use zstd::bulk::Compressor;
 
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, SWITCH_ROOM_BYTES};
 use crate::ids::Digest;
+
+const MAX_OPENED_BYTES: usize = MAX_LARGE_DOCUMENT_BYTES + SWITCH_ROOM_BYTES;
 
 /// How [`Document::stored`] is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +38,7 @@ pub struct Document {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Detected before any allocation.
-    #[error("document {digest} claims {size_bytes} bytes, over the limit of {MAX_DOCUMENT_BYTES}")]
+    #[error("document {digest} claims {size_bytes} bytes, over the limit of {MAX_OPENED_BYTES}")]
     TooLarge { digest: Digest, size_bytes: u64 },
     #[error("document {digest} does not decompress")]
     Damaged {
@@ -63,16 +65,22 @@ impl Document {
         // zstd fails if it cannot allocate its window. The plain bytes are a valid fallback.
         let packed = (plain.len() > Self::PLAIN_BYTES).then(|| pack(&plain).ok()).flatten();
         let (encoding, stored) = match packed.filter(|packed| packed.len() < plain.len()) {
-            Some(packed) => (Encoding::Zstd, packed.into()),
+            // The buffer has room for the plain bytes, and lives as long as the release.
+            Some(packed) => (Encoding::Zstd, Bytes::copy_from_slice(&packed)),
             None => (Encoding::Identity, plain),
         };
         Self { format, digest, size_bytes, encoding, stored }
     }
 
-    /// Returns the plain bytes after verifying their digest. At most [`MAX_DOCUMENT_BYTES`] are allocated.
+    /// Whether it needs state version 4, because earlier programs cannot open it.
+    pub fn is_large(&self) -> bool {
+        self.size_bytes > MAX_DOCUMENT_BYTES as u64
+    }
+
+    /// Returns the plain bytes after verifying their digest. Allocates no more than the largest document has.
     pub fn open(&self) -> Result<Bytes, OpenError> {
         let digest = self.digest;
-        if self.size_bytes > MAX_DOCUMENT_BYTES as u64 {
+        if self.size_bytes > MAX_OPENED_BYTES as u64 {
             return Err(OpenError::TooLarge { digest, size_bytes: self.size_bytes });
         }
         let plain = match self.encoding {

@@ -22,7 +22,7 @@ pub(crate) mod statsig;
 
 use std::fmt;
 
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::{MAX_LARGE_DOCUMENT_BYTES, SWITCH_ROOM_BYTES};
 use crate::document::Format;
 use crate::id_list::IdListName;
 use change::Accepted;
@@ -37,12 +37,17 @@ pub const STATSIG_ENVELOPE_BYTES: usize = 128;
 /// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
 const MAX_PORTABLE_LEVELS: usize = 64;
 
-/// The longest document of this format that may be published, in bytes.
-pub const fn max_document_bytes(format: Format) -> usize {
+/// The longest document of this format that a node can serve in `served_bytes`.
+pub const fn max_document_bytes(format: Format, served_bytes: usize) -> usize {
     match format {
-        Format::Json | Format::Flagd => MAX_DOCUMENT_BYTES,
-        Format::Statsig => MAX_DOCUMENT_BYTES - STATSIG_ENVELOPE_BYTES,
+        Format::Json | Format::Flagd => served_bytes,
+        Format::Statsig => served_bytes - STATSIG_ENVELOPE_BYTES,
     }
+}
+
+/// No write makes a longer document. The leader checks the lower bounds of each environment.
+pub(crate) const fn max_checked_bytes(format: Format) -> usize {
+    max_document_bytes(format, MAX_LARGE_DOCUMENT_BYTES) + SWITCH_ROOM_BYTES
 }
 
 #[derive(Clone, Copy)]
@@ -73,10 +78,10 @@ pub(crate) fn check_parts(
     concerns: &dyn Fn(&Path<'_>) -> bool,
 ) -> Option<Report> {
     let mut findings = Findings::new(options, concerns);
-    let limit = max_document_bytes(format);
+    let limit = max_checked_bytes(format);
     if document.len() > limit {
         let text = format_args!(
-            "{} bytes, {} more than a {} document may have; SDKs would refuse it",
+            "{} bytes, {} more than a {} document may have: split it over several environments",
             document.len(),
             document.len() - limit,
             format.as_str()

@@ -30,6 +30,8 @@ pub struct Environment {
     pub version_floor: Version,
     /// Present while a rollout runs.
     pub staged: Option<Staged>,
+    /// An admin has allowed documents above [`MAX_DOCUMENT_BYTES`](crate::bounds::MAX_DOCUMENT_BYTES).
+    pub takes_large_documents: bool,
 }
 
 impl Environment {

@@ -21,7 +21,7 @@ use crate::error::ReadError;
 use crate::reads::catalog::View;
 use crate::reads::replica::Replica;
 
-/// A larger document gets a message of its own. Clients accept up to 4 MiB.
+/// A larger document gets a message of its own.
 const TARGET_MESSAGE_BYTES: usize = 256 << 10;
 
 /// The part of the state that an edge receives.

@@ -5,7 +5,9 @@ use meridian_proto::admin_v2::{
     AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, HistoryRequest,
     HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
 };
+use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;
+use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
@@ -83,13 +85,17 @@ impl Client {
         Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }
 
-    /// Changes the pins or the queue of an environment. An older node refuses it as `upgrade-needed`.
+    /// Changes the pins, the queue or a setting of an environment. An older node refuses it as `upgrade-needed`.
     pub fn amend(&self, mut message: AmendRequest) -> Answer<'_, AmendResponse> {
         Box::pin(async move {
             message.needs = message.needs.max(NEEDS);
             let id = request_id(&mut message.request_id);
             let send = |stubs: Stubs, request| async move {
-                stubs.admin_v2().amend(request).await.map_err(|status| if_old(status, "pins and queues"))
+                stubs
+                    .admin_v2()
+                    .amend(request)
+                    .await
+                    .map_err(|status| if_old(status, "pins, queues and large documents"))
             };
             self.caller.change(Effect::Change(&id), message, send).await
         })
@@ -118,6 +124,12 @@ async fn send_write(
 ) -> Result<Response<WriteResponse>, Status> {
     if is_dry_run(request.get_ref()) {
         request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
+    }
+    // A node reads 256 KB per round trip, so 25 MB would take 8 s across an ocean.
+    if matches!(&request.get_ref().what, Some(What::Document(document)) if document.content.len() > MAX_DOCUMENT_BYTES)
+    {
+        let sent = stubs.admin_v2().send_compressed(CompressionEncoding::Zstd).write(request).await;
+        return sent.map_err(|status| if_old(status, "documents above 4,190,000 bytes"));
     }
     let old = OldNode::new(stubs.clone(), request.metadata());
     let message = request.get_ref().clone();

@@ -36,6 +36,8 @@ pub(super) struct Environment {
     pub(super) pin_mode: Mode,
     pub(super) pin_count: usize,
     pub(super) queued_count: usize,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) large_documents: bool,
     /// This list and the next are absent where only the counts are known.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) pins: Vec<Pin>,
@@ -52,6 +54,7 @@ impl From<admin_v2::Environment> for Environment {
             environment: environment.environment,
             pin_count: environment.pin_count as usize,
             queued_count: environment.queued_count as usize,
+            large_documents: environment.large_documents,
             pins: environment.pins.into_iter().map(Pin::from).collect(),
             queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
         }

@@ -2,12 +2,14 @@
 
 use std::io::{self, Write};
 
-use clap::Subcommand;
+use clap::{Subcommand, ValueEnum};
 use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
+use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
 use super::deletions::{self, DeleteArgs};
+use super::environments;
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::Retry;
@@ -72,6 +74,18 @@ pub enum EnvCommand {
         #[command(flatten)]
         retry: Retry,
     },
+    /// Change a setting of an environment. Needs an admin
+    #[command(after_help = examples!("meridian env set shop/production --large-documents on"))]
+    Set {
+        /// The environment's name
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        /// Take documents of up to 25 MB instead of 4.19 MB. Statsig's and flagd's SDKs stop updating over gRPC above 4 MiB
+        #[arg(long, value_name = "on|off", hide_possible_values = true)]
+        large_documents: OnOff,
+        #[command(flatten)]
+        retry: Retry,
+    },
     /// Delete an environment with its releases, keys and lists. It can be undeleted for seven days
     ///
     /// It is refused during a rollout, while streams are open, and if a key was used within a day.
@@ -106,6 +120,12 @@ pub enum EnvCommand {
     },
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OnOff {
+    On,
+    Off,
+}
+
 pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Output) -> Result<(), Exit> {
     match command {
         ProjectCommand::Create { name, retry } => {
@@ -134,6 +154,11 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
                 project,
                 client.create_environment(request).await.map_err(explain_bound)?,
             ))
+        }
+        EnvCommand::Set { environment, large_documents, retry } => {
+            let amendment = Amendment::SetLargeDocuments(large_documents == OnOff::On);
+            let after = environments::amend(client, &environment, amendment, String::new(), &retry).await?;
+            output.show(&settings(after))
         }
         EnvCommand::Delete { environment, force, args } => {
             deletions::delete(client, environment.into(), args, force, output).await
@@ -231,6 +256,25 @@ struct CreatedEnvironment {
 fn created_environment(project: String, environment: admin::Environment) -> impl View {
     line(CreatedEnvironment { project, environment: environment.into() }, |created, _| {
         format!("created environment {}/{}", created.project, created.environment.name)
+    })
+}
+
+#[derive(Serialize)]
+struct Settings {
+    project: String,
+    environment: String,
+    large_documents: bool,
+}
+
+fn settings(after: environments::Environment) -> impl View {
+    let environments::Environment { project, environment, large_documents, .. } = after;
+    line(Settings { project, environment, large_documents }, |it, _| {
+        let takes = if it.large_documents {
+            "25 MB; above 4 MiB, Statsig's SDKs must poll over HTTP, and flagd's providers need keys with targets"
+        } else {
+            "4.19 MB; a larger one that it serves stays until the next publish"
+        };
+        format!("{}/{} takes documents of up to {takes}", it.project, it.environment)
     })
 }
 

@@ -13,7 +13,7 @@ use super::kubernetes;
 /// The depth that the cluster accepts. It also bounds the recursion here.
 const MAX_LEVELS: usize = 127;
 
-/// Bounds the copies for anchors and aliases, because a few lines can stand for gigabytes. Twice a document.
+/// Bounds the copies for anchors and aliases, because a few lines can stand for gigabytes. Twice an ordinary document.
 const MAX_COPIED_BYTES: usize = 8 << 20;
 
 type Json = Box<RawValue>;

@@ -17,16 +17,16 @@ use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};
 use meridian_model::Role;
 use meridian_proto::relay::relay_service_server;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::{Service, ServiceExt as _};
 
 use super::permission::{self, UPLOADS};
+use super::uploads::{self, DOCUMENT_UPLOADS};
 use crate::auth::{self, Operator};
 use crate::grpc::response::PREFIX_BYTES;
-use crate::grpc::{MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, edge, status};
+use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, edge, status};
 use crate::reads::access::Access;
 use crate::shares::{Holder, Share, Shares, holders};
 
@@ -38,9 +38,6 @@ const MIN_CHARGE_BYTES: usize = 8 << 10;
 
 /// Fits the requests that an operator needs in an incident, such as a rollback or a revocation.
 const MAX_SMALL_BYTES: usize = 64 << 10;
-
-/// A field of two bytes takes up to a hundred once it is decoded. Fits as many ids as [`MAX_REQUEST_BYTES`].
-const MAX_FIELDS: usize = 1 << 16;
 
 /// The queries whose responses can be as large as a document.
 const DOWNLOADS: [&str; 4] = ["GetRelease", "GetPayload", "GetObjects", "ListReferences"];
@@ -106,41 +103,52 @@ impl Bodies {
     async fn read(
         &self,
         service: &str,
-        head: &Parts,
+        head: &mut Parts,
         mut body: Body,
     ) -> Result<(Body, Room, Option<Room>), Status> {
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
+        let has_zstd = uploads::has_zstd(method, &head.headers);
+        if has_zstd {
+            head.headers.remove(uploads::ENCODING);
+        }
         let operator = match service {
             relay_service_server::SERVICE_NAME => edge::authorize(&self.access, &head.extensions)?,
             _ => self.authorize(method, head)?,
         };
         let mut bytes = Vec::new();
         read_up_to(PREFIX_BYTES, &mut body, &mut bytes).await?;
-        let Some(&[_, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
+        let Some(&[flag, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
             return Err(Status::invalid_argument("the call has no message"));
         };
         let length = u32::from_be_bytes(length) as usize;
         let limit = if UPLOADS.contains(&method) { MAX_UPLOAD_BYTES } else { MAX_REQUEST_BYTES };
-        if length > limit {
+        if DOCUMENT_UPLOADS.contains(&method) {
+            if length > MAX_DOCUMENT_UPLOAD_BYTES {
+                return Err(uploads::too_long(&format!("has {length} bytes")));
+            }
+        } else if length > limit {
             return Err(Status::out_of_range(format!(
                 "the message has {length} bytes: send {limit} at most"
             )));
         }
         let may_change =
             operator.token().role.includes(Role::Publisher) && !head.headers.contains_key(DRY_RUN);
-        let room = self.reserve(operator, may_change, length)?;
+        let is_packed = has_zstd && flag == 1;
+        let own_bytes = own_bytes(may_change);
+        let mut room =
+            self.reserve(operator, may_change, if is_packed { own_bytes } else { length.min(own_bytes) })?;
         let total = PREFIX_BYTES + length;
         bytes.reserve_exact(total.saturating_sub(bytes.len()));
         read_up_to(total + 1, &mut body, &mut bytes).await?;
         if bytes.len() != total {
             return Err(Status::invalid_argument("the call takes one message, and all of it"));
         }
-        if length > MAX_FIELDS && has_too_many_fields(&bytes[PREFIX_BYTES..]) {
-            return Err(Status::out_of_range(format!(
-                "the message has more than {MAX_FIELDS} items: split it"
-            )));
+        if is_packed {
+            (bytes, room) = uploads::unpack(bytes, room).await?;
         }
-        let response_room = self.reserve_response(operator, may_change, method).await?;
+        let message = &bytes[PREFIX_BYTES..];
+        uploads::check_fields(method, message)?;
+        let response_room = self.reserve_response(operator, may_change, method, message).await?;
         Ok((Body::new(Full::from(bytes)), room, response_room))
     }
 
@@ -174,8 +182,16 @@ impl Bodies {
         operator: &Operator,
         may_change: bool,
         method: &str,
+        message: &[u8],
     ) -> Result<Option<Room>, Status> {
+        let may_be_large = || {
+            let view = self.access.replica.catalog().view();
+            let environment =
+                uploads::environment_of_query(message).and_then(|at| view.directory.environment(&at));
+            environment.is_some_and(|environment| environment.takes_large_documents)
+        };
         let bytes = match method {
+            _ if DOWNLOADS.contains(&method) && may_be_large() => own_bytes(may_change),
             _ if DOWNLOADS.contains(&method) => MAX_RESPONSE_BYTES,
             _ if method.starts_with("Get") || method.starts_with("List") => PAGE_BYTES,
             "History" => PAGE_BYTES,
@@ -191,21 +207,17 @@ impl Bodies {
     }
 }
 
-/// An operator gets a quarter of a lane, and a project half of it.
-fn limits(operator: &Operator, lane: Lane) -> Vec<((Lane, Holder), usize)> {
-    // Two of the largest documents for dry runs, and four for publishes.
-    let own_bytes = if lane.may_change { 2 * MAX_UPLOAD_BYTES } else { MAX_UPLOAD_BYTES };
-    let limits = holders(operator, [own_bytes, 2 * own_bytes, 4 * own_bytes]);
-    limits.map(|(holder, limit)| ((lane, holder), limit)).collect()
+/// Two ordinary documents for dry runs, and four for publishes. A large or compressed document takes all of it, so a lane
+/// holds four of those.
+fn own_bytes(may_change: bool) -> usize {
+    if may_change { 2 * MAX_UPLOAD_BYTES } else { MAX_UPLOAD_BYTES }
 }
 
-/// Stops at malformed bytes, which the decoder refuses.
-fn has_too_many_fields(mut message: &[u8]) -> bool {
-    let skip = || {
-        let (tag, wire_type) = decode_key(&mut message).ok()?;
-        skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()
-    };
-    std::iter::from_fn(skip).nth(MAX_FIELDS).is_some()
+/// An operator gets a quarter of a lane, and a project half of it.
+fn limits(operator: &Operator, lane: Lane) -> Vec<((Lane, Holder), usize)> {
+    let own_bytes = own_bytes(lane.may_change);
+    let limits = holders(operator, [own_bytes, 2 * own_bytes, 4 * own_bytes]);
+    limits.map(|(holder, limit)| ((lane, holder), limit)).collect()
 }
 
 /// Appends frames until `bytes` has this length or the body ends.
@@ -240,9 +252,9 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (Self(bodies, service), (head, body)) = (self.clone(), request.into_parts());
+        let (Self(bodies, service), (mut head, body)) = (self.clone(), request.into_parts());
         Box::pin(async move {
-            let (body, _room, response_room) = match bodies.read(S::NAME, &head, body).await {
+            let (body, _room, response_room) = match bodies.read(S::NAME, &mut head, body).await {
                 Ok(admitted) => admitted,
                 Err(refused) => return Ok(refused.into_http()),
             };

@@ -125,8 +125,9 @@ table! {
     HistoryRequest => |request| Project(Reader, &request.project);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |request| {
-        let sets_mode = matches!(request.amendment, Some(admin_v2::amend_request::Amendment::SetPinMode(_)));
-        Project(if sets_mode { Admin } else { Publisher }, &request.project)
+        use admin_v2::amend_request::Amendment::{SetLargeDocuments, SetPinMode};
+        let is_setting = matches!(request.amendment, Some(SetPinMode(_) | SetLargeDocuments(_)));
+        Project(if is_setting { Admin } else { Publisher }, &request.project)
     };
     FinishUpgradeRequest => |_| Cluster(Admin);
     RollbackRequest => |request| Project(Publisher, &request.project);

@@ -36,7 +36,7 @@ pub(super) async fn cached(
     let at = at.clone();
     let name = name.to_owned();
     let selected = renderings.foreign(served, variant, Coding::Identity, move |document| {
-        Ok(render::render(&select(document, &name)?, &at)?)
+        Ok(render::render_part(&select(document, &name)?, document.len(), &at)?)
     });
     selected.await
 }

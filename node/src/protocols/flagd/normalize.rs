@@ -5,7 +5,6 @@
 //! - Evaluators replace their references. Providers do that by text replacement, which depends on the order
 //!   of evaluators, fails on non-ASCII text in Python, and expands `$&` in Node.
 
-use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use serde::Deserialize;
 use serde::de::{Error as _, IgnoredAny};
 
@@ -16,21 +15,21 @@ const FLAG_MEMBERS: [&str; 5] = ["state", "variants", "defaultVariant", "targeti
 /// Typed providers reject the whole set if one of these is not a string.
 const STRING_MEMBERS: [&str; 2] = ["source", "selector"];
 
-/// Bounds the work, because references can multiply or form a cycle. It exceeds the size of a document,
-/// because whitespace and the references themselves count too.
-const MAX_INLINED_BYTES: usize = 4 * MAX_DOCUMENT_BYTES;
+/// Bounds the work as a multiple of the result's bound, because references can multiply or form a cycle. Whitespace and
+/// the references themselves count too.
+const MAX_WORK_FACTOR: usize = 4;
 
-/// The result is within [`MAX_DOCUMENT_BYTES`]. A set that would outgrow it keeps its evaluators, because
+/// The result is within `max_bytes`. A set that would outgrow it keeps its evaluators, because
 /// releases that were validated by other rules rely on that.
-pub(super) fn normalize<'a>(published: &Object<'a>) -> serde_json::Result<Object<'a>> {
+pub(super) fn normalize<'a>(published: &Object<'a>, max_bytes: usize) -> serde_json::Result<Object<'a>> {
     let flags = flag_map(published)?.to_string();
     let evaluators = published.object("$evaluators")?;
     let mut set = published.clone();
-    if let Some(inlined) = inline(&flags, &evaluators) {
+    if let Some(inlined) = inline(&flags, &evaluators, MAX_WORK_FACTOR * max_bytes) {
         let mut set = set.clone();
         set.retain(|member| member != "$evaluators");
         set.set_json("flags", inlined);
-        if set.to_string().len() <= MAX_DOCUMENT_BYTES {
+        if set.to_string().len() <= max_bytes {
             return Ok(set);
         }
     }
@@ -64,9 +63,9 @@ struct Reference {
     name: String,
 }
 
-/// Replaces the references that name an evaluator. Returns `None` past [`MAX_INLINED_BYTES`].
-fn inline(json: &str, evaluators: &Object<'_>) -> Option<String> {
-    let (mut out, mut budget) = (String::new(), MAX_INLINED_BYTES);
+/// Replaces the references that name an evaluator. Returns `None` after `budget` bytes of evaluators.
+fn inline(json: &str, evaluators: &Object<'_>, mut budget: usize) -> Option<String> {
+    let mut out = String::new();
     let mut unread = vec![json];
     while let Some(text) = unread.pop() {
         let (before, text) = text.split_at(text.find(['{', '"']).unwrap_or(text.len()));
@@ -97,13 +96,17 @@ fn first_value<'a, T: Deserialize<'a>>(text: &'a str) -> Option<(T, usize)> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_model::bounds::MAX_DOCUMENT_BYTES;
     use serde_json::{Value, json};
 
     use super::*;
 
     fn normalized(set: &Value) -> Value {
         let text = format!("{set:#}");
-        serde_json::from_str(&normalize(&Object::parse(&text).unwrap()).unwrap().to_string()).unwrap()
+        serde_json::from_str(
+            &normalize(&Object::parse(&text).unwrap(), MAX_DOCUMENT_BYTES).unwrap().to_string(),
+        )
+        .unwrap()
     }
 
     #[test]

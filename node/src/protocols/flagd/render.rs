@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use meridian_model::EnvironmentRef;
+use meridian_model::bounds::max_derived_bytes;
 use meridian_replication::reads::catalog::Served;
 use serde::de::Error as _;
 
@@ -32,12 +33,21 @@ pub async fn cached(
 /// The scope adds at most 160 bytes, for which the document size limit leaves room. Fails if the document is
 /// damaged or was validated by other rules.
 pub fn render(document: &Bytes, at: &EnvironmentRef) -> Result<Bytes, serde_json::Error> {
+    render_part(document, document.len(), at)
+}
+
+/// Renders some flags of a document of `whole_bytes`, whose size has decided how far their evaluators may expand.
+pub(super) fn render_part(
+    document: &Bytes,
+    whole_bytes: usize,
+    at: &EnvironmentRef,
+) -> Result<Bytes, serde_json::Error> {
     let published = Object::parse(str::from_utf8(document).map_err(serde_json::Error::custom)?)?;
     let mut metadata = published.object("metadata")?;
     if metadata.json("scope").is_none() {
         metadata.set("scope", at.to_string());
     }
-    let mut set = normalize(&published)?;
+    let mut set = normalize(&published, max_derived_bytes(whole_bytes))?;
     set.set_json("metadata", metadata.to_string());
     Ok(set.to_string().into())
 }

@@ -217,14 +217,14 @@ fn statsig_rules_report_expected_findings() {
 #[test]
 fn size_bound_includes_server_envelope() {
     for format in Format::ALL {
-        let limit = max_document_bytes(format);
+        let limit = max_checked_bytes(format);
         let padded = |bytes: usize| format!("{}{}", " ".repeat(bytes - 2), "{}");
         let at_limit = found(format, padded(limit).as_bytes());
         assert!(!at_limit.contains(&"error document/too-large $".to_owned()), "{format:?}");
         let garbage_over_limit = vec![b'{'; limit + 1];
         assert_eq!(found(format, &garbage_over_limit), ["error document/too-large $"], "{format:?}");
     }
-    assert_eq!(max_document_bytes(Format::Statsig) + STATSIG_ENVELOPE_BYTES, MAX_DOCUMENT_BYTES);
+    assert_eq!(max_document_bytes(Format::Statsig, 1_000) + STATSIG_ENVELOPE_BYTES, 1_000);
 }
 
 #[test]

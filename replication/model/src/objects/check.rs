@@ -36,7 +36,7 @@ pub fn check(
             Err(ObjectError::Invalid(report.errors().cloned().collect()))
         }
     };
-    if edited.len() > formats::max_document_bytes(format) {
+    if edited.len() > formats::max_checked_bytes(format) {
         validate(&|_| false)?;
     }
     let new = Index::new(format, edited.clone())?;

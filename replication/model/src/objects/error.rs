@@ -1,12 +1,13 @@
 //! Why a question about objects, or a change of them, is refused.
 
 use super::{Id, Shown};
-use crate::bounds::{MAX_OBJECTS, MAX_REFERENCES};
+use crate::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_REFERENCES};
 use crate::formats::Finding;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the document has more than {MAX_OBJECTS} objects or {MAX_REFERENCES} references: publish it as a whole, or split it"
+    "the document has more than {MAX_OBJECTS} objects or {MAX_REFERENCES} references, or {LARGE_OBJECTS_FACTOR} times as many \
+     if it is large: publish it as a whole, or split it"
 )]
 pub struct TooManyObjects;
 

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use super::scan::{Condition, Scan};
 use super::text::{Layout, splice};
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::max_derived_bytes;
 use crate::document::Format;
 use crate::formats::json::{Node, find};
 use crate::formats::statsig::project::{OVERRIDE_RULES, Rule};
@@ -120,7 +120,7 @@ impl Index {
     /// would make the text longer than a document.
     pub fn text(&self, object: &Object) -> String {
         let source = self.source(object);
-        let mut room_bytes = MAX_DOCUMENT_BYTES.saturating_sub(source.len());
+        let mut room_bytes = max_derived_bytes(source.len()).saturating_sub(source.len());
         let conditions = self.condition_places(object.of_type, source).into_iter().filter_map(|place| {
             let span = &self.conditions.get(&*place.string()?)?.span;
             room_bytes = room_bytes.checked_sub(span.len())?;

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::text::{canonical, entries, rewrite};
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
-use crate::bounds::{MAX_OBJECTS, MAX_REFERENCES};
+use crate::bounds::{LARGE_OBJECTS_FACTOR, MAX_DOCUMENT_BYTES, MAX_OBJECTS, MAX_REFERENCES};
 use crate::document::Format;
 use crate::formats::flagd::expression::Expression;
 use crate::formats::flagd::target::Target;
@@ -260,9 +260,10 @@ impl<'a> Scan<'a> {
     }
 
     fn check_bounds(&self) -> Result<(), TooManyObjects> {
-        let fits = self.objects.len() <= MAX_OBJECTS
-            && self.references.len() <= MAX_REFERENCES
-            && self.path_bytes <= MAX_PATH_BYTES;
+        let factor = if self.document.len() > MAX_DOCUMENT_BYTES { LARGE_OBJECTS_FACTOR } else { 1 };
+        let fits = self.objects.len() <= factor * MAX_OBJECTS
+            && self.references.len() <= factor * MAX_REFERENCES
+            && self.path_bytes <= factor.min(2) * MAX_PATH_BYTES;
         if fits { Ok(()) } else { Err(TooManyObjects) }
     }
 }

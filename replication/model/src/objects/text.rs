@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::{self, Write as _};
 
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::max_derived_bytes;
 use crate::formats::json::{Kind, Node};
 
 /// Longer runs of whitespace are not copied, because they would multiply with the number of new lines.
@@ -156,7 +156,7 @@ impl<'a> Layout<'a> {
 
     /// Replaces the whitespace between the tokens of `json`.
     pub(super) fn write(self, json: &str) -> String {
-        let most_bytes = (MAX_GROWTH * json.len() + MAX_INDENT_BYTES).min(MAX_DOCUMENT_BYTES);
+        let most_bytes = (MAX_GROWTH * json.len() + MAX_INDENT_BYTES).min(max_derived_bytes(json.len()));
         let is_indented = !self.line_end.is_empty();
         let (mut result, mut depth, mut previous) = (String::with_capacity(json.len()), self.depth, ' ');
         let mut chars = json.chars();

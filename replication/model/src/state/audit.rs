@@ -232,6 +232,9 @@ impl State {
                     }
                     Amendment::RemoveQueued(names) => (action::REMOVE_QUEUED, selection(names)),
                     Amendment::ResumeQueue => (action::RESUME_QUEUE, String::new()),
+                    Amendment::SetLargeDocuments(is_on) => {
+                        (action::SET_LARGE_DOCUMENTS, if *is_on { "on" } else { "off" }.to_owned())
+                    }
                 };
                 at(action, environment, joined([reason, &what]))
             }

@@ -102,7 +102,7 @@ impl State {
         by: &By,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
-        self.require_environment(at)?;
+        let mut environment = self.require_environment(at)?;
         match amendment {
             Amendment::Facts => {}
             Amendment::RemovePins(names) => self.remove_pins(at, &names, changes)?,
@@ -110,6 +110,10 @@ impl State {
             Amendment::Enqueue(change) => self.enqueue(at, *change, by.time_ms, changes)?,
             Amendment::RemoveQueued(names) => self.remove_queued(at, &names, by, changes)?,
             Amendment::ResumeQueue => self.pause_queue(at, false, changes),
+            Amendment::SetLargeDocuments(is_on) => {
+                environment.takes_large_documents = is_on;
+                self.put_environment(at.clone(), environment, changes);
+            }
         }
         Ok(Outcome::Done)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Changes, Directory, State};
-use crate::bounds::MAX_RELEASES;
+use crate::bounds::{MAX_DOCUMENT_BYTES, MAX_LARGE_RELEASES_BYTES, MAX_RELEASES};
 use crate::facts::Origin;
 use crate::ids::{EnvironmentRef, Version};
 use crate::outcome::Outcome;
@@ -64,6 +64,18 @@ impl Directory {
             .find(|release| release.provenance.twin.is_none())
             .filter(|next| matches!(next.provenance.origin, Some(Origin::Abort | Origin::Revert)))
     }
+
+    /// The newest release with which the large ones exceed their bytes.
+    fn newest_past_large_bytes(&self, at: &EnvironmentRef) -> Option<Version> {
+        let newest_first = self.releases(at, 0..Version::MAX).rev();
+        let mut large = newest_first.filter(|release| release.size_bytes > MAX_DOCUMENT_BYTES as u64);
+        let mut bytes = 0_u64;
+        let past = large.find(|release| {
+            bytes = bytes.saturating_add(release.size_bytes);
+            bytes > MAX_LARGE_RELEASES_BYTES
+        });
+        past.map(|release| release.version)
+    }
 }
 
 impl State {
@@ -84,7 +96,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Drops releases past [`MAX_RELEASES`] that no region serves.
+    /// Drops releases past [`MAX_RELEASES`] or [`MAX_LARGE_RELEASES_BYTES`] that no region serves.
     pub(super) fn forget_old_releases(&mut self, at: &EnvironmentRef, changes: &mut Changes) {
         let Some(head) = self.directory.environment(at).cloned() else { return };
         let versions = |range| self.directory.releases(at, range).map(|release| release.version);
@@ -93,7 +105,9 @@ impl State {
             Some(version) if version < head.version_floor => versions(0..Version::MAX).nth_back(MAX_RELEASES),
             version => version,
         };
-        let Some(newest_forgotten) = newest_forgotten else { return };
+        let too_large =
+            head.takes_large_documents.then(|| self.directory.newest_past_large_bytes(at)).flatten();
+        let Some(newest_forgotten) = newest_forgotten.max(too_large) else { return };
         let old = versions(0..newest_forgotten + 1).filter(|version| !head.served.points_at(*version));
         for version in old.collect::<Vec<_>>() {
             self.remove_release(at, version, changes);

@@ -85,6 +85,7 @@ pub(super) fn amendment_to_proto(amendment: &Amendment) -> pb::amend::Amendment 
         Amendment::Enqueue(change) => To::Enqueue(queued_to_proto(change)),
         Amendment::RemoveQueued(names) => To::RemoveQueued(Selection { names: names.clone() }),
         Amendment::ResumeQueue => To::ResumeQueue(true),
+        Amendment::SetLargeDocuments(is_on) => To::LargeDocuments(*is_on),
     }
 }
 
@@ -99,6 +100,7 @@ pub(super) fn amendment_from_proto(
         From::Enqueue(change) => Amendment::Enqueue(Box::new(queued_from_proto(change)?)),
         From::RemoveQueued(selection) => Amendment::RemoveQueued(selection.names),
         From::ResumeQueue(_) => Amendment::ResumeQueue,
+        From::LargeDocuments(is_on) => Amendment::SetLargeDocuments(is_on),
     })
 }
 

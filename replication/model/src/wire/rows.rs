@@ -78,6 +78,7 @@ pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {
         key_count: environment.key_count,
         version_floor: environment.version_floor,
         staged: environment.staged.map(staged_to_proto),
+        large_documents: environment.takes_large_documents,
     }
     .encode_to_vec()
 }
@@ -96,6 +97,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
         key_count: row.key_count,
         version_floor: row.version_floor,
         staged: row.staged.map(staged_from_proto).transpose()?,
+        takes_large_documents: row.large_documents,
     })
 }
 

@@ -1,9 +1,10 @@
 //! The default target of a rollback, changes of format, and gaps in the history.
 
 use meridian_model::bounds::MAX_RELEASES;
+use meridian_model::command::Amendment;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal, State};
 
-use crate::fixture::{Cluster, rollback, shop};
+use crate::fixture::{Cluster, publish, rollback, shop};
 
 impl Cluster {
     fn publish(&mut self, format: Format, text: &str, keep_format: bool) -> Outcome {
@@ -72,6 +73,31 @@ fn history_with_gap_is_counted_by_rows() {
         let oldest = directory.releases(&shop(), 0..u64::MAX).next().unwrap().version;
         assert_eq!(oldest, versions[versions.len().saturating_sub(MAX_RELEASES)]);
     }
+}
+
+#[test]
+fn large_releases_are_kept_by_bytes() {
+    let mut cluster = Cluster::with_shop();
+    let amendment = Amendment::SetLargeDocuments(true);
+    cluster.done(Mutation::Amend { environment: shop(), amendment, reason: String::new() });
+    let mut add = |size_bytes: u64, count: u64| {
+        for _ in 0..count {
+            let mut mutation = publish(&cluster.requests.to_string(), None);
+            let Mutation::Publish { document, .. } = &mut mutation else { unreachable!() };
+            document.size_bytes = size_bytes;
+            assert_eq!(mutation.state_version(), if size_bytes > 4_190_000 { 4 } else { 1 });
+            cluster.apply(mutation);
+        }
+        cluster.state.directory().releases(&shop(), 0..u64::MAX).count()
+    };
+    assert_eq!(add(4_190_000, 700), 700, "ordinary releases are only counted");
+    assert_eq!(add(25_000_000, 100), 800);
+    assert_eq!(add(25_000_000, 1), 100);
+    assert_eq!(add(100, 5), 105);
+    assert_eq!(
+        State::from_rows(cluster.state.rows()).unwrap().expect_tally(cluster.state.tally()).unwrap(),
+        cluster.state
+    );
 }
 
 #[test]

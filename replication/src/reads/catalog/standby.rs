@@ -6,7 +6,7 @@
 use meridian_model::{Document, EnvironmentRef, Release};
 use rpds::RedBlackTreeMapSync;
 
-/// Both documents of 32 rollouts of the largest size, or of 1,000 usual ones. Others are read from disk.
+/// Both documents of 17 rollouts of the largest size, or of 1,000 usual ones. Others are read from disk.
 const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Clone, Debug, Default)]

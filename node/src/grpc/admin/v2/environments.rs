@@ -1,4 +1,4 @@
-//! Lists and amends the pins and the queues of environments.
+//! Lists and amends the pins, the queues and the settings of environments.
 
 use std::time::Duration;
 
@@ -41,9 +41,13 @@ impl Caller {
         let is_asked =
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
         let visible =
-            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
+            directory.environments().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
         let has_news = |it: &pb::Environment| {
-            it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0
+            it.source != 0
+                || it.pin_mode != 0
+                || it.pin_count > 0
+                || it.queued_count > 0
+                || it.large_documents
         };
         response.environments = visible.map(|at| environment(directory, at)).filter(has_news).collect();
         Ok(response)
@@ -61,6 +65,7 @@ impl Caller {
             Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
             Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
             Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
+            Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
             Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
                 Ok(pb::PinMode::Unspecified) => PinMode::Default,
                 Ok(pb::PinMode::Strict) => PinMode::Strict,
@@ -68,21 +73,20 @@ impl Caller {
                 _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
             }),
             Some(_) | None => {
-                let text =
-                    "the amendment is empty: set remove_pins, set_pin_mode, remove_queued or resume_queue";
+                let text = "the amendment is empty: set remove_pins, set_pin_mode, remove_queued, resume_queue or set_large_documents";
                 return Err(Status::invalid_argument(text));
             }
         };
         let (_, mut revision) = self.outcome(change.id).await?;
         let directory = self.view()?.directory.clone();
-        let sets_mode = matches!(amendment, Amendment::SetPinMode(_));
+        let is_setting = matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
         let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
         // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
         let is_below = directory.state_version() < PINS_STATE_VERSION;
         if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
             return Err(status::refusal(&refusal));
         }
-        if !is_below || sets_mode {
+        if !is_below || is_setting {
             revision = change.commit(mutation).await?.revision;
         }
         let mut response = AmendResponse::default();
@@ -111,6 +115,7 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
         PinMode::Strict => pb::PinMode::Strict,
         PinMode::Warn => pb::PinMode::Warn,
     });
+    message.large_documents = directory.environment(at).is_some_and(|found| found.takes_large_documents);
     message.pin_count = directory.pins(at).count() as u32;
     message.queued_count = directory.queue(at).count() as u32;
     message

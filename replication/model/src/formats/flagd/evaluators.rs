@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::expression::Expression;
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::max_derived_bytes;
 use crate::formats::json::Node;
 use crate::formats::path::Path;
 use crate::formats::{Findings, Severity, rule};
@@ -16,6 +16,8 @@ const MAX_LEVELS: usize = 124;
 pub(super) struct Evaluators<'a> {
     /// Each rule with the bytes that a reference to it adds.
     pub(super) by_name: BTreeMap<Cow<'a, str>, (Expression<'a>, usize)>,
+    /// The bound of the set with its evaluators in place.
+    max_bytes: usize,
     /// What references may still add. `None` after a bound was exceeded.
     room_bytes: Option<usize>,
     /// Whether providers can substitute them. A set that would grow too large is served with its references.
@@ -34,10 +36,12 @@ impl<'a> Evaluators<'a> {
         let are_plain = rules.iter().all(|(_, rule)| is_plain(rule.text()));
         let parsed =
             rules.into_iter().map(|(name, rule)| (name, (Expression::of(rule), inlined_bytes(rule.text()))));
+        let max_bytes = max_derived_bytes(root.text().len());
         Self {
             by_name: parsed.collect(),
+            max_bytes,
             are_plain,
-            room_bytes: (MAX_DOCUMENT_BYTES + own_bytes).checked_sub(root.text().len()),
+            room_bytes: Some((max_bytes + own_bytes).saturating_sub(root.text().len())),
         }
     }
 
@@ -66,8 +70,9 @@ impl<'a> Evaluators<'a> {
                 findings.error(rule::FLAGD_EVALUATOR_TEXT, path, text);
             }
             Err(Excess::Bytes) => {
+                let max_bytes = self.max_bytes;
                 let text = format_args!(
-                    "with each $ref replaced by its evaluator the set exceeds {MAX_DOCUMENT_BYTES} bytes: split it"
+                    "with each $ref replaced by its evaluator the set exceeds {max_bytes} bytes: split it"
                 );
                 let severity = if self.are_plain { Severity::Warning } else { Severity::Error };
                 findings.add(severity, rule::DOCUMENT_TOO_LARGE, path, text);

@@ -102,6 +102,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         4 => queued().prop_map(|change| Amendment::Enqueue(Box::new(change))),
         1 => names().prop_map(Amendment::RemoveQueued),
         1 => Just(Amendment::ResumeQueue),
+        1 => any::<bool>().prop_map(Amendment::SetLargeDocuments),
     ];
     let list = meridian_model::id_list::IdListRef { environment: at(), name: "blocked".parse().unwrap() };
     prop_oneof![

@@ -201,6 +201,8 @@ power-loss CUTS="10" *ARGS:
 bench *ARGS: build-dist
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/large.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/distance.py target/dist/meridian
 
 [private]
 build-dist:

@@ -258,8 +258,13 @@ class Node(Server):
 
 
 @contextmanager
-def cluster(binary: str, settings: dict[str, str], size: int = 3, launcher: Sequence[str] = ()) -> Iterator[Node]:
-    """Runs a cluster in a temporary directory and yields its leader. Fails if a node crashes."""
+def cluster(
+    binary: str, settings: dict[str, str], size: int = 3, launcher: Sequence[str] = (), peer_port: Callable[[int], int] = int
+) -> Iterator[Node]:
+    """Runs a cluster in a temporary directory and yields its leader. Fails if a node crashes.
+
+    `peer_port` takes the port on which a node listens, and returns the one at which the other nodes reach it.
+    """
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory, ExitStack() as stack:
         ports = free_ports(4 * size)
         nodes, founders = [], list[dict[str, object]]()
@@ -268,7 +273,7 @@ def cluster(binary: str, settings: dict[str, str], size: int = 3, launcher: Sequ
             node = Node(binary, Path(directory, region), "serve", public, settings)
             node.command[:0] = launcher
             identity = {"node_id": index + 1, "region": region, "zone": "a"}
-            founders.append(identity | {"peer": f"127.0.0.1:{peer}", "grpc": node.endpoint})
+            founders.append(identity | {"peer": f"127.0.0.1:{peer_port(peer)}", "grpc": node.endpoint})
             node.config |= identity | {"insecure": True, "founders": founders}
             node.config["listen"]["peer"] = f"127.0.0.1:{peer}"
             node.config["auth"] = {"operator_token_sha256": [hashlib.sha256(TOKEN.encode()).hexdigest()]}

@@ -56,6 +56,8 @@ struct Report {
     acknowledged: Latency,
     /// One sample for each stream and publish.
     received: Latency,
+    /// The same samples, counted from the acknowledgement. A message that comes before it counts as 0.
+    after_acknowledged: Latency,
     /// One sample for each publish: its slowest stream.
     last: Latency,
     /// Messages that did not arrive, over all publishes.
@@ -72,6 +74,7 @@ pub(super) async fn run(global: &Global, args: WatchArgs) -> anyhow::Result<()> 
     let watchers = watchers.await.context("cannot open the streams")?;
     let (mut acknowledged, mut received, mut last) =
         (Histogram::default(), Histogram::default(), Histogram::default());
+    let mut after_acknowledged = Histogram::default();
     let mut missing = 0;
     let begin = Instant::now();
     for number in 0..=args.publishes {
@@ -87,7 +90,10 @@ pub(super) async fn run(global: &Global, args: WatchArgs) -> anyhow::Result<()> 
         acknowledged.add(answered);
         let delays = arrivals.iter().map(|at| *at - due.into_std());
         last.add(delays.clone().max().unwrap_or_default());
-        delays.for_each(|delay| received.add(delay));
+        for delay in delays {
+            received.add(delay);
+            after_acknowledged.add(delay.saturating_sub(answered));
+        }
         missing += (args.streams as usize).saturating_sub(arrivals.len());
     }
     let report = Report {
@@ -97,6 +103,7 @@ pub(super) async fn run(global: &Global, args: WatchArgs) -> anyhow::Result<()> 
         publishes: args.publishes,
         acknowledged: acknowledged.latency(),
         received: received.latency(),
+        after_acknowledged: after_acknowledged.latency(),
         last: last.latency(),
         missing,
     };
@@ -110,12 +117,13 @@ pub(super) async fn run(global: &Global, args: WatchArgs) -> anyhow::Result<()> 
 impl Report {
     fn text(&self) -> String {
         format!(
-            "{} publishes of {} bytes to {} streams\nacknowledged   {}\nreceived       {}\nby the last    {}\nmissing        {}",
+            "{} publishes of {} bytes to {} streams\nacknowledged   {}\nreceived       {}\nafter the ack  {}\nby the last    {}\nmissing        {}",
             self.publishes,
             self.size_bytes,
             self.streams,
             self.acknowledged.text(),
             self.received.text(),
+            self.after_acknowledged.text(),
             self.last.text(),
             self.missing
         )

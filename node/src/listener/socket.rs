@@ -8,6 +8,7 @@
 //! and sent data, which the client has to acknowledge, reduce it.
 
 use std::io::{self, IoSlice};
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -18,8 +19,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::proxy_protocol;
+
 /// About 60,000 pings, or four receive windows.
 const MAX_CONTROL_BYTES: u64 = 1 << 20;
+
+/// Above this count, each read is followed by a pause. HTTP/2 hands over requests only when it cannot read, so
+/// the headers of thousands of streams that a proxy opens at once would otherwise count as a flood.
+const PAUSE_BYTES: u64 = MAX_CONTROL_BYTES / 4;
 
 /// Decay per second. A client that pings once a second uses a thousandth of it.
 const CONTROL_BYTES_PER_S: u64 = 16 << 10;
@@ -31,11 +38,16 @@ const CONTROL_BYTES_PER_FRAME: u64 = 128;
 /// Sent bytes per byte of credit. Clients acknowledge 16 KiB with 26 bytes.
 const SENT_PER_CONTROL_BYTE: u64 = 64;
 
+/// The headers of an HTTP/1 response, and a body such as "no updates".
+const MAX_JOINED_BYTES: usize = 1 << 10;
+
 /// Reports the traffic of a socket to its [`SocketGuard`].
 #[derive(Debug)]
 pub(super) struct GuardedSocket<S> {
     socket: S,
     guard: SocketGuard,
+    is_first_read: bool,
+    must_pause: bool,
 }
 
 /// Detects a stalled reader and a flood of control frames. Cheap to clone.
@@ -56,6 +68,7 @@ struct Traffic {
     /// Sent bytes that are not yet credited.
     sent: u64,
     is_flooded: bool,
+    has_seen_proxy_header: bool,
 }
 
 impl<S> GuardedSocket<S> {
@@ -66,9 +79,10 @@ impl<S> GuardedSocket<S> {
             control_at: Instant::now(),
             sent: 0,
             is_flooded: false,
+            has_seen_proxy_header: false,
         };
         let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
-        (Self { socket, guard: guard.clone() }, guard)
+        (Self { socket, guard: guard.clone(), is_first_read: true, must_pause: false }, guard)
     }
 }
 
@@ -90,6 +104,11 @@ impl SocketGuard {
     /// Whether the client exceeded [`MAX_CONTROL_BYTES`]. Reads fail from then on.
     pub(super) fn is_flooded(&self) -> bool {
         self.traffic.lock().is_flooded
+    }
+
+    /// Whether the client began with a PROXY header. That read fails.
+    pub(super) fn has_seen_proxy_header(&self) -> bool {
+        self.traffic.lock().has_seen_proxy_header
     }
 
     /// Resolves at most half a grace period after the reader became too slow.
@@ -116,18 +135,25 @@ impl SocketGuard {
 impl Traffic {
     /// Returns whether the connection is flooded.
     fn received(&mut self, bytes: usize) -> bool {
-        let now = Instant::now();
-        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
-        let forgotten = passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000;
-        if forgotten > 0 {
-            self.control_at = now;
-        }
+        // Spares an ordinary request the clock.
+        let is_small = self.control_bytes + (bytes as u64) < CONTROL_BYTES_PER_S;
+        let forgotten = if is_small { 0 } else { self.decay() };
         let answered = self.sent / SENT_PER_CONTROL_BYTE;
         self.sent %= SENT_PER_CONTROL_BYTE;
         self.control_bytes =
             self.control_bytes.saturating_sub(forgotten.saturating_add(answered)) + bytes as u64;
         self.is_flooded |= self.control_bytes > MAX_CONTROL_BYTES;
         self.is_flooded
+    }
+
+    /// The bytes that time has excused since the last call.
+    fn decay(&mut self) -> u64 {
+        let now = Instant::now();
+        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
+        if passed_ms > 0 {
+            self.control_at = now;
+        }
+        passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000
     }
 
     fn sent(&mut self, bytes: usize) {
@@ -151,11 +177,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let Self { socket, guard, is_first_read, must_pause } = &mut *self;
+        if mem::take(must_pause) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
-        if self.guard.traffic.lock().received(buffer.filled().len() - before) {
+        ready!(Pin::new(socket).poll_read(context, buffer))?;
+        let read = &buffer.filled()[before..];
+        let mut traffic = guard.traffic.lock();
+        traffic.has_seen_proxy_header |= mem::take(is_first_read) && proxy_protocol::is_header(read);
+        if traffic.received(read.len()) || traffic.has_seen_proxy_header {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
+        *must_pause = traffic.control_bytes > PAUSE_BYTES;
         Poll::Ready(Ok(()))
     }
 }
@@ -190,7 +225,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        let socket = Pin::new(&mut self.socket);
+        // `send` skips the file layer that `writev` passes, which costs more than copying a short response.
+        let written = match slices {
+            [only] => socket.poll_write(context, only),
+            [head, body] if head.len() + body.len() <= MAX_JOINED_BYTES => {
+                let mut buffer = [0; MAX_JOINED_BYTES];
+                let joined = &mut buffer[..head.len() + body.len()];
+                joined[..head.len()].copy_from_slice(head);
+                joined[head.len()..].copy_from_slice(body);
+                socket.poll_write(context, joined)
+            }
+            _ => socket.poll_write_vectored(context, slices),
+        };
         self.written(written)
     }
 
@@ -218,6 +265,8 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
 /// call costs more than the node's own work on a response.
 ///
+/// HTTP/1 bypasses the buffer, because hyper writes such a response in one call and without a copy.
+///
 /// hyper and the connection task each hold a handle. The lock is never contended.
 #[derive(Debug)]
 pub(super) struct CoalescingWriter<T>(Arc<Mutex<WriteBuffer<T>>>);
@@ -230,6 +279,8 @@ struct WriteBuffer<T> {
     /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
     last_bytes: usize,
     sent: usize,
+    /// Known from the first write.
+    is_http1: Option<bool>,
 }
 
 impl<T> Clone for CoalescingWriter<T> {
@@ -240,7 +291,7 @@ impl<T> Clone for CoalescingWriter<T> {
 
 impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
     pub(super) fn new(stream: T) -> Self {
-        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0 };
+        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0, is_http1: None };
         Self(Arc::new(Mutex::new(inner)))
     }
 
@@ -287,6 +338,10 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.lock();
+        let is_status_line = || slices.first().is_some_and(|slice| slice.starts_with(b"HTTP/1."));
+        if *inner.is_http1.get_or_insert_with(is_status_line) {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        }
         let bytes = slices.iter().map(|slice| slice.len()).sum();
         if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
             ready!(inner.poll_send(context))?;
@@ -305,9 +360,13 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         true
     }
 
-    /// Deferred to [`CoalescingWriter::end_turn`].
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    /// HTTP/2's flushes wait for [`CoalescingWriter::end_turn`].
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        match inner.is_http1 {
+            Some(true) => Pin::new(&mut inner.stream).poll_flush(context),
+            Some(false) | None => Poll::Ready(Ok(())),
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

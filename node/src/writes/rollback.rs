@@ -151,6 +151,8 @@ impl Job<'_> {
         };
         self.must_be_tested(directory, &target)?;
         let document = self.stored(&target).await?;
+        let bounds = self.bounds(directory);
+        bounds.check_rollback(&document)?;
         if verdict.facts.is_some() && !planted("pins-skip-rollback") {
             self.meet_pins_of_rollback(directory, &target, &document, &mut verdict).await?;
         }
@@ -183,10 +185,8 @@ impl Job<'_> {
             let facts = self.record(directory, verdict, &mut answer);
             return Ok(Prepared { mutation: None, facts, answer });
         }
-        let bounds = self.bounds(directory);
-        let released = kept.as_ref().unwrap_or(&document);
-        bounds.check_rollback(released)?;
-        answer.warnings.extend(bounds.warning(released));
+        kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
+        answer.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
         // Undoing the last publish is the way out of a wrong format.
         let may_change_format = matches!(what, super::What::Rollback(To::Previous));
         let content = self.content(&target).await?;

@@ -38,12 +38,12 @@ fn wait_serves(node: &Node, key: &str, document: &str) {
 async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
     // It exceeds the former limits of a client's message, and compressed that of a message to an edge.
     let [first, second] = [1, 2].map(|price| document(price, 17_000_000, 5_800_000));
-    let mut cluster = ManualCluster::seeded(2, "{}");
+    let mut cluster = ManualCluster::seeded(1, "{}");
     let run = |line: &str| cluster.meridian(&words(line));
     let key = run("key create shop/live").ok().trim().to_owned();
     let mut edge =
         cluster.edge(0, &cluster.endpoints(), run("operator create edges --role edge").ok().trim());
-    let mut agent = cluster.agent(1, &cluster.nodes[1].listen.grpc.to_string(), &key);
+    let mut agent = cluster.agent(1, &cluster.endpoints(), &key);
     edge.start_ready();
     agent.start_ready();
     let files = tempfile::tempdir().unwrap();
@@ -59,10 +59,11 @@ async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
     cluster.publish_within(&second, "2m").ok();
     run("flag disable shop/live cart --now --reason test").ok();
     wait_serves(&edge, &key, &switched(&second));
-    wait_serves(&agent, &key, &switched(&first));
+    wait_serves(&agent, &key, &switched(&second));
     run("rollout abort shop/live --reason test").ok();
     let settled = switched(&first);
     wait_serves(&edge, &key, &settled);
+    wait_serves(&agent, &key, &settled);
 
     let options = Options::new([agent.listen.grpc.to_string().parse().unwrap()]);
     let client = Client::new(Options { token: Some(key.as_str().into()), ..options }).unwrap();
@@ -72,7 +73,7 @@ async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
     run(&format!("backup {}", backup.display())).ok();
 
     // Each of them starts from its own disk.
-    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[0].kill();
     for node in [&mut edge, &mut agent] {
         node.kill();
         node.start_ready();

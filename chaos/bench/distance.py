@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from nodes import HIGH_LIMITS, cluster, report, spawn
+from nodes import UNLIMITED, cluster, report, spawn
 from results import Results, main
 
 MAX_P99_MS = 300
@@ -61,7 +61,7 @@ def links(round_trip_ms: float) -> Iterator[Callable[[int], int]]:
 
 
 def push(args: argparse.Namespace, results: Results) -> None:
-    settings = HIGH_LIMITS | {"MERIDIAN_RAFT__PROFILE": "wan"}
+    settings = UNLIMITED | {"MERIDIAN_RAFT__PROFILE": "wan"}
     with links(args.round_trip_ms) as open_relay, cluster(args.binary, settings, peer_port=open_relay) as leader:
         term = leader.term()
         endpoints = ",".join(f"http://{node.endpoint}" for node in leader.nodes)

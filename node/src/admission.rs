@@ -36,6 +36,10 @@ use top_rejected::{Subject, TopRejected};
 /// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
 const MAX_UNMETERED_BYTES: u64 = 4 << 10;
 
+/// A larger response counts as this much, because the clients of a document share its bytes. Otherwise two slow clients of
+/// a large document would hold the whole share of their project.
+const MAX_METERED_BYTES: u64 = 8 << 20;
+
 /// The drain rate of the delivery queue until one is measured: a tenth of a fast network.
 const ASSUMED_BYTES_PER_S: u64 = 100 << 20;
 
@@ -160,7 +164,7 @@ impl Admission {
         let permit = if bytes <= MAX_UNMETERED_BYTES {
             None
         } else {
-            Some(self.0.deliveries.hold(project, bytes).await?)
+            Some(self.0.deliveries.hold(project, bytes.min(MAX_METERED_BYTES)).await?)
         };
         Ok(BytePermit { requested: bytes, _bytes: permit })
     }

@@ -46,6 +46,7 @@ mod releases;
 mod rollout;
 pub(crate) mod sign_in;
 mod targets;
+mod uploads;
 mod v2;
 mod write_headers;
 mod writes;

@@ -35,6 +35,7 @@ mod health;
 mod hostile;
 mod id_lists;
 mod init;
+mod large;
 mod members;
 mod objects;
 mod pins;

@@ -170,7 +170,7 @@ pub enum Mutation {
         /// The document to release instead, which has the pinned switches off. From state version 4 on.
         kept: Option<Document>,
     },
-    /// Changes the pins or the queue of an environment, and makes no release.
+    /// Changes the pins, the queue or a setting of an environment, and makes no release.
     Amend {
         environment: EnvironmentRef,
         amendment: Amendment,
@@ -244,6 +244,7 @@ pub enum Amendment {
     /// The ids or names of the objects. Empty: all.
     RemoveQueued(Vec<String>),
     ResumeQueue,
+    SetLargeDocuments(bool),
 }
 
 impl Mutation {
@@ -293,6 +294,7 @@ impl Mutation {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
             Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
+            Self::Publish { .. } if self.documents().any(Document::is_large) => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
             Self::CreateOperator { ends_by_ms: Some(_), .. } => 4,

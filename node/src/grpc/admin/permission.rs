@@ -6,6 +6,7 @@
 use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
     self, AmendRequest, DeleteRequest, DescribeOperatorsRequest, DescribeRolloutsRequest,
     FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest,
@@ -171,8 +172,8 @@ table! {
     HistoryRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {
-        Some(admin_v2::amend_request::Amendment::SetPinMode(_)) => Environment(Admin, project, environment),
-        Some(admin_v2::amend_request::Amendment::RemovePins(_)) => Override { command: "`pin remove`", project, environment },
+        Some(Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(_)) => Environment(Admin, project, environment),
+        Some(Amendment::RemovePins(_)) => Override { command: "`pin remove`", project, environment },
         Some(_) | None => Environment(Publisher, project, environment),
     };
     FinishUpgradeRequest => |_| Cluster(Admin);

@@ -15,6 +15,7 @@
 #   upgrade    the released modules against moto, their upgrade, and destroy of a kept cluster
 #   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
+# PROVIDER_MIRROR names a directory that `terraform providers mirror` wrote. One directly in /opt is the default.
 # AWS_PROVIDER_DIR names a directory with another version of the provider. KEEP_READING names that example of the client.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
@@ -27,12 +28,12 @@ export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color AWS_EC2_MET
 # Terraform and the provider otherwise spend much of their time on garbage, on idle threads, and on logs that Terraform discards.
 export GOGC=400 GOMAXPROCS=1 TF_LOG_SDK=off TF_LOG_PROVIDER_AWS=off
 
-# Prints the directory of the AWS provider, from a mirror on this machine or from the registry.
+# Prints the directory of the AWS provider, from a mirror or else from where Terraform finds it.
 find_provider() {
-    local mirror
-    mirror=$(find / -maxdepth 3 \( -path /proc -o -path /sys -o -path /tmp -o -name '.?*' \) -prune -o \
-        -type d -name registry.terraform.io -printf %h -quit 2>/dev/null || true)
-    [ -d "$mirror/registry.terraform.io/hashicorp/aws" ] || mirror=
+    local mirror=${PROVIDER_MIRROR:-} installed
+    for installed in /opt/*/registry.terraform.io/hashicorp/aws; do
+        [ ! -d "$installed" ] || mirror=${mirror:-${installed%/registry.terraform.io/*}}
+    done
     cp modules/region/versions.tf "$work"
     terraform -chdir="$work" init -input=false ${mirror:+"-plugin-dir=$mirror"} >"$work/init.log" 2>&1 || return 0
     realpath "$work"/.terraform/providers/*/hashicorp/aws/*/*/
@@ -46,7 +47,7 @@ wait_for_turn() { exec 8>"$work/cluster.lock" && flock 8; }
 
 needs_reader() { [ -x "$reader" ] || skip "$part: there is no $reader: build the example keep_reading of meridian-client"; }
 
-needs_provider() { [ -n "$provider" ] || skip "$part: there is neither a registry nor a mirror for the AWS provider"; }
+needs_provider() { [ -n "$provider" ] || skip "$part: there is neither a registry nor a mirror for the AWS provider: set PROVIDER_MIRROR"; }
 
 # Lets all commands of a part share one provider, which takes a second to start. Only mocks can, because they have no region.
 share_provider() {

@@ -113,8 +113,10 @@ fn comments_and_docs_name_the_actor() {
     const VAGUE: [&str; 6] = ["whoever", "whom", "somebody", "nobody", "anybody", "everybody"];
     let sources = CRATES.iter().flat_map(|path| files(path, ".rs")).map(|file| (file, "//"));
     let pages = ["README.md", "docs"].iter().flat_map(|path| files(path, ".md")).map(|file| (file, ""));
+    let starts = ["#", "error_message", "what "];
+    let terraform = starts.iter().flat_map(|start| files("terraform", ".tf").into_iter().map(|file| (file, *start)));
     let mut hits = Vec::new();
-    for ((path, text), marker) in sources.chain(pages) {
+    for ((path, text), marker) in sources.chain(pages).chain(terraform) {
         for (number, line) in (1..).zip(text.lines()) {
             let prose = line.trim_start().strip_prefix(marker).unwrap_or_default().to_lowercase();
             if prose.split('`').step_by(2).flat_map(words).any(|word| VAGUE.contains(&word)) {

@@ -43,7 +43,7 @@ publish() {
     echo "{\"version\": $version}" | meridian publish shop/live - --format json --deadline 1m
 }
 # Each node by itself has it.
-reached_everybody() {
+reached_all_nodes() {
     local node
     for node in $(addresses); do
         # On a busy machine a connection can time out, and the command has no other node to try.
@@ -63,7 +63,7 @@ step "a second plan changes nothing" terraform plan -input=false -detailed-exitc
 step "project" meridian project create shop
 step "environment" meridian env create shop/live
 step "publish" publish
-step "it has reached every node" reached_everybody
+step "it has reached every node" reached_all_nodes
 as_in_the_cloud() {
     [ "$(stat --format %u .cluster/nodes/us-east-1/data/identity)" = 740 ] &&
         fails "(28)" nsenter --net=/run/netns/local-wan curl -sS --max-time 1 http://10.78.1.16:7401 &&
@@ -85,7 +85,7 @@ step "publish without it" publish
 sleep 3
 step "$cut is back" uplink "$cut" up
 step "all nodes are well" healthy
-step "its nodes have what they missed" reached_everybody
+step "its nodes have what they missed" reached_all_nodes
 
 step "the machine of a voter is replaced" apply -var learners=3 -replace='module.cluster.terraform_data.voter["eu-west-1"]'
 step "a voter has lost its disk, and gets another id" apply -var learners=3 -var 'lost_disks={"us-east-2"=1}'
@@ -119,7 +119,7 @@ run_it() {
 }
 step "every node runs it" run_it
 step "publish" publish
-step "it has reached every node" reached_everybody
+step "it has reached every node" reached_all_nodes
 step "a placement" meridian placement set us-east,eu-west,ap-south
 step "a region with two voters is added" apply "${keep[@]}" -var 'more_regions={sa-east={number=4,voters=2}}'
 placed() { [ "$(meridian placement show --output json | jq -r '.regions | join(",")')" = "$1" ]; }

@@ -31,13 +31,13 @@ regions() {
 }
 
 refuses modules/topology "$(regions '[2, 1, 1]')" "There are 4 voters in all, an even number" "Add one, or take one away"
-refuses modules/topology "$(regions '[3, 1, 1]')" "A majority of the voters stands in a: without that region nobody could publish"
+refuses modules/topology "$(regions '[3, 1, 1]')" "A majority of the voters is in a: spread them"
 refuses modules/topology "$(regions '[1, 1, 1]' 10.1.128.0/20)" "Networks overlap: a (10.1.0.0/16) and b (10.1.128.0/20)" \
-    "give each region a network of its own"
+    "Give each region a network of its own"
 refuses modules/configuration '{"cluster_id": "acme", "voters": {}, "settings": {"limits": {"sreams": 5}}}' \
-    "The daemon has no setting limits.sreams" "limits.streams"
+    "A node has no setting limits.sreams" "limits.streams"
 refuses modules/configuration '{"cluster_id": "acme", "voters": {}, "settings": {"freshness": {"bound_ms": 5}}}' \
-    "The daemon would refuse these settings: freshness.bound_ms = 5, which takes a number from"
+    "A node would refuse these settings: freshness.bound_ms = 5, which takes a number from"
 refuses modules/topology "$(regions '[1, 1, 1]' | jq '.regions.a.subnets = ["10.1.0.0/28", "10.1.1.0/24", "10.1.2.0/24"]')" \
     "each a /26 or larger"
 

@@ -30,7 +30,7 @@ variable "regions" {
 
   validation {
     condition     = toset(keys(var.regions)) == toset(["us-east-1", "us-west-2", "eu-west-1"])
-    error_message = "regions names ${join(", ", keys(var.regions))}, and this example stands in us-east-1, us-west-2 and eu-west-1. For another region add its blocks to main.tf."
+    error_message = "regions names ${join(", ", keys(var.regions))}, but this example has only us-east-1, us-west-2 and eu-west-1: for another region, add its blocks to main.tf."
   }
 }
 

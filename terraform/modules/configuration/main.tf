@@ -6,7 +6,7 @@ locals {
     data_dir   = var.data_dir
     listen     = { grpc = "0.0.0.0:7400", peer = "0.0.0.0:7401", http = "0.0.0.0:7402", admin = "0.0.0.0:7403" }
     auth       = { operator_token_sha256 = var.operator_token_sha256 }
-    # Also for founders: whom to ask whether one still is a member.
+    # Founders need them too, to ask whether they are still members.
     join = { token_sha256 = var.join_token_sha256, seeds = [for voter in var.voters : "${voter.address}:7401"] }
     # Beside the configuration. They get there when the machine starts.
     tls      = { certificate_file = "public.pem", key_file = "public-key.pem" }

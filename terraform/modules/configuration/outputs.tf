@@ -4,15 +4,15 @@ output "voters" {
 
   precondition {
     condition     = length(local.unknown) == 0
-    error_message = "The daemon has no setting ${join(", ", local.unknown)}. In the same tables it has ${join(", ", [for known in keys(local.known) : known if contains([for key in local.unknown : split(".", key)[0]], split(".", known)[0])])}; all of them are in docs/reference/configuration.md."
+    error_message = "A node has no setting ${join(", ", local.unknown)}. The same tables have ${join(", ", [for known in keys(local.known) : known if contains([for key in local.unknown : split(".", key)[0]], split(".", known)[0])])}. docs/reference/configuration.md lists all settings."
   }
   precondition {
     condition     = !contains(keys(local.given), "join.token") && !contains(keys(local.given), "events.sink_token")
-    error_message = "A token among the settings would stay in the state. Give it to the daemon where it runs: MERIDIAN_JOIN__TOKEN_FILE, MERIDIAN_EVENTS__SINK_TOKEN."
+    error_message = "settings has a token, which Terraform would keep in the state: set MERIDIAN_JOIN__TOKEN_FILE or MERIDIAN_EVENTS__SINK_TOKEN on the machine instead."
   }
   precondition {
     condition     = length(local.misfits) == 0
-    error_message = "The daemon would refuse these settings: ${join("; ", local.misfits)}."
+    error_message = "A node would refuse these settings: ${join("; ", local.misfits)}."
   }
 }
 

@@ -4,7 +4,7 @@ variable "cluster_id" {
 
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,14}[a-z0-9]$", var.cluster_id))
-    error_message = "cluster_id is 2 to 16 characters of a-z, 0-9 and '-', begins with a letter and does not end with '-'."
+    error_message = "cluster_id is not valid: write 2 to 16 characters of a-z, 0-9 and '-'. Begin with a letter, and do not end with '-'."
   }
 }
 
@@ -44,7 +44,7 @@ variable "operator_token_sha256" {
 
   validation {
     condition     = alltrue([for hash in var.operator_token_sha256 : can(regex("^[0-9a-f]{64}$", hash))])
-    error_message = "operator_token_sha256 holds something that is no SHA-256: write the 64 hex digits that `meridian token` prints, never the token, which would stay in the state."
+    error_message = "operator_token_sha256 has an entry that is not a SHA-256: write the 64 hex digits that `meridian token` prints. Never write the token, because Terraform keeps it in the state."
   }
 }
 
@@ -55,7 +55,7 @@ variable "join_token_sha256" {
 
   validation {
     condition     = alltrue([for hash in var.join_token_sha256 : can(regex("^[0-9a-f]{64}$", hash))])
-    error_message = "join_token_sha256 holds something that is no SHA-256: write the 64 hex digits of `printf %s TOKEN | sha256sum`, never the token, which would stay in the state."
+    error_message = "join_token_sha256 has an entry that is not a SHA-256: write the 64 hex digits of `printf %s TOKEN | sha256sum`. Never write the token, because Terraform keeps it in the state."
   }
 }
 
@@ -66,6 +66,6 @@ variable "settings" {
 
   validation {
     condition     = can(keys(var.settings)) && alltrue([for table in try(values(var.settings), []) : can(keys(table))])
-    error_message = "settings are tables with keys, such as { raft = { profile = \"wan\" } }. What stands outside of tables follows from the topology."
+    error_message = "settings has an entry that is not a table: write tables such as { raft = { profile = \"wan\" } }. The module derives the top-level settings from the topology."
   }
 }

@@ -39,7 +39,7 @@ resource "aws_cloudfront_function" "uncacheable" {
 }
 
 resource "aws_cloudfront_distribution" "config" {
-  #checkov:skip=CKV_AWS_86:Nodes count requests. A log of each would be a record of users that nobody needs.
+  #checkov:skip=CKV_AWS_86:Nodes count requests. A log of each would be a needless record of users.
   #checkov:skip=CKV_AWS_310:The origin is a name that leads to whichever region serves.
   #checkov:skip=CKV_AWS_305:There is no page to begin with.
   #checkov:skip=CKV_AWS_374:Clients may be anywhere.

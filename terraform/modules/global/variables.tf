@@ -9,7 +9,7 @@ variable "domain" {
 
   validation {
     condition     = can(regex("^([a-z0-9]([a-z0-9-]*[a-z0-9])?\\.)+[a-z]{2,}$", var.domain))
-    error_message = "domain is no domain name: write one such as flags.example.com."
+    error_message = "domain is not a domain name: write one such as flags.example.com."
   }
 }
 
@@ -19,7 +19,7 @@ variable "zone_id" {
 
   validation {
     condition     = can(regex("^Z[A-Z0-9]+$", var.zone_id))
-    error_message = "zone_id is no hosted zone: `aws route53 list-hosted-zones` shows them, such as Z0123456789ABCDEFGHIJ."
+    error_message = "zone_id is not the id of a hosted zone: take one from `aws route53 list-hosted-zones`, such as Z0123456789ABCDEFGHIJ."
   }
 }
 
@@ -40,7 +40,7 @@ variable "cdn_certificate_arn" {
 
   validation {
     condition     = var.cdn_certificate_arn == null || can(regex("^arn:aws[a-z-]*:acm:us-east-1:[0-9]{12}:certificate/", var.cdn_certificate_arn))
-    error_message = "cdn_certificate_arn is not in us-east-1, and the CDN looks nowhere else: request a certificate for config.DOMAIN there."
+    error_message = "cdn_certificate_arn is not in us-east-1: request a certificate for config.DOMAIN there, because CloudFront reads only that region."
   }
 }
 
@@ -52,7 +52,7 @@ variable "cdn_seconds" {
 
   validation {
     condition     = var.cdn_seconds >= 1 && var.cdn_seconds <= 60
-    error_message = "cdn_seconds is ${var.cdn_seconds}: take 1 to 60. Whoever switches something off does not want to wait for longer."
+    error_message = "cdn_seconds is ${var.cdn_seconds}: set 1 to 60, because the cache delays a kill switch by that many seconds."
   }
 }
 
@@ -64,7 +64,7 @@ variable "requests_per_5_minutes" {
 
   validation {
     condition     = var.requests_per_5_minutes >= 100 && var.requests_per_5_minutes <= 2000000000
-    error_message = "requests_per_5_minutes is ${var.requests_per_5_minutes}: the firewall takes 100 to 2,000,000,000."
+    error_message = "requests_per_5_minutes is ${var.requests_per_5_minutes}: set 100 to 2,000,000,000, which is the range of AWS WAF."
   }
 }
 

@@ -23,7 +23,7 @@ cluster_up() {
     mkdir -p "$DIRECTORY/nodes"
     chmod 700 "$DIRECTORY"
     cd "$DIRECTORY"
-    # The authority comes with a first certificate, which nobody uses.
+    # The authority comes with a first certificate, which no node uses.
     "$MERIDIAN" cert dev --dir "$DIRECTORY/certificates" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
     # With a release that cannot tell authorities apart, that one signs for all nodes.
     if [[ $("$MERIDIAN" interface --settings 2>/dev/null) == *learner_ca_file* ]]; then
@@ -134,9 +134,9 @@ VARIABLES
     start
 }
 
-# Whoever was a member at this address before has lost its disk, or ended without leaving.
+# An earlier member at this address has lost its disk, or has ended without leaving.
 remove_former() {
-    # Nobody was, in a cluster that is only coming to be.
+    # A new cluster has no earlier member.
     [ -x "$DIRECTORY/meridian" ] || return 0
     local former
     former=$("$DIRECTORY/meridian" member list | awk -v at="$1" '{ for (i = 2; i <= NF; i++) if ($i == at) print $1 }')
@@ -196,7 +196,7 @@ start() {
     check
     chown --recursive "$user:$user" "$home"
     what_to_run >"$home/running"
-    # Terraform waits until nobody has its pipes any more, and Ctrl-C is for Terraform.
+    # Terraform waits until every process has closed its pipes, and Ctrl-C is for Terraform.
     setsid "${meridian[@]}" serve --config /run/node/node.json >>"$home/log" 2>&1 </dev/null &
 }
 

@@ -11,7 +11,7 @@ variable "meridian" {
 
   validation {
     condition     = fileexists(var.meridian)
-    error_message = "There is no ${var.meridian}. Build it with `cargo build --release`, and give its path."
+    error_message = "${var.meridian} does not exist: build it with `cargo build --release`, and give its path."
   }
 }
 
@@ -37,7 +37,7 @@ variable "network" {
 
   validation {
     condition     = can(regex("/16$", var.network)) && can(cidrhost(var.network, 0))
-    error_message = "network is an IPv4 /16, such as 10.78.0.0/16."
+    error_message = "network is not an IPv4 /16: write one such as 10.78.0.0/16."
   }
 }
 

@@ -9,7 +9,7 @@ variable "other" {
 
   validation {
     condition     = var.one.region != var.other.region
-    error_message = "Both sides are ${var.one.region}: a region needs no way to itself."
+    error_message = "Both sides are ${var.one.region}: name two different regions."
   }
 }
 

@@ -1,4 +1,4 @@
-# Whom to wake, and when. Machines report what their daemon says of itself once a minute; a region that says nothing is an alarm.
+# Alarms for the on-call engineer. Each machine reports its node's metrics once a minute, and a silent region raises an alarm.
 
 resource "aws_sns_topic" "oncall" {
   name              = "${var.cluster_id}-oncall"
@@ -36,27 +36,27 @@ locals {
 
   alarms = {
     nobody-serves = {
-      what      = "Nobody is ready: clients of this region are sent to others"
+      what      = "No learner or edge of this region is ready, so DNS sends its clients to other regions"
       namespace = "AWS/NetworkELB", metric = "HealthyHostCount", dimensions = local.clients_served
       statistic = "Maximum", is = "LessThanThreshold", threshold = 1, minutes = 1, silence = "breaching"
     }
     few-serve = {
-      what      = "Fewer learners and edges are ready than there should be at least"
+      what      = "Fewer learners and edges are ready than the minimum sizes of their groups"
       namespace = "AWS/NetworkELB", metric = "HealthyHostCount", dimensions = local.clients_served
       statistic = "Minimum", is = "LessThanThreshold", threshold = sum([for group in local.readers : group.min]), minutes = 10, silence = "breaching"
     }
     no-leader = {
-      what      = "A node of this region knows no leader: nobody publishes from here, and configs grow old"
+      what      = "A node of this region knows no leader, so its configs grow stale: `meridian status` shows whether the quorum is lost"
       namespace = "Meridian", metric = "LeaderKnown", dimensions = local.region_dimensions
       statistic = "Minimum", is = "LessThanThreshold", threshold = 1, minutes = 2, silence = "breaching"
     }
     stale = {
-      what      = "A node of this region may have missed changes for more than ten seconds"
+      what      = "A node of this region may have missed changes for more than ten seconds: `meridian status` names it"
       namespace = "Meridian", metric = "StalenessSeconds", dimensions = local.region_dimensions
       statistic = "Maximum", is = "GreaterThanThreshold", threshold = 10, minutes = 3, silence = "breaching"
     }
     certificates = {
-      what      = "A certificate of a node ends in less than two days: renewals fail"
+      what      = "A node's certificate expires in less than two days, because its renewal fails: see the log group ${local.prefix}"
       namespace = "Meridian", metric = "CertificateDays", dimensions = local.region_dimensions
       statistic = "Minimum", is = "LessThanThreshold", threshold = 2, minutes = 60, silence = "breaching"
     }
@@ -77,13 +77,13 @@ locals {
       statistic = "Maximum", is = "GreaterThanThreshold", threshold = 80, minutes = 5, silence = "notBreaching"
     }
     refresh-failed = {
-      what      = "New learners or edges did not come up, and the old ones stay: see the log group ${local.prefix}"
+      what      = "New learners or edges did not start, so the old ones keep serving: see the log group ${local.prefix}"
       namespace = "AWS/Events", metric = "TriggeredRules", dimensions = { RuleName = aws_cloudwatch_event_rule.refresh_failed.name }
       statistic = "Sum", is = "GreaterThanThreshold", threshold = 0, minutes = 1, silence = "notBreaching"
     }
     backups = {
-      # Only the leader takes them: no other region has anything to say.
-      what      = "The newest backup is more than two intervals old"
+      # Only the leader takes backups, so the other regions report nothing.
+      what      = "The newest backup is more than two intervals old: the log of the leader has the cause"
       namespace = "Meridian", metric = "BackupIntervals", dimensions = local.region_dimensions
       statistic = "Maximum", is = "GreaterThanThreshold", threshold = 2, minutes = 5, silence = "notBreaching"
     }

@@ -8,7 +8,7 @@ locals {
 }
 
 resource "aws_lb" "this" {
-  #checkov:skip=CKV_AWS_91:Nodes count requests and say whom they turn away. A log of each connection would be a record of users that nobody needs.
+  #checkov:skip=CKV_AWS_91:Nodes count requests and name the clients that they refuse. A log of each connection would be a needless record of users.
   #checkov:skip=CKV_AWS_152:It has, unless cross_zone says otherwise.
   #checkov:skip=CKV_AWS_150:It has, unless may_be_destroyed says otherwise.
   name                             = "${var.cluster_id}-clients"

@@ -16,7 +16,7 @@ module "configuration" {
 locals {
   here   = var.topology.regions[var.region]
   voters = { for name, voter in var.topology.voters : name => voter if voter.region == var.region }
-  # Bucket names are shared by everybody in the world.
+  # Bucket names are unique across all AWS accounts.
   backups = "${var.cluster_id}-backups-${var.account_id}-${var.region}"
   # Where nodes stand, everywhere. Nothing else has an address there.
   node_networks = flatten([for region in var.topology.regions : region.subnets])

@@ -29,7 +29,7 @@ output "user_data" {
 
   precondition {
     condition     = alltrue([for text in local.packed_user_data : length(text) * 3 / 4 <= 16384])
-    error_message = "AWS takes 16,384 bytes of user data, and a machine has ${max([for text in local.packed_user_data : length(text) * 3 / 4]...)} after compression: leave some of the settings out."
+    error_message = "AWS takes 16,384 bytes of user data, and a machine has ${max([for text in local.packed_user_data : length(text) * 3 / 4]...)} after compression: remove some settings."
   }
 }
 

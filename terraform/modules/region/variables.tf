@@ -4,7 +4,7 @@ variable "cluster_id" {
 
   validation {
     condition     = can(regex("^[a-z][a-z0-9-]{0,14}[a-z0-9]$", var.cluster_id))
-    error_message = "cluster_id is 2 to 16 characters of a-z, 0-9 and '-', begins with a letter and does not end with '-': load balancers cannot have longer names."
+    error_message = "cluster_id is not valid: write 2 to 16 characters of a-z, 0-9 and '-'. Begin with a letter, and do not end with '-'. AWS limits the names of load balancers."
   }
 }
 
@@ -18,7 +18,7 @@ variable "region" {
   }
   validation {
     condition     = alltrue([for zone in try(var.topology.regions[var.region].zones, []) : startswith(zone, var.region)])
-    error_message = "The zones of ${var.region} are ${join(", ", try(var.topology.regions[var.region].zones, []))}, which belong to another region: zones of AWS begin with the name of theirs, such as us-east-1a."
+    error_message = "The zones of ${var.region} are ${join(", ", try(var.topology.regions[var.region].zones, []))}, which belong to another region: write zones that begin with ${var.region}, such as ${var.region}a."
   }
 }
 
@@ -46,7 +46,7 @@ variable "account_id" {
 
   validation {
     condition     = can(regex("^[0-9]{12}$", var.account_id))
-    error_message = "account_id has 12 digits: `aws sts get-caller-identity` shows it."
+    error_message = "account_id does not have 12 digits: take it from `aws sts get-caller-identity`."
   }
 }
 
@@ -56,7 +56,7 @@ variable "image_id" {
 
   validation {
     condition     = can(regex("^ami-[0-9a-f]{8,17}$", var.image_id))
-    error_message = "image_id is no image: write its id in this region, such as ami-0123456789abcdef0."
+    error_message = "image_id is not the id of an image: write its id in this region, such as ami-0123456789abcdef0."
   }
 }
 
@@ -67,7 +67,7 @@ variable "listener_certificate_arn" {
 
   validation {
     condition     = can(regex("^arn:aws[a-z-]*:acm:${var.region}:[0-9]{12}:certificate/", var.listener_certificate_arn))
-    error_message = "A certificate for clients is missing in ${var.region}: request one in ACM of that region, for the names by which clients call, and give its ARN as listener_certificate_arn."
+    error_message = "A certificate for clients is missing in ${var.region}: request one in ACM of that region, for the names that clients use. Set listener_certificate_arn to its ARN."
   }
 }
 
@@ -78,7 +78,7 @@ variable "authority_arn" {
 
   validation {
     condition     = can(regex("^arn:aws[a-z-]*:acm-pca:${var.region}:[0-9]{12}:certificate-authority/", var.authority_arn))
-    error_message = "An authority for the certificates of the nodes is missing in ${var.region}: use the module authority there, or give the ARN of your own as authority_arn. It has to sign for this cluster alone."
+    error_message = "An authority for the certificates of the nodes is missing in ${var.region}: use the module authority there, or give the ARN of your own as authority_arn. The authority must sign for this cluster alone."
   }
 }
 
@@ -88,7 +88,7 @@ variable "authority_certificates" {
 
   validation {
     condition     = length(var.authority_certificates) > 0
-    error_message = "authority_certificates is empty: nodes would trust nobody. Give the output `certificate` of the module authority, of each region."
+    error_message = "authority_certificates is empty, so nodes would refuse each other: give the output `certificate` of each region's module authority."
   }
 }
 
@@ -99,7 +99,7 @@ variable "learner_authority_arn" {
 
   validation {
     condition     = var.learner_authority_arn == null || (can(regex("^arn:aws[a-z-]*:acm-pca:${var.region}:", var.learner_authority_arn)) && var.learner_authority_arn != var.authority_arn)
-    error_message = "learner_authority_arn is not a second authority of ${var.region}: use the module authority there once more."
+    error_message = "learner_authority_arn is not a second authority of ${var.region}: add another instance of the module authority there."
   }
   validation {
     condition     = var.learner_authority_arn == null || length(var.learner_authority_certificates) > 0
@@ -120,7 +120,7 @@ variable "join_token_secret_arn" {
 
   validation {
     condition     = can(regex("^arn:aws[a-z-]*:secretsmanager:${var.region}:[0-9]{12}:secret:", var.join_token_secret_arn))
-    error_message = "join_token_secret_arn is no secret of ${var.region}: make one with a random text in that region, or replicate the one of another region there."
+    error_message = "join_token_secret_arn is not a secret in ${var.region}: create one with a random text there, or replicate another region's secret."
   }
 }
 
@@ -130,7 +130,7 @@ variable "join_token_sha256" {
 
   validation {
     condition     = length(var.join_token_sha256) > 0
-    error_message = "join_token_sha256 is empty: learners could not join. Write the hash of the token in the secret: `printf %s TOKEN | sha256sum`."
+    error_message = "join_token_sha256 is empty, so learners could not join: write the hash of the secret's token, from `printf %s TOKEN | sha256sum`."
   }
 }
 
@@ -140,7 +140,7 @@ variable "operator_token_sha256" {
 
   validation {
     condition     = length(var.operator_token_sha256) > 0
-    error_message = "operator_token_sha256 is empty: nobody could publish. `meridian token` makes a token and its hash."
+    error_message = "operator_token_sha256 is empty, so no operator could publish: make a token and its hash with `meridian token`."
   }
 }
 
@@ -174,11 +174,11 @@ variable "learners" {
 
   validation {
     condition     = var.learners.min >= 1
-    error_message = "learners.min is ${var.learners.min}: nobody would serve clients in this region, since voters are not behind the load balancer. Take 2, or 1 to try things out."
+    error_message = "learners.min is ${var.learners.min}: set 2, or 1 for a trial, because voters are not behind the load balancer and serve no clients."
   }
   validation {
     condition     = var.learners.max >= 2 * var.learners.min
-    error_message = "learners.max is ${var.learners.max}: let it be twice learners.min (${var.learners.min}) at least, since the clients of a lost region come here."
+    error_message = "learners.max is ${var.learners.max}: set at least twice learners.min (${var.learners.min}), because the clients of a lost region move here."
   }
 }
 
@@ -196,11 +196,11 @@ variable "edges" {
 
   validation {
     condition     = var.edges == null || can(regex("^arn:aws[a-z-]*:secretsmanager:${var.region}:[0-9]{12}:secret:", var.edges.token_secret_arn))
-    error_message = "edges.token_secret_arn is no secret of ${var.region}: make a token with `meridian operator create edges --role edge`, and a secret with it in that region, or replicate the one of another region there."
+    error_message = "edges.token_secret_arn is not a secret in ${var.region}: store a token from `meridian operator create edges --role edge` in a secret there, or replicate another region's secret."
   }
   validation {
     condition     = var.edges == null || try(var.edges.min >= 1 && var.edges.max >= var.edges.min, false)
-    error_message = "edges.min (${try(var.edges.min, "")}) and edges.max (${try(var.edges.max, "")}) are no size for a group: take 1 or more, and a max that is no less. Without edges, leave the variable out."
+    error_message = "edges.min (${try(var.edges.min, "")}) and edges.max (${try(var.edges.max, "")}) are not valid: set min to 1 or more, and max to min or more. For a region without edges, leave the variable out."
   }
 }
 
@@ -223,11 +223,11 @@ variable "operator_networks" {
 
   validation {
     condition     = !contains(var.operator_networks, "0.0.0.0/0")
-    error_message = "operator_networks holds 0.0.0.0/0, and a flood from there would reach the voters: name the networks of your operators."
+    error_message = "operator_networks has 0.0.0.0/0: name only the networks of your operators, because these networks reach the voters."
   }
   validation {
     condition     = alltrue([for network in var.operator_networks : can(cidrnetmask(network))])
-    error_message = "operator_networks holds something that is not an IPv4 network: write networks such as 10.200.0.0/16."
+    error_message = "operator_networks has an entry that is not an IPv4 network: write networks such as 10.200.0.0/16."
   }
 }
 

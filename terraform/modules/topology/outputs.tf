@@ -10,7 +10,7 @@ output "regions" {
 
   precondition {
     condition     = length(local.overlaps) == 0
-    error_message = "Networks overlap: ${join("; ", local.overlaps)}. Nodes of one region could not reach the other: give each region a network of its own."
+    error_message = "Networks overlap: ${join("; ", local.overlaps)}. Give each region a network of its own, because nodes cannot reach each other across overlapping networks."
   }
 }
 

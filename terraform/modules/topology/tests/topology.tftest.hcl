@@ -125,7 +125,7 @@ run "two_zones_are_too_few" {
   expect_failures = [var.regions]
 }
 
-run "a_disk_of_nobody_cannot_be_lost" {
+run "lost_disk_of_unknown_voter_is_refused" {
   command = plan
   variables {
     lost_disks = { us-east-1-3 = 1 }

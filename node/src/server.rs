@@ -35,6 +35,7 @@ use crate::{grpc, http};
 
 #[cfg(not(feature = "simulation"))]
 pub mod agent;
+mod catch_up;
 mod drain;
 pub mod edge;
 pub mod edge_upstream;
@@ -247,6 +248,7 @@ async fn run_with(
         let schedule = backup::schedule::run(handle.clone(), config, backup_metrics, stopping.clone());
         tasks.spawn("backup schedule", Policy::Dispensable, schedule.map(Ok::<(), Infallible>));
     }
+    tasks.spawn("catch-up log", Policy::Dispensable, catch_up::log(health.clone(), stopping.clone()));
     // Last, because it reports that startup is complete.
     if systemd::is_enabled() {
         let raft = handle.clone();

@@ -141,17 +141,18 @@ impl MemberState {
 
     pub(crate) fn readiness(&self) -> Readiness {
         let applied = self.catalog.revision();
+        let behind = |otherwise| self.local.receiving.lock().clone().unwrap_or(otherwise);
         Readiness::NotReady(if let Some(fatal) = self.fatal.error() {
             NotReady::Failed(fatal.to_string())
         } else if self.raft.is_stopping() {
             NotReady::Stopping
         } else if !self.has_membership() {
-            NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() }
+            behind(NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() })
         } else if let Some(target) = self.restart_floor.missing(applied) {
-            NotReady::CatchingUp { applied, target }
+            behind(NotReady::CatchingUp { applied, target })
         } else if !self.complete.load(Ordering::Acquire) {
             // The node started empty, so it may hold only a part of the state.
-            NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied) }
+            behind(NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied) })
         } else {
             return Readiness::Ready;
         })
@@ -384,7 +385,13 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
     let complete = AtomicBool::new(data_dir.was_complete());
     let state = MemberState {
         identity,
-        local: LocalNode { id: node_id, member, cluster: coordinator.clone(), waiting_for: Mutex::default() },
+        local: LocalNode {
+            id: node_id,
+            member,
+            cluster: coordinator.clone(),
+            waiting_for: Mutex::default(),
+            receiving: Mutex::default(),
+        },
         coordinator,
         exporting: Semaphore::new(1),
         verifying: Arc::new(Semaphore::new(1)),

@@ -107,7 +107,7 @@ async fn take_if_due(
     if let Some(path) = target.local() {
         require_room(&path, size_bytes)?;
     }
-    store(file.path(), &target).await?;
+    store(file.path(), &target, &super::Progress::default()).await?;
     *last = Some(began);
 
     let kept = BackupName::among(&place.names().await?, cluster_id);

@@ -19,7 +19,7 @@ use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt as _};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::s3;
+use super::{Progress, s3};
 
 /// The part size of a multipart upload. S3 takes 10,000 parts of at least 5 MB, and a snapshot has up to 64 GiB.
 const PART_BYTES: usize = 8 << 20;
@@ -124,9 +124,10 @@ impl Target {
     }
 
     /// Uploads a file atomically, and returns the SHA-256 of the bytes sent.
-    pub(super) async fn put(&self, from: &Path) -> anyhow::Result<[u8; 32]> {
+    pub(super) async fn put(&self, from: &Path, progress: &Progress) -> anyhow::Result<[u8; 32]> {
         let file = tokio::fs::File::open(from).await;
         let mut file = file.with_context(|| format!("cannot open {}", from.display()))?;
+        progress.begin("storing the backup", file.metadata().await.ok().map(|found| found.len()));
         let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PART_BYTES)
             .with_max_concurrency(PARTS_AT_ONCE);
         let mut hash = Sha256::new();
@@ -137,29 +138,31 @@ impl Target {
                 break;
             }
             hash.update(&piece);
+            let bytes = piece.len();
             if let Err(error) = writer.put(Bytes::from(piece)).await {
                 // If the abort fails too, the parts stay until the bucket's lifecycle rules remove them.
                 let _ = writer.abort().await;
                 return Err(error).with_context(|| format!("cannot write {self}"));
             }
+            progress.advance(bytes);
         }
         writer.shutdown().await.with_context(|| format!("cannot write {self}"))?;
         Ok(hash.finalize().into())
     }
 
     /// Reads the stored backup and returns its SHA-256.
-    pub(super) async fn digest(&self) -> anyhow::Result<[u8; 32]> {
+    pub(super) async fn digest(&self, progress: &Progress) -> anyhow::Result<[u8; 32]> {
         let mut hash = Sha256::new();
-        let mut pieces = self.read().await?;
+        let mut pieces = self.read("reading the stored backup back", progress).await?;
         while let Some(piece) = pieces.try_next().await.with_context(|| format!("cannot read {self}"))? {
             hash.update(&piece);
         }
         Ok(hash.finalize().into())
     }
 
-    pub(super) async fn fetch(&self, to: &Path) -> anyhow::Result<()> {
+    pub(super) async fn fetch(&self, to: &Path, progress: &Progress) -> anyhow::Result<()> {
         let cannot_write = || format!("cannot write {}", to.display());
-        let mut pieces = self.read().await?;
+        let mut pieces = self.read("downloading the backup", progress).await?;
         let mut file = tokio::fs::File::create(to).await.with_context(cannot_write)?;
         while let Some(piece) = pieces.try_next().await.with_context(|| format!("cannot read {self}"))? {
             file.write_all(&piece).await.with_context(cannot_write)?;
@@ -169,14 +172,20 @@ impl Target {
 
     /// Resumes a broken download for as long as it gets further, because the store's client counts its retries
     /// over the whole download.
-    async fn read(&self) -> anyhow::Result<BoxStream<'_, anyhow::Result<Bytes>>> {
+    async fn read<'a>(
+        &'a self,
+        step: &'static str,
+        progress: &'a Progress,
+    ) -> anyhow::Result<BoxStream<'a, anyhow::Result<Bytes>>> {
+        progress.begin(step, None);
         let found = self.store.get(&self.path).await.with_context(|| format!("cannot read {self}"))?;
+        progress.begin(step, Some(found.meta.size));
         let download =
             Download { tag: found.meta.e_tag.clone(), pieces: found.into_stream(), resumed_at: 0, offset: 0 };
         let pieces = stream::try_unfold(download, move |mut download| async move {
             Ok(self.next_piece(&mut download).await?.map(|piece| (piece, download)))
         });
-        Ok(pieces.boxed())
+        Ok(pieces.inspect_ok(|piece: &Bytes| progress.advance(piece.len())).boxed())
     }
 
     async fn next_piece(&self, download: &mut Download) -> anyhow::Result<Option<Bytes>> {
@@ -266,7 +275,7 @@ mod tests {
             let target = Target::file(odd.join(name).to_str().unwrap());
             let Ok(target) = target else { panic!("{name:?}: {}", target.unwrap_err()) };
             assert!(!target.exists().await.unwrap(), "{name:?}");
-            target.put(&from).await.unwrap();
+            target.put(&from, &Progress::default()).await.unwrap();
             assert_eq!(std::fs::read(odd.join(name)).unwrap(), b"backup", "{name:?}");
             assert_eq!(
                 target.local().unwrap().canonicalize().unwrap(),

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use meridian_replication::offline::recovery::{self, Restore};
 
 use super::continuation::{self, Floor};
-use crate::backup::{blocking, spool_directory, verified};
+use crate::backup::{Progress, blocking, spool_directory, verified};
 use crate::config::Config;
 
 #[derive(Debug, Args)]
@@ -30,8 +30,10 @@ pub fn run(source: Source, config: &Config, as_json: bool) -> BoxFuture<'_, anyh
 }
 
 async fn restored(source: Source, config: &Config, as_json: bool) -> anyhow::Result<String> {
+    let progress = Progress::printed(as_json);
     // Downloads next to the data directory, because that disk must have room for the data anyway.
-    let (archive, fetched) = verified(&source.target, &spool_directory(config.data_dir.parent())).await?;
+    let (archive, fetched) =
+        verified(&source.target, &spool_directory(config.data_dir.parent()), &progress).await?;
     let options = config.replication();
     let restore = Restore {
         cluster_id: options.cluster_id,
@@ -43,6 +45,7 @@ async fn restored(source: Source, config: &Config, as_json: bool) -> anyhow::Res
     };
     let (node_id, cluster_id) = (restore.node_id, restore.cluster_id.clone());
     let revision = archive.revision;
+    progress.begin("writing the data directory", None);
     let continuation = blocking(move || recovery::restore(&archive, &restore)).await?;
     drop(fetched);
     if as_json {

@@ -15,6 +15,7 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MemberState;
+use crate::NotReady;
 use crate::error::FatalError;
 use crate::membership::enrollment;
 use crate::membership::failover::StreamGuard;
@@ -275,7 +276,11 @@ impl PeerService for Service {
         tokio::spawn(async move {
             let _receiving = receiving;
             let installed = async {
-                let received = snapshot::receive(&state.store.snapshots, &mut parts, &progress).await?;
+                let report = |received_bytes, size_bytes| {
+                    *state.local.receiving.lock() = Some(NotReady::Receiving { received_bytes, size_bytes });
+                };
+                let received =
+                    snapshot::receive(&state.store.snapshots, &mut parts, &progress, report).await?;
                 let offset = received.file.size_bytes();
                 let snapshot =
                     crate::storage::snapshot::Snapshot { meta: received.meta, snapshot: received.file };
@@ -284,6 +289,7 @@ impl PeerService for Service {
                 Ok(proto::SnapshotProgress { offset, installed: Some(answer.vote.into_message()) })
             };
             let last: Result<_, Status> = installed.await;
+            *state.local.receiving.lock() = None;
             if let Err(status) = &last {
                 tracing::warn!(error = status.message(), "a snapshot transfer failed");
             }

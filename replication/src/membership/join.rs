@@ -20,6 +20,7 @@ use crate::error::FatalError;
 use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::peer::member_of;
 use crate::reads::freshness::Prover;
+use crate::reads::readiness::NotReady;
 use crate::types::Member;
 use crate::wire::Wire as _;
 
@@ -52,6 +53,8 @@ pub(crate) struct LocalNode {
     pub(crate) cluster: Arc<Coordinator>,
     /// The reasons why it has no membership yet, for the readiness check.
     pub(crate) waiting_for: Mutex<Vec<String>>,
+    /// The progress of an incoming snapshot, for the readiness check.
+    pub(crate) receiving: Mutex<Option<NotReady>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -144,11 +144,12 @@ pub(crate) struct Received {
     pub(crate) file: SnapshotFile,
 }
 
-/// Receives a snapshot. The file is verified and durable on return.
+/// Receives a snapshot. The file is verified and durable on return. `report` gets the received and the total bytes.
 pub(crate) async fn receive(
     snapshots: &SnapshotDir,
     parts: &mut Streaming<proto::SnapshotPart>,
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
+    report: impl Fn(u64, u64) + Sync,
 ) -> Result<Received, Status> {
     let malformed = |error: crate::wire::MalformedError| Status::invalid_argument(error.to_string());
     let first = next(parts).await?.and_then(|part| part.part);
@@ -161,7 +162,9 @@ pub(crate) async fn receive(
 
     let (snapshots, name, size_bytes) = (snapshots.clone(), header.name, header.size_bytes);
     let mut incoming = blocking(move || snapshots.incoming(&name, size_bytes)).await?;
+    let report = &report;
     let acknowledge = |offset| async move {
+        report(offset, size_bytes);
         let step = proto::SnapshotProgress { offset, installed: None };
         progress.send(Ok(step)).await.map_err(|_| Status::cancelled("the sender went away"))
     };

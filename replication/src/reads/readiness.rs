@@ -15,6 +15,12 @@ pub enum NotReady {
         /// Founders that have not answered, each with the reason.
         waiting_for: Vec<String>,
     },
+    /// The leader is sending a snapshot. The node installs it after the last byte.
+    #[error(
+        "catching up: received {:.1} of {:.1} MB of a snapshot",
+        *.received_bytes as f64 / 1e6, *.size_bytes as f64 / 1e6
+    )]
+    Receiving { received_bytes: u64, size_bytes: u64 },
     /// It may have served more than it has applied.
     #[error("catching up: applied {applied} of {target}")]
     CatchingUp { applied: u64, target: u64 },

@@ -98,7 +98,7 @@ async fn upload_that_moves_outlasts_every_timeout() {
     let (target, requests) =
         stand_in(|mut exchange| async move { exchange.accept_upload(SILENCE / 20).await });
     let began = Instant::now();
-    target.put(file_of(PART_BYTES - 1).path()).await.unwrap();
+    target.put(file_of(PART_BYTES - 1).path(), &Progress::default()).await.unwrap();
     assert!(began.elapsed() > 6 * SILENCE);
     assert_eq!(requests.load(Ordering::Relaxed), 1);
 }
@@ -111,7 +111,7 @@ async fn upload_without_answer_begins_again() {
             _ => exchange.accept_upload(Duration::ZERO).await,
         }
     });
-    target.put(file_of(1_000).path()).await.unwrap();
+    target.put(file_of(1_000).path(), &Progress::default()).await.unwrap();
     assert_eq!(requests.load(Ordering::Relaxed), 2);
 }
 
@@ -123,7 +123,10 @@ async fn download_that_moves_outlasts_every_timeout() {
             exchange.send("x").await;
         }
     });
-    assert_eq!(target.digest().await.unwrap(), <[u8; 32]>::from(Sha256::digest("x".repeat(50))));
+    assert_eq!(
+        target.digest(&Progress::default()).await.unwrap(),
+        <[u8; 32]>::from(Sha256::digest("x".repeat(50)))
+    );
     assert_eq!(requests.load(Ordering::Relaxed), 1);
 }
 
@@ -138,7 +141,7 @@ async fn download_resumes_after_a_stall_and_more_breaks_than_retries() {
         }
     });
     let file = file_of(0);
-    target.fetch(file.path()).await.unwrap();
+    target.fetch(file.path(), &Progress::default()).await.unwrap();
     assert_eq!(std::fs::read(file).unwrap(), CONTENT);
 }
 
@@ -148,6 +151,6 @@ async fn download_never_joins_two_objects() {
         exchange.begin_download(2, exchange.number.min(1)).await;
         exchange.send("x").await;
     });
-    let error = format!("{:#}", target.digest().await.unwrap_err());
+    let error = format!("{:#}", target.digest(&Progress::default()).await.unwrap_err());
     assert!(error.contains("was replaced while it was read"), "{error}");
 }

@@ -9,7 +9,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use meridian_proto::admin::Certificate;
 use meridian_replication::PeerTls;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
@@ -187,9 +186,8 @@ pub(crate) fn examine(config: &Settings) -> (Vec<FileError>, Vec<String>) {
 }
 
 /// Returns the expiry of each readable certificate file.
-pub(crate) fn certificates(config: &Settings) -> Vec<Certificate> {
-    let validities = read_info(config, UnixTime::now()).flatten().flat_map(|info| info.validities);
-    validities.map(|(setting, validity)| metrics::certificate(setting, validity.until.as_secs())).collect()
+pub(crate) fn certificates(config: &Settings) -> metrics::Expiries {
+    metrics::Expiries::of(read_info(config, UnixTime::now()).flatten().flat_map(|info| info.validities))
 }
 
 fn read_info(config: &Settings, now: UnixTime) -> impl Iterator<Item = Result<CertificateInfo, FileError>> {

@@ -3,6 +3,7 @@
 //! Status, service levels, activity, uptake and sampled traces are exchanged directly between nodes. They
 //! are neither replicated nor stored, and failed calls are not retried.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -160,6 +161,11 @@ impl Handle {
     /// Sets the host facts in this node's status. Replication fills in the clock and the round-trip times.
     pub fn report_vitals(&self, vitals: Vitals) {
         self.state.daemon.status.lock().vitals = Some(vitals);
+    }
+
+    /// Sets the whole validity of each certificate in this node's status, by setting.
+    pub fn report_certificate_lives(&self, lives_ms: HashMap<String, u64>) {
+        self.state.daemon.status.lock().certificate_lives_ms = lives_ms;
     }
 
     pub fn report_service_levels(&self, levels: ServiceLevelsResponse) {

@@ -64,6 +64,17 @@ pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
     }
 }
 
+/// Formats Unix milliseconds like `2026-11-22 00:05:09 UTC`, as the audit log does; `-` for never.
+pub(crate) fn utc(time_ms: u64) -> String {
+    /// The end of the year 9999, after which the formatter fails.
+    const MAX_MS: u64 = 253_402_300_799_000;
+    if time_ms == 0 {
+        return "-".to_owned();
+    }
+    let time = UNIX_EPOCH + Duration::from_millis(time_ms.min(MAX_MS));
+    humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC")
+}
+
 /// Formats the time until an expiry in one unit; `-` for never, and `now` for a past time.
 pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
     let Some(then_ms) = then_ms else { return "-".to_owned() };
@@ -157,6 +168,13 @@ mod tests {
         }
         assert_eq!(age(now, now + 5_000), "now", "a clock that is ahead");
         assert_eq!(age(now, 0), "-");
+    }
+
+    #[test]
+    fn times_name_their_zone() {
+        assert_eq!(utc(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
+        assert_eq!(utc(u64::MAX), "9999-12-31 23:59:59 UTC");
+        assert_eq!(utc(0), "-");
     }
 
     #[test]

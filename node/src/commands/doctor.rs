@@ -7,7 +7,7 @@ use meridian_proto::admin::Diagnosis;
 use crate::config::{self, Config, Loaded, Sources};
 use crate::observability::diagnosis::{Subject, sort_by_severity};
 use crate::observability::host_checks::{NodeFacts, diagnose};
-use crate::observability::host_status;
+use crate::observability::host_status::{self, Measured};
 use crate::server;
 
 pub mod permissions;
@@ -25,14 +25,19 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
             return problems.map(told).collect();
         }
     };
-    let mut vitals = host_status::before_start(&config);
+    let Measured { mut vitals, certificate_lives_ms } = host_status::before_start(&config);
     // The host checks below report expiring certificates.
     let is_judged = |warning: &String| vitals.certificates.iter().any(|it| warning.starts_with(&it.setting));
     let warnings = warnings.into_iter().filter(|warning| !is_judged(warning)).collect();
     // Includes the warnings about joining, which a running member leaves out.
     vitals.configuration_warnings = warnings;
     let mut diagnoses = vec![listeners(&config), permissions::diagnose(&config)];
-    let told = NodeFacts { who: "this machine".to_owned(), votes: false, vitals: &vitals };
+    let told = NodeFacts {
+        who: "this machine".to_owned(),
+        votes: false,
+        vitals: &vitals,
+        certificate_lives_ms: &certificate_lives_ms,
+    };
     diagnoses.extend(diagnose(&[told], crate::now_ms()));
     sort_by_severity(&mut diagnoses);
     diagnoses

@@ -1,13 +1,13 @@
 //! Turns the host measurements of nodes into diagnoses, without I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Certificate, Diagnosis, Vitals};
 
 use crate::observability::diagnosis::{Subject, problems_or};
-use crate::tls::validity::{SOON, about};
+use crate::tls::validity::{about, urgent_time, warning_time};
 
 /// Free space that a node needs beyond the size of its data. It writes the next snapshot beside the old ones,
 /// and the log grows by 128 MB meanwhile. A node stops when its log finds no room.
@@ -15,9 +15,6 @@ const MIN_FREE_BYTES: u64 = 512 << 20;
 
 /// The margin below which a node gets a warning. The log grows by up to 1 GB while a snapshot is sent.
 const LOW_FREE_BYTES: u64 = 2 << 30;
-
-/// A weekend and a working day. Automatic renewal would have happened by then.
-const URGENT_EXPIRY: Duration = Duration::from_secs(3 * 86_400);
 
 /// Percent of descriptors or connections in use for a warning, and for an alarm. Past the second, a burst of
 /// clients has to wait, or the log cannot open its next file.
@@ -33,6 +30,8 @@ pub(crate) struct NodeFacts<'a> {
     /// Only the latency of voters matters.
     pub(crate) votes: bool,
     pub(crate) vitals: &'a Vitals,
+    /// By setting. A certificate of an older node counts as long-lived.
+    pub(crate) certificate_lives_ms: &'a HashMap<String, u64>,
 }
 
 /// Returns the problems of each subject, or one line that it is fine.
@@ -77,14 +76,17 @@ fn configuration(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
 }
 
 fn certificates(nodes: &[NodeFacts<'_>], now_ms: u64) -> Vec<Diagnosis> {
-    let all = nodes.iter().flat_map(|node| node.vitals.certificates.iter().map(|it| (node.who.as_str(), it)));
-    let mut all: Vec<(&str, &Certificate)> = all.collect();
+    let all = nodes.iter().flat_map(|node| node.vitals.certificates.iter().map(move |it| (node, it)));
+    let mut all: Vec<(&NodeFacts<'_>, &Certificate)> = all.collect();
     all.sort_by_key(|(_, certificate)| certificate.expires_at_ms);
-    let findings = all.iter().filter_map(|(who, Certificate { setting, expires_at_ms })| {
+    let findings = all.iter().filter_map(|(node, Certificate { setting, expires_at_ms })| {
+        let who = &node.who;
+        let life =
+            node.certificate_lives_ms.get(setting).copied().map_or(Duration::MAX, Duration::from_millis);
         let left = Duration::from_millis(expires_at_ms.saturating_sub(now_ms));
         let severity = match left {
-            _ if left < URGENT_EXPIRY => Severity::NeedsHuman,
-            _ if left < SOON => Severity::Warning,
+            _ if left < urgent_time(life) => Severity::NeedsHuman,
+            _ if left < warning_time(life) => Severity::Warning,
             _ => return None,
         };
         let seen = match now_ms.checked_sub(*expires_at_ms) {
@@ -99,7 +101,7 @@ fn certificates(nodes: &[NodeFacts<'_>], now_ms: u64) -> Vec<Diagnosis> {
         Some(Subject::Certificates.diagnosis(severity, seen, advice))
     });
     problems_or(findings.collect(), || {
-        let (who, Certificate { setting, expires_at_ms }) = all.first()?;
+        let (NodeFacts { who, .. }, Certificate { setting, expires_at_ms }) = all.first()?;
         let left = about(expires_at_ms.saturating_sub(now_ms) / 1_000);
         Some(Subject::Certificates.ok(format!("the first to expire does so in {left}: {setting} of {who}")))
     })

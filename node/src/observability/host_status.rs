@@ -2,6 +2,7 @@
 //!
 //! The values only feed the cluster status and `meridian doctor`. The node does not act on them.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -24,6 +25,12 @@ use crate::tls;
 /// Each measurement lists the data directory, which has some tens of files.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
+pub(crate) struct Measured {
+    pub(crate) vitals: Vitals,
+    /// By setting. They are not among the vitals, because that message is frozen.
+    pub(crate) certificate_lives_ms: HashMap<String, u64>,
+}
+
 pub(crate) struct Source {
     data_dir: PathBuf,
     /// Of the public listeners.
@@ -39,19 +46,21 @@ impl Source {
     }
 
     /// Blocks for a few system calls.
-    fn measure(&self) -> Vitals {
+    fn measure(&self) -> Measured {
         // Simulated runs must not depend on the real machine.
         if cfg!(feature = "simulation") {
-            return self.configured.clone();
+            return Measured { vitals: self.configured.clone(), certificate_lives_ms: HashMap::new() };
         }
-        Vitals {
+        let expiries = self.certificates.certificates();
+        let vitals = Vitals {
             open_descriptors: Process::read().map_or(0, |process| process.open_descriptors),
             descriptors_max: getrlimit(Resource::Nofile).current,
             connections: self.places.taken() as u64,
             connections_max: self.places.count() as u64,
-            certificates: self.certificates.certificates(),
+            certificates: expiries.certificates,
             ..with_disk(self.configured.clone(), &self.data_dir)
-        }
+        };
+        Measured { vitals, certificate_lives_ms: expiries.lives_ms }
     }
 }
 
@@ -65,7 +74,8 @@ pub(crate) async fn run(
     let mut ticks = crate::ticks(MEASURE_INTERVAL);
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         let looked = source.clone();
-        if let Ok(vitals) = offload(move || looked.measure()).await {
+        if let Ok(Measured { vitals, certificate_lives_ms }) = offload(move || looked.measure()).await {
+            handle.report_certificate_lives(certificate_lives_ms);
             handle.report_vitals(vitals);
         }
     }
@@ -73,17 +83,19 @@ pub(crate) async fn run(
 }
 
 /// Measures the host of a node that is not running.
-pub(crate) fn before_start(config: &Config) -> Vitals {
+pub(crate) fn before_start(config: &Config) -> Measured {
     // A starting node raises its limit to the maximum.
     let descriptors = getrlimit(Resource::Nofile).maximum;
     let limits = &config.limits;
     let places = ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer);
-    Vitals {
+    let expiries = tls::certificates(&config.into());
+    let vitals = Vitals {
         descriptors_max: descriptors,
         connections_max: places.count() as u64,
-        certificates: tls::certificates(&config.into()),
+        certificates: expiries.certificates,
         ..with_disk(configured(config), &config.data_dir)
-    }
+    };
+    Measured { vitals, certificate_lives_ms: expiries.lives_ms }
 }
 
 fn configured(config: &Config) -> Vitals {

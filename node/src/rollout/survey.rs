@@ -8,6 +8,7 @@ use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
 use meridian_proto::admin::RolloutProgress;
 use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::rollout_progress::Laggard;
+use meridian_proto::admin_v2::Edge;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::{
     LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
@@ -149,6 +150,23 @@ impl Survey {
             *streams = streams.saturating_add(node.streams);
         }
         regions
+    }
+
+    /// The edges that are not gone, and that serve all projects or one that `is_visible` accepts.
+    pub(crate) fn edges(&self, is_visible: impl Fn(&str) -> bool) -> Vec<Edge> {
+        let present = self.nodes.iter().filter(|node| node.silent_ms.is_none_or(|ms| ms < EDGE_GONE_MS));
+        let visible =
+            present.filter(|node| node.scope.is_empty() || node.scope.iter().any(|it| is_visible(it)));
+        let edges = visible.filter_map(|node| {
+            let mut edge = Edge::default();
+            edge.name = node.edge.clone()?;
+            edge.region = node.region.to_string();
+            edge.streams = node.streams;
+            edge.uptime_ms = node.uptime_ms;
+            edge.silent_ms = node.silent_ms;
+            Some(edge)
+        });
+        edges.collect()
     }
 
     /// Each edge that serves this environment, by name. The survey must have asked about this version.

@@ -1,6 +1,6 @@
 //! Metrics for certificate expiry, reloads and refused peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::material::CertificateInfo;
+use super::validity::Validity;
 
 /// The setting that names a file of certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -29,7 +30,7 @@ pub struct Metrics {
     pub(super) reload_failures: Counter,
     expiry: Family<Setting, Gauge>,
     /// A copy of `expiry` for the status API, because a metric family cannot be iterated.
-    expiries: Arc<Mutex<BTreeMap<&'static str, u64>>>,
+    expiries: Arc<Mutex<BTreeMap<&'static str, Validity>>>,
 }
 
 impl Metrics {
@@ -61,19 +62,34 @@ impl Metrics {
         for (setting, validity) in &info.validities {
             let until = validity.until.as_secs();
             self.expiry.get_or_create(&Setting { setting }).set(until.try_into().unwrap_or(i64::MAX));
-            self.expiries.lock().insert(setting, until);
+            self.expiries.lock().insert(setting, *validity);
         }
     }
 
     /// The expiry of each active certificate file.
-    pub(crate) fn certificates(&self) -> Vec<Certificate> {
-        let expiries = self.expiries.lock();
-        expiries.iter().map(|(setting, until)| certificate(setting, *until)).collect()
+    pub(crate) fn certificates(&self) -> Expiries {
+        Expiries::of(self.expiries.lock().clone())
     }
 }
 
-pub(super) fn certificate(setting: &str, until: u64) -> Certificate {
-    Certificate { setting: setting.to_owned(), expires_at_ms: until.saturating_mul(1_000) }
+/// What a node's status says about its certificate files.
+#[derive(Default)]
+pub(crate) struct Expiries {
+    pub(crate) certificates: Vec<Certificate>,
+    /// By setting.
+    pub(crate) lives_ms: HashMap<String, u64>,
+}
+
+impl Expiries {
+    pub(super) fn of(validities: impl IntoIterator<Item = (&'static str, Validity)>) -> Self {
+        let mut expiries = Self::default();
+        for (setting, validity) in validities {
+            let expires_at_ms = validity.until.as_secs().saturating_mul(1_000);
+            expiries.certificates.push(Certificate { setting: setting.to_owned(), expires_at_ms });
+            expiries.lives_ms.insert(setting.to_owned(), crate::millis(validity.life()));
+        }
+        expiries
+    }
 }
 
 /// Reads the replication crate's counter at scrape time.

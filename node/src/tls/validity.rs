@@ -10,6 +10,20 @@ use rustls::{CertificateError, Error, RootCertStore};
 /// Warnings begin two weeks before expiry, so that they outlast a holiday.
 pub(crate) const SOON: Duration = Duration::from_secs(14 * 86_400);
 
+/// A weekend and a working day. Automatic renewal would have happened by then.
+const URGENT: Duration = Duration::from_secs(3 * 86_400);
+
+/// How long before its expiry a certificate or a token with this life gets a warning. Tools renew a short-lived one
+/// when a third of its life is left, so a quarter means that they have failed.
+pub(crate) fn warning_time(life: Duration) -> Duration {
+    SOON.min(life / 4)
+}
+
+/// How long before its expiry a certificate with this life needs an operator.
+pub(crate) fn urgent_time(life: Duration) -> Duration {
+    URGENT.min(life / 10)
+}
+
 /// Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Validity {
@@ -62,7 +76,11 @@ impl Validity {
     }
 
     pub(super) fn ends_soon(self, now: UnixTime) -> bool {
-        self.problem(now).is_none() && self.left(now) < SOON
+        self.problem(now).is_none() && self.left(now) < warning_time(self.life())
+    }
+
+    pub(super) fn life(self) -> Duration {
+        self.left(self.from)
     }
 
     pub(super) fn left(self, now: UnixTime) -> Duration {

@@ -1,9 +1,11 @@
 //! `meridian doctor` on a healthy cluster, an unhealthy one and a stopped node.
 
+use std::time::{Duration, SystemTime};
+
 use serde_json::Value;
 
 use super::init::{CA, InitCluster};
-use super::support::{CommandOutput, ManualCluster, SOON, eventually, meridian, until};
+use super::support::{CommandOutput, ManualCluster, SOON, eventually, file, meridian, until};
 
 /// Subject, severity, and part of the observation.
 type Expected<'a> = (&'a str, &'a str, &'a str);
@@ -83,7 +85,7 @@ fn doctor_healthy_cluster_exits_with_0() {
 
 #[test]
 fn doctor_unhealthy_cluster_reports_each_problem() {
-    // Three problems: certificates that expire in two days, a majority in one region, and a dead node.
+    // Two problems: a majority in one region, and a dead node. New certificates of two days are not a problem.
     let mut cluster = InitCluster::start_in(["r0", "r0", "r1"], &["--days", "2"]);
     cluster.wait_ready();
     cluster.processes[2].kill();
@@ -91,8 +93,7 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
         ("quorum", "needs_human", "no further voter may be lost: node 3 does not answer"),
         ("votes", "needs_human", "region r0 holds 2 of 3 votes"),
         ("members", "needs_human", "node 3: "),
-        ("certificates", "needs_human", "node 1: the certificate in peer_tls.certificate_file expires in 4"),
-        ("certificates", "needs_human", "node 2: the certificate in tls.certificate_file expires in 4"),
+        ("certificates", "ok", "the first to expire does so in 4"),
         ("leader", "ok", "leads in term"),
     ];
     let found_all = wait_for(10, &expected, || cluster.meridian(&[CA], &["doctor", "--output", "json"]));
@@ -109,8 +110,58 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
         found
     };
     let expires = "this machine: the certificate in tls.certificate_file expires in 4";
-    let found = examine(&[], &[("certificates", "needs_human", expires), ("disk", "ok", "free")]);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut old = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+    old.not_after = (SystemTime::now() + Duration::from_secs(2 * 86_400)).into();
+    let [certificate, key] =
+        [old.self_signed(&key).unwrap().pem(), key.serialize_pem()].map(|pem| file(&pem));
+    let certificate_file = format!("--set=tls.certificate_file={}", certificate.path().display());
+    let key_file = format!("--set=tls.key_file={}", key.path().display());
+    let found = examine(
+        &[&certificate_file, &key_file],
+        &[("certificates", "needs_human", expires), ("disk", "ok", "free")],
+    );
     let told = found.iter().filter(|it| it["seen"].as_str().unwrap().contains(" tls.certificate_file"));
     assert_eq!(told.count(), 1, "it is told once: {found:#?}");
     examine(&["--set", "region=a b"], &[("configuration", "needs_human", "region")]);
+}
+
+#[test]
+fn status_and_doctor_show_edges_and_expiring_credentials() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split_whitespace()));
+    let doctor = || run("doctor --output json");
+    wait_for(0, &[("credentials", "ok", "no key or token")], doctor);
+
+    run("key create shop/live --label unused --expires 5m").ok();
+    run("key create shop/live --label far --expires 15d").ok();
+    let key = run("key create shop/live --label web --expires 10m").ok();
+    run(&format!("get shop/live --token {key}")).ok();
+    let mut edge = cluster.edge(
+        0,
+        &cluster.endpoints(),
+        run("operator create edge --role edge --project shop").ok().trim(),
+    );
+    edge.start_ready();
+    let expected =
+        [("edges", "ok", "1 connected"), ("credentials", "warning", "(web) of shop/live expires in")];
+    let found = wait_for(0, &expected, doctor);
+    run("status --check").says(&["\nEDGE ", " connected ", "EXPIRING: key ", " UTC); last used "]);
+    let status = run("status --output json").json();
+    let labels = Vec::from_iter(status["expiring"].as_array().unwrap().iter().map(|it| it["name"].clone()));
+    assert_eq!(labels, ["web", "unused"]);
+    assert_eq!(status["edges"][0]["region"], "r1");
+
+    run("project create blog").ok();
+    let other_team = run("operator create blog --role admin --project blog").ok();
+    let status = run(&format!("status --output json --token {other_team}")).json();
+    assert_eq!([&status["edge_count"], &status["expiring_count"]], [0, 0]);
+
+    let warning = found.iter().find(|it| it["subject"] == "credentials").unwrap();
+    let advice = warning["advice"].as_str().unwrap().split('`').nth(1).unwrap();
+    let successor = run(advice.strip_prefix("meridian ").unwrap()).ok();
+    run(&format!("get shop/live --token {successor}")).ok();
+
+    edge.kill();
+    wait_for(0, &[("edges", "warning", "in r1 has not reported for")], doctor);
 }

@@ -451,6 +451,60 @@ pub struct FinishUpgradeResponse {
     pub state_version: u32,
 }
 #[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeClusterRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeClusterResponse {
+    /// At most 1,000, the silent ones first. Those behind a member that does not answer are missing.
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<Edge>,
+    #[prost(uint32, tag = "2")]
+    pub edge_count: u32,
+    /// At most 20: first those that were used, each part by expiry.
+    #[prost(message, repeated, tag = "3")]
+    pub expiring: ::prost::alloc::vec::Vec<ExpiringCredential>,
+    #[prost(uint32, tag = "4")]
+    pub expiring_count: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Edge {
+    /// Its machine and its address.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub streams: u64,
+    /// As of its last report. 0 for an older edge.
+    #[prost(uint64, tag = "4")]
+    pub uptime_ms: u64,
+    /// The time since its last report. Absent while it reports.
+    #[prost(uint64, optional, tag = "5")]
+    pub silent_ms: ::core::option::Option<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiringCredential {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// `project/environment` of an SDK key. Empty for an operator's token.
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// The label of a key, or the name of an operator.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub expires_at_ms: u64,
+    /// Absent if no member has reported a use. Uses at edges are not included.
+    #[prost(uint64, optional, tag = "5")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+}
+#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForcePlacementRequest {
     #[prost(uint32, tag = "1")]
@@ -1246,6 +1300,33 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        pub async fn describe_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "DescribeCluster"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// `meridian.admin.v1.SetPlacement` that also takes a region without members, so that its first node can join.
         pub async fn force_placement(
             &mut self,
@@ -1558,6 +1639,16 @@ pub mod admin_service_server {
             request: tonic::Request<super::FinishUpgradeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FinishUpgradeResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        async fn describe_cluster(
+            &self,
+            request: tonic::Request<super::DescribeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1944,6 +2035,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishUpgradeSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeClusterSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeClusterRequest>
+                    for DescribeClusterSvc<T> {
+                        type Response = super::DescribeClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeClusterSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1664,6 +1664,12 @@ pub struct StatusResponse {
     /// The duration of its last sync of the log, or of a pending one that takes longer.
     #[prost(uint64, tag = "32")]
     pub sync_ms: u64,
+    /// The whole validity of each certificate in `vitals`, by its setting. An older node sends none.
+    #[prost(map = "string, uint64", tag = "50")]
+    pub certificate_lives_ms: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {

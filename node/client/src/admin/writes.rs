@@ -2,8 +2,9 @@
 
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{
-    AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, HistoryRequest,
-    HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
+    AmendRequest, AmendResponse, DescribeClusterRequest, DescribeClusterResponse, FinishUpgradeRequest,
+    FinishUpgradeResponse, HistoryRequest, HistoryResponse, ListEnvironmentsRequest,
+    ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
 };
 use prost::Message as _;
 use tonic::metadata::MetadataValue;
@@ -93,6 +94,16 @@ impl Client {
             };
             self.caller.change(Effect::Change(&id), message, send).await
         })
+    }
+
+    /// The edges, and the keys and tokens that expire soon. An older node refuses it as `upgrade-needed`.
+    pub fn describe_cluster(&self) -> Answer<'_, DescribeClusterResponse> {
+        let mut message = DescribeClusterRequest::default();
+        message.needs = NEEDS;
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().describe_cluster(request).await.map_err(|status| if_old(status, "listing edges"))
+        };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }
 
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as

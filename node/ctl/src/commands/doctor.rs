@@ -9,11 +9,12 @@ use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message}
 use serde::Serialize;
 
 use super::environments;
+use super::status::outlook::{Outlook, warning};
 use super::status::status_error;
 use crate::exit;
 use crate::global::Global;
 use crate::output::{Exit, Output};
-use crate::text::clean;
+use crate::text::{clean, now_ms};
 use crate::view::{OutputFormat, View};
 
 /// Prints the cluster's diagnoses. Exits with `UNHEALTHY` if an operator must act. Needs a tokio runtime.
@@ -31,8 +32,20 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
 async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
     let client = global.client()?;
     let mut diagnoses = Diagnoses::from(client.cluster_status().await.map_err(status_error)?);
-    if environments::pins_are_off(&client).await {
-        diagnoses.warn(Message {
+    let (pins_are_off, described) =
+        tokio::join!(environments::pins_are_off(&client), client.describe_cluster());
+    match described {
+        Ok(described) => {
+            Outlook::from(described).diagnoses(now_ms()).into_iter().for_each(|it| diagnoses.add(it))
+        }
+        Err(error) if environments::is_upgrade_needed(&error) => {}
+        Err(error) => {
+            let seen = format!("edges and credentials are not checked: {error}");
+            diagnoses.add(warning("edges", seen, "repeat the command".to_owned(), ""));
+        }
+    }
+    if pins_are_off {
+        diagnoses.add(Message {
             subject: "pins".to_owned(),
             severity: Severity::Warning.into(),
             seen: "pins are off, so a publish or a rollback can undo a kill switch".to_owned(),
@@ -57,8 +70,12 @@ pub(crate) struct Diagnoses {
 }
 
 impl Diagnoses {
-    fn warn(&mut self, warning: Message) {
-        self.diagnoses.insert(self.need_a_human + self.warnings, warning.into());
+    /// Adds a warning, or a line that a subject is fine.
+    fn add(&mut self, diagnosis: Message) {
+        if diagnosis.severity() == Severity::Ok {
+            return self.diagnoses.push(diagnosis.into());
+        }
+        self.diagnoses.insert(self.need_a_human + self.warnings, diagnosis.into());
         self.warnings += 1;
     }
 }

@@ -22,7 +22,7 @@ use crate::names::EnvironmentName;
 use crate::text::{clean, counted};
 
 /// `status` and `doctor` must answer soon in a broken cluster, where pins are not what the operator looks for.
-const GLANCE_TIME: Duration = Duration::from_secs(2);
+pub(super) const GLANCE_TIME: Duration = Duration::from_secs(2);
 
 /// The lines of one kind in a brief view.
 const MAX_LINES: usize = 5;

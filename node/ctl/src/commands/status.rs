@@ -2,6 +2,8 @@
 //!
 //! A new column is one entry in [`STATUS_COLUMNS`]. Its value comes from the message `Node` in `admin.proto`.
 
+pub(super) mod outlook;
+
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -14,7 +16,8 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::environments::{self, Environment};
+use self::outlook::Outlook;
+use super::environments::{self, Environment, GLANCE_TIME};
 use crate::error::CommandError;
 use crate::exit;
 use crate::flags::up_to_an_hour;
@@ -83,7 +86,10 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
         sleep(POLL_INTERVAL).await;
     };
     let status = status.map_err(status_error)?;
-    output.show(&Status { environments: environments::glance(client, None).await, ..status })?;
+    let described = tokio::time::timeout(GLANCE_TIME, client.describe_cluster());
+    let (environments, described) = tokio::join!(environments::glance(client, None), described);
+    let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
+    output.show(&Status { environments, outlook, ..status })?;
     match (is_healthy, wait.is_some(), check) {
         (true, _, _) | (false, false, false) => Ok(()),
         (false, true, _) => Err(Exit::Code(exit::NOT_IN_TIME)),
@@ -114,6 +120,9 @@ pub(crate) struct Status {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     environments: Vec<Environment>,
     placement: Placement,
+    /// `None` if the node is old or slow.
+    #[serde(flatten)]
+    outlook: Option<Outlook>,
 }
 
 #[derive(Serialize)]
@@ -170,6 +179,7 @@ impl From<ClusterStatusResponse> for Status {
             held_rollouts,
             environments: Vec::new(),
             placement: placement.unwrap_or_default(),
+            outlook: None,
         }
     }
 }
@@ -258,6 +268,7 @@ impl View for Status {
         for node in self.nodes.iter().filter(|node| !node.problem.is_empty()) {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
+        self.outlook.iter().try_for_each(|outlook| outlook.write(now_ms, to))?;
         if self.placement.version > 0 {
             self.placement.text(now_ms, to)?;
         }

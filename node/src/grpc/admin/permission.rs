@@ -155,6 +155,7 @@ table! {
     GetOutcomeRequest => |request| Somewhere(if request.settle { Publisher } else { Reader });
 
     ClusterStatusRequest => |_| Somewhere(Reader);
+    admin_v2::DescribeClusterRequest => |_| Somewhere(Reader);
     GetServiceLevelsRequest => |_| Somewhere(Reader);
     GetPlacementRequest => |_| Somewhere(Reader);
     ChangeMembersRequest => |_| Cluster(Admin);

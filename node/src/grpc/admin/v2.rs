@@ -8,6 +8,7 @@ use super::Admin;
 use super::caller::Caller;
 use crate::grpc::status;
 
+mod cluster;
 mod deletions;
 mod environments;
 mod history;
@@ -35,6 +36,7 @@ calls! {
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
+    describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
     set_policy(SetPolicyRequest) -> SetPolicyResponse;
     describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;

@@ -36,10 +36,12 @@ fn healthy() -> Vitals {
 fn check(change: impl FnOnce(&mut Vitals), expected: &[&str]) {
     let (first, mut second) = (healthy(), healthy());
     change(&mut second);
+    let lives_ms = HashMap::from([("short".to_owned(), 10 * DAY_MS)]);
     let told = [(1, &first), (2, &second)].map(|(id, vitals)| NodeFacts {
         who: format!("node {id}"),
         votes: true,
         vitals,
+        certificate_lives_ms: &lives_ms,
     });
     let mut found = diagnose(&told, NOW_MS);
     found.retain(|found| found.severity() != Severity::Ok);
@@ -59,6 +61,15 @@ fn host_checks_report_configuration_differences() {
         ],
     );
     check(|it| it.configuration_warnings = vec!["insecure = true".into()], &["node 2: insecure = true"]);
+}
+
+#[test]
+fn host_checks_judge_short_lived_certificate_by_its_life() {
+    let short =
+        |hours: u64| Certificate { setting: "short".to_owned(), expires_at_ms: NOW_MS + hours * DAY_MS / 24 };
+    check(|it| it.certificates.push(short(60)), &[]);
+    check(|it| it.certificates.push(short(24)), &["node 2: the certificate in short expires in 24 hours"]);
+    check(|it| it.certificates.push(short(23)), &["!node 2: the certificate in short expires in 23 hours"]);
 }
 
 #[test]
@@ -118,7 +129,10 @@ fn host_checks_report_exhausted_limits() {
 #[test]
 fn host_checks_list_healthy_subjects() {
     let vitals = healthy();
-    let told = |vitals| diagnose(&[NodeFacts { who: "node 1".to_owned(), votes: true, vitals }], NOW_MS);
+    let certificate_lives_ms = &HashMap::new();
+    let told = |vitals| {
+        diagnose(&[NodeFacts { who: "node 1".to_owned(), votes: true, vitals, certificate_lives_ms }], NOW_MS)
+    };
     let found = told(&vitals);
     assert!(found.iter().all(|found| found.severity() == Severity::Ok && found.advice.is_empty()));
     let found: Vec<_> = found.iter().map(|it| (it.subject.as_str(), it.seen.as_str())).collect();

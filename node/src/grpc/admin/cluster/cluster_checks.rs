@@ -151,7 +151,7 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     } else if seen.drained.contains(&id) {
         Subject::Leader.needs_human(
             format!("node {id} is drained and leads all the same: no voter that is in service can take over"),
-            "put a voter back into service, `meridian undrain`, before this node is stopped",
+            "put a voter back into service, `meridian undrain NODE`, before this node is stopped",
         )
     } else {
         Subject::Leader.ok(format!("node {id} leads in term {}", leader.term))
@@ -207,7 +207,7 @@ fn votes(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 "{voters} voters are an even number: they tolerate no more failures than {} do",
                 voters - 1
             ),
-            "give one more node a vote, `meridian member promote`, or take one away",
+            "give one more node a vote with `meridian member promote NODE`, or take one away with `meridian member demote NODE`",
         ));
     }
     let majorities = regions.iter().filter(|(_, votes)| voters > 2 && 2 * **votes > voters);

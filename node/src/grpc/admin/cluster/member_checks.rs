@@ -12,8 +12,13 @@ use crate::observability::host_checks::{NodeFacts, diagnose};
 pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
     let answers: Vec<&NodeStatus> = reports.iter().filter_map(|report| report.status.as_ref().ok()).collect();
     let told = reports.iter().filter_map(|report| {
-        let vitals = report.status.as_ref().ok()?.vitals.as_ref()?;
-        Some(NodeFacts { who: format!("node {}", report.node_id), votes: report.voter, vitals })
+        let NodeStatus { vitals, certificate_lives_ms, .. } = report.status.as_ref().ok()?;
+        Some(NodeFacts {
+            who: format!("node {}", report.node_id),
+            votes: report.voter,
+            vitals: vitals.as_ref()?,
+            certificate_lives_ms,
+        })
     });
     [members(reports), versions(&answers), diagnose(&told.collect::<Vec<_>>(), now_ms)].concat()
 }

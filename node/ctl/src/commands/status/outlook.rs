@@ -1,0 +1,151 @@
+//! The edges, and the keys and tokens that expire soon, as `status` and `doctor` show them.
+//!
+//! Neither makes a cluster unhealthy, because an edge may be gone for good and an expiry may be intended.
+
+use std::io::{self, Write};
+
+use meridian_client::proto::admin::Diagnosis;
+use meridian_client::proto::admin::diagnosis::Severity;
+use meridian_client::proto::admin_v2::{self, DescribeClusterResponse};
+use serde::Serialize;
+
+use crate::table::{Column, write_table};
+use crate::text::{age, clean, counted, span, until, utc};
+
+/// Applies to text only.
+const MAX_EDGES_SHOWN: usize = 20;
+
+const EDGE_COLUMNS: &[Column<Edge>] = &[
+    ("EDGE", |edge, _| edge.name.clone()),
+    ("REGION", |edge, _| edge.region.clone()),
+    ("HEALTH", |edge, _| edge.silent_ms.map_or("connected".into(), |ms| format!("silent for {}", span(ms)))),
+    ("UPTIME", |edge, _| if edge.uptime_ms == 0 { "unknown".into() } else { span(edge.uptime_ms) }),
+    ("STREAMS", |edge, _| edge.streams.to_string()),
+];
+
+/// A list is shorter than its count if the node has cut it.
+#[derive(Serialize)]
+pub(crate) struct Outlook {
+    edges: Vec<Edge>,
+    edge_count: usize,
+    expiring: Vec<Credential>,
+    expiring_count: usize,
+}
+
+#[derive(Serialize)]
+struct Edge {
+    name: String,
+    region: String,
+    streams: u64,
+    uptime_ms: u64,
+    /// `None` while it reports.
+    silent_ms: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Credential {
+    id: String,
+    /// `None` for an operator's token.
+    environment: Option<String>,
+    /// The label of a key, or the name of an operator.
+    name: String,
+    expires_at_ms: u64,
+    last_used_at_ms: Option<u64>,
+}
+
+impl From<DescribeClusterResponse> for Outlook {
+    fn from(response: DescribeClusterResponse) -> Self {
+        let edge = |admin_v2::Edge { name, region, streams, uptime_ms, silent_ms, .. }| Edge {
+            name,
+            region,
+            streams,
+            uptime_ms,
+            silent_ms,
+        };
+        let credential = |credential: admin_v2::ExpiringCredential| Credential {
+            id: credential.id,
+            environment: Some(credential.environment).filter(|name| !name.is_empty()),
+            name: credential.name,
+            expires_at_ms: credential.expires_at_ms,
+            last_used_at_ms: credential.last_used_at_ms,
+        };
+        Self {
+            edges: response.edges.into_iter().map(edge).collect(),
+            edge_count: response.edge_count as usize,
+            expiring: response.expiring.into_iter().map(credential).collect(),
+            expiring_count: response.expiring_count as usize,
+        }
+    }
+}
+
+impl Outlook {
+    pub(super) fn write(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        if !self.edges.is_empty() {
+            write_table(EDGE_COLUMNS, &self.edges[..self.edges.len().min(MAX_EDGES_SHOWN)], now_ms, to)?;
+        }
+        if let Some(more @ 1..) = self.edge_count.checked_sub(MAX_EDGES_SHOWN) {
+            writeln!(to, "and {}: see --output json", counted(more, "more edge"))?;
+        }
+        let mut facts = self.expiring.iter().map(|credential| credential.fact(now_ms)).chain(self.unlisted());
+        facts.try_for_each(|fact| writeln!(to, "EXPIRING: {}", clean(&fact)))
+    }
+
+    pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {
+        let mut diagnoses = Vec::new();
+        let silent = Vec::from_iter(self.edges.iter().filter_map(|edge| Some((edge, edge.silent_ms?))));
+        for (Edge { name, region, .. }, silent_ms) in silent.iter().take(MAX_EDGES_SHOWN) {
+            let seen = format!("edge {name} in {region} has not reported for {}", span(*silent_ms));
+            let advice =
+                "check that it runs and reaches its upstream; the cluster forgets it within ten minutes";
+            diagnoses.push(warning("edges", seen, advice.to_owned(), "edge.md"));
+        }
+        if self.edge_count > silent.len() {
+            diagnoses.push(ok("edges", format!("{} connected", self.edge_count - silent.len())));
+        }
+        let expiring = |seen, advice| warning("credentials", seen, advice, "doctor.md#credentials");
+        diagnoses.extend(self.expiring.iter().map(|it| expiring(it.fact(now_ms), it.advice())));
+        let lists = "see `meridian key list` and `meridian operator list`";
+        diagnoses.extend(self.unlisted().map(|seen| expiring(seen, lists.to_owned())));
+        if self.expiring.is_empty() {
+            diagnoses.push(ok("credentials", "no key or token that you may see expires soon".to_owned()));
+        }
+        diagnoses
+    }
+
+    fn unlisted(&self) -> Option<String> {
+        let more = self.expiring_count.saturating_sub(self.expiring.len());
+        (more > 0).then(|| format!("{more} more keys or tokens expire soon"))
+    }
+}
+
+impl Credential {
+    fn fact(&self, now_ms: u64) -> String {
+        let Self { id, name, expires_at_ms, .. } = self;
+        let subject = match &self.environment {
+            Some(environment) if name.is_empty() => format!("key {id} of {environment}"),
+            Some(environment) => format!("key {id} ({name}) of {environment}"),
+            None => format!("token {id} of {name}"),
+        };
+        let used = match self.last_used_at_ms {
+            Some(time_ms) => format!("last used {}", age(now_ms, time_ms)),
+            None => "no member reports a use".to_owned(),
+        };
+        format!("{subject} expires {} ({}); {used}", until(now_ms, Some(*expires_at_ms)), utc(*expires_at_ms))
+    }
+
+    fn advice(&self) -> String {
+        let command = if self.environment.is_some() { "key" } else { "operator" };
+        format!(
+            "give its clients a successor; if there is none yet, run `meridian {command} rotate {} --expires 90d`",
+            self.id
+        )
+    }
+}
+
+fn ok(subject: &str, seen: String) -> Diagnosis {
+    Diagnosis { subject: subject.to_owned(), severity: Severity::Ok.into(), seen, ..Diagnosis::default() }
+}
+
+pub(crate) fn warning(subject: &str, seen: String, advice: String, runbook: &str) -> Diagnosis {
+    Diagnosis { severity: Severity::Warning.into(), advice, runbook: runbook.to_owned(), ..ok(subject, seen) }
+}

@@ -114,9 +114,11 @@ fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
     at.write("pruned/staging.json", "2");
     at.run("apply DIR").ok();
     at.says("plan DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
+    at.says("drift DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
 
     rename("pruned/staging.json", "pruned/preprod.json");
     at.says("plan DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
+    at.says("drift DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
     at.write(".plan", at.run("plan DIR --output json").stdout);
     let publisher = at.run("operator create pruner --role publisher --project pruned").ok();
     at.run(&format!("apply DIR --prune --token {}", publisher.trim()))

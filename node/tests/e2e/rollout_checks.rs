@@ -78,6 +78,8 @@ fn required_check_holds_until_it_passes_after_the_bake_time() {
     let runs = std::fs::read_to_string(at.path("runs")).unwrap();
     assert!(runs.starts_with("1 solo 2\n") && runs.ends_with("2 solo 2\n"), "{runs}");
     assert_eq!(at.run("rollout wait ENV --output json").json()["untested_stages"], json!([1, 2]));
+    check(&at, "erors", "true", &[]).fails(3, &["requires no check erors", "it requires errors"]);
+    check(&at, "errors", "false", &[]).says(&["done: all regions serve"]);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use super::overrides::Overrides;
 use super::pins::{OtherPin, Stop};
 use super::plan::ChangedQuota;
 use super::policies::PolicyChanges;
+use super::prune::WithoutFile;
 use super::release::{self, Candidate, DryRun, Undoes, digest};
 use crate::commands::history::{self, Release};
 use crate::commands::id_lists::difference::Summary;
@@ -43,7 +44,12 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
         stopping.extend(list.pins.iter().map(|pin| (file.environment(), pin.id.clone())));
         drift.lists.push(DriftedList { summary: list.difference.summary, pins: list.pins });
     }
-    drift.other_pins = state.other_pins(client, &directory.environments(), &stopping).await?;
+    let environments = directory.environments();
+    let chosen = directory.choices.iter().map(|(environment, _)| environment.to_string()).collect();
+    let unpublished =
+        drift.environments.iter().filter_map(|it| Some((&it.project, it.first_digest.as_ref()?)));
+    drift.without_file = WithoutFile::all(&state, &directory.projects, unpublished, &environments, &chosen);
+    drift.other_pins = state.other_pins(client, &environments, &stopping).await?;
     drift.unchanged += directory.configs.len() + directory.lists.len() + directory.limits.len();
     drift.limits = ChangedQuota::between(&state.limits, directory.limits);
     drift.unchanged -= drift.environments.len() + drift.lists.len() + drift.limits.len();
@@ -59,6 +65,9 @@ struct Drift {
     limits: Vec<ChangedQuota>,
     #[serde(flatten)]
     rollouts: PolicyChanges,
+    /// They do not count as drift, because an environment may be managed by hand.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    without_file: Vec<WithoutFile>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     other_pins: Vec<OtherPin>,
     #[serde(flatten)]
@@ -72,6 +81,9 @@ struct Drifted {
     environment: String,
     /// The newest version that matches the directory, if any.
     directory_version: Option<u64>,
+    /// The digest of the file, if the environment has no version yet.
+    #[serde(skip)]
+    first_digest: Option<String>,
     /// The later releases, newest first.
     since: Vec<Release>,
     #[serde(flatten)]
@@ -138,16 +150,17 @@ impl Drifted {
             .iter()
             .position(|release| release.digest == digest && release.format() == Format::from(format));
         let directory_version = place.map(|place| history[place].version);
+        let first_digest = history.is_empty().then(|| digest.to_owned());
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let (project, environment) = named.parts();
-        Self { project, environment, directory_version, since, undoes: Undoes::default() }
+        Self { project, environment, directory_version, first_digest, since, undoes: Undoes::default() }
     }
 }
 
 impl View for Drift {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.left_out.lines().iter().try_for_each(|line| writeln!(to, "{line}"))?;
-        for Drifted { project, environment, directory_version, since, undoes } in &self.environments {
+        for Drifted { project, environment, directory_version, since, undoes, .. } in &self.environments {
             match directory_version {
                 None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
                 Some(version) => {
@@ -169,6 +182,7 @@ impl View for Drift {
             pins.iter().try_for_each(|pin| writeln!(to, "  {}", pin.line(now_ms)))?;
         }
         self.rollouts.text(to)?;
+        self.without_file.iter().try_for_each(|it| writeln!(to, "{}", it.text()))?;
         OtherPin::write_all(&self.other_pins, to)?;
         writeln!(to, "{} changed, {} as they should be", self.count(), self.unchanged)
     }
@@ -213,7 +227,7 @@ mod tests {
         check(
             &drift,
             "shop/live: the directory has version 2; since then\n  \
-               version 3 (json, 2 B, cc), published 5s ago by ann: by hand\n\
+               version 3 (json, 2 B, cc), published 2024-10-03 23:59:55 UTC (5s ago) by ann: by hand\n\
              shop/test: what the directory has was never published\n\
              limit of shop: 5 requests a second, 9 at once, on each node; now 6 requests a second, 9 at once, on each node\n\
              3 changed, 1 as they should be\n",

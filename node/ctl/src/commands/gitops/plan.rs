@@ -140,7 +140,9 @@ pub(super) async fn make_plan(
     }
     plan.left_out = left_out;
     plan.projects = projects;
-    plan.without_file = WithoutFile::all(&state, &plan, &environments, &chosen);
+    let unpublished =
+        plan.changes.iter().filter(|it| it.expect_version == 0).map(|it| (&it.project, &it.digest));
+    plan.without_file = WithoutFile::all(&state, &plan.projects, unpublished, &environments, &chosen);
     plan.reserved = prune::reserved(client, &state, &plan).await?;
     let new_names = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state));
     plan.creates = new_names.filter(|name| !plan.reserved.contains_key(name)).collect();

@@ -41,19 +41,21 @@ enum Prune {
 }
 
 impl WithoutFile {
-    /// `with_file` and `chosen` have names such as `shop/live`. The plan has its projects and its changes.
-    pub(super) fn all(
-        state: &ClusterState,
-        plan: &Plan,
+    /// `with_file` and `chosen` have names such as `shop/live`. `unpublished` has the project and the digest of
+    /// each file whose environment has no version yet.
+    pub(super) fn all<'a>(
+        state: &'a ClusterState,
+        projects: &'a BTreeSet<String>,
+        unpublished: impl Iterator<Item = (&'a String, &'a String)>,
         with_file: &BTreeSet<String>,
         chosen: &BTreeSet<String>,
     ) -> Vec<Self> {
         let mut new_documents = BTreeMap::<_, usize>::new();
-        for change in plan.changes.iter().filter(|change| change.expect_version == 0) {
-            *new_documents.entry((&change.project, &change.digest)).or_default() += 1;
+        for document in unpublished {
+            *new_documents.entry(document).or_default() += 1;
         }
         let mut all = Vec::new();
-        for project in &plan.projects {
+        for project in projects {
             let prefix = format!("{project}/");
             let first = all.len();
             let mut applied = 0;

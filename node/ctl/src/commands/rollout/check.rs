@@ -72,6 +72,11 @@ pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Res
         Err(error) = checker.repeat() => return Err(error.into()),
         code = shell::interrupted() => return Err(Exit::Code(code)),
     };
+    // The checker has seen nothing if the rollout was done before it began.
+    if waited.reached {
+        let seen = wait::poll(client, at, version).await?;
+        seen.rollout.map(|rollout| checker.must_be_required(&rollout, seen.additions)).transpose()?;
+    }
     waited.show_as(&waited, output)
 }
 

@@ -220,7 +220,7 @@ fn wait_again(at: &EnvironmentName, version: u64) -> String {
 pub(crate) struct Waited {
     #[serde(skip)]
     result: Result<String, CommandError>,
-    reached: bool,
+    pub(super) reached: bool,
     state: String,
     reason: String,
     clients: u64,

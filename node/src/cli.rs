@@ -8,6 +8,13 @@ use meridian::config::edge::NO_FILE;
 use meridian_ctl::Global;
 use meridian_proto::formats;
 
+mod help;
+mod parse;
+mod tips;
+
+pub(crate) use help::hide_unused_options;
+pub(crate) use parse::parse;
+
 /// Replicates project configs between regions and serves them to SDKs
 ///
 /// Regional nodes agree on versioned configs (feature gates, experiments,
@@ -28,7 +35,8 @@ use meridian_proto::formats;
     version,
     long_version = version(),
     verbatim_doc_comment,
-    after_help = "`meridian help TOPIC` prints a guide, an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
+    mut_arg("output", |output| output.short('o')),
+    after_help = "`meridian help COMMAND` explains a command. `meridian help TOPIC` prints a guide, an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
                   Exit codes of init, serve, edge, agent, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
                   The operator commands list theirs in their own help."
 )]
@@ -48,10 +56,10 @@ pub(crate) enum Command {
     /// once, and the configurations hold only their hashes. Likely mistakes are reported as warnings.
     /// With --add, writes the directory of one more node or edge.
     #[command(after_help = "Examples:\n  \
-        meridian init ./cluster --cluster-id prod --node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@10.1.0.1 \
-        --node 3=ap-south/a@10.2.0.1\n  \
-        meridian init ./try --cluster-id try --node 1=a/a@127.0.0.1:7400 --node 2=b/a@127.0.0.1:7410 \
-        --node 3=c/a@127.0.0.1:7420\n  \
+        meridian init ./cluster --cluster-id prod --node 1=us-east/a@10.0.0.1 \\\n    \
+        --node 2=eu-west/a@10.1.0.1 --node 3=ap-south/a@10.2.0.1\n  \
+        meridian init ./try --cluster-id try --node 1=a/a@127.0.0.1:7400 \\\n    \
+        --node 2=b/a@127.0.0.1:7410 --node 3=c/a@127.0.0.1:7420\n  \
         meridian init ./cluster --add 4=sa-east/a@10.3.0.1")]
     Init(meridian::commands::init::Init),
 
@@ -60,6 +68,8 @@ pub(crate) enum Command {
     /// On SIGTERM or SIGINT the node hands over leadership, finishes its requests and exits with 0. A second
     /// signal ends it at once. On SIGUSR1 a learner first leaves the cluster permanently, for example when an
     /// autoscaling group shrinks. Logs go to stderr.
+    #[command(after_help = "Example:\n  \
+        meridian serve --config /etc/meridian/node.toml")]
     Serve(Serve),
 
     /// Run an edge: a read-only replica that is not a member of the cluster
@@ -93,6 +103,8 @@ pub(crate) enum Command {
     /// Check a configuration and show the effective settings
     ///
     /// Prints each setting with its origin, and warns about likely mistakes. Does not start a node.
+    #[command(after_help = "Example:\n  \
+        meridian check-config /etc/meridian/node.toml")]
     CheckConfig(CheckConfig),
 
     /// Diagnose a cluster and suggest fixes
@@ -122,6 +134,8 @@ pub(crate) enum Command {
     /// Generate an operator token and its hash for auth.operator_token_sha256
     ///
     /// The token is printed once and is not stored.
+    #[command(after_help = "Example:\n  \
+        meridian token")]
     Token,
 
     /// Generate certificates
@@ -129,6 +143,9 @@ pub(crate) enum Command {
     Cert(meridian::commands::cert::Command),
 
     /// Run a development cluster on this machine
+    #[command(after_help = "Examples:\n  \
+        meridian dev\n  \
+        meridian dev --regions us-east,eu-west --data-dir ./dev")]
     Dev(meridian::commands::dev::Args),
 
     /// Measure a cluster
@@ -139,6 +156,9 @@ pub(crate) enum Command {
     ///
     /// Any node can supply the backup, which is a consistent snapshot taken while the node serves. A local
     /// file is replaced atomically.
+    #[command(after_help = "Examples:\n  \
+        meridian backup prod.backup\n  \
+        meridian backup s3://backups/prod.backup --overwrite")]
     Backup(meridian::commands::backup::Backup),
 
     /// Manage signing keys and verify bundles, the signed configs from which applications start offline
@@ -153,6 +173,8 @@ pub(crate) enum Command {
     ///
     /// The node then starts as the only voter, and other nodes join it. The backup is verified before any
     /// file is written.
+    #[command(after_help = "Example:\n  \
+        meridian restore prod.backup --config /etc/meridian/node.toml")]
     Restore(Restore),
 
     /// Recover a cluster that lost a majority of its voters
@@ -160,6 +182,8 @@ pub(crate) enum Command {
     /// Stop the survivors and run `meridian recover inspect --output json` on each. Then run this command on
     /// the survivor with the longest log. Changes that no survivor holds are lost, so the command explains
     /// the risk and asks for confirmation. If a majority of the voters survives, start them instead.
+    #[command(after_help = "Example:\n  \
+        meridian recover --data-dir /var/lib/meridian --survivor node-2.json")]
     Recover(meridian::commands::recover::Recover),
 
     /// Print a shell completion script
@@ -171,6 +195,10 @@ pub(crate) enum Command {
         /// The shell
         shell: clap_complete::Shell,
     },
+
+    /// Print the version, as --version does
+    #[command(hide = true)]
+    Version,
 
     /// Write a man page for each command
     #[command(hide = true)]
@@ -297,7 +325,7 @@ fn setting(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// The text of `--version`. The format versions are the columns in `docs/operations/upgrading.md`.
-fn version() -> &'static str {
+pub(crate) fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         format!(
             "{}\ncommit {}\nformats: data directory {}, snapshots and backups {}, state {}, inspections {}, client caches {}",

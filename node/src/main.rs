@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 use futures::future::BoxFuture;
 use meridian::commands::{
     audit, backup, bench, bundle, cert, dev, doctor, health, init, interface, recover, restore, token,
@@ -30,7 +30,7 @@ use cli::{Agent, CheckConfig, Cli, Command, Doctor, Edge, Restore, Serve};
 fn main() -> ExitCode {
     let result = match manual::requested_topic() {
         Some(topic) => show_topic(&topic),
-        None => run(Cli::parse()),
+        None => cli::parse().map_or_else(Ok, run),
     };
     result.unwrap_or_else(|error| {
         if let Some(invalid) = error.downcast_ref::<ConfigError>() {
@@ -64,6 +64,7 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Bench(command) => block_on(bench::run(global, command))??,
         Command::Health(args) => print(&block_on(health::run(global, args))??)?,
         Command::Man { directory } => manual::write_pages(&directory)?,
+        Command::Version => print(&format!("meridian {}", cli::version()))?,
         Command::Token => print(&token::run(as_json)?)?,
         Command::Init(args) => print(&init::run(args, as_json)?)?,
         Command::Cert(command) => print(&cert::run(command, as_json)?)?,

@@ -7,7 +7,7 @@ use clap::CommandFactory as _;
 use clap_complete::Shell;
 use meridian::http::runbooks::PAGES;
 
-use crate::cli::Cli;
+use crate::cli::{Cli, hide_unused_options};
 
 /// Returns the argument of `meridian help TOPIC`, unless it names a command.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn completions(shell: Shell) -> String {
 
 /// Writes `meridian.1`, and `meridian-COMMAND.1` for each command.
 pub(crate) fn write_pages(directory: &Path) -> io::Result<()> {
-    clap_mangen::generate_to(Cli::command(), directory)
+    clap_mangen::generate_to(hide_unused_options(Cli::command()), directory)
 }
 
 #[cfg(test)]

@@ -114,7 +114,8 @@ fn comments_and_docs_name_the_actor() {
     let sources = CRATES.iter().flat_map(|path| files(path, ".rs")).map(|file| (file, "//"));
     let pages = ["README.md", "docs"].iter().flat_map(|path| files(path, ".md")).map(|file| (file, ""));
     let starts = ["#", "error_message", "what "];
-    let terraform = starts.iter().flat_map(|start| files("terraform", ".tf").into_iter().map(|file| (file, *start)));
+    let terraform =
+        starts.iter().flat_map(|start| files("terraform", ".tf").into_iter().map(|file| (file, *start)));
     let mut hits = Vec::new();
     for ((path, text), marker) in sources.chain(pages).chain(terraform) {
         for (number, line) in (1..).zip(text.lines()) {

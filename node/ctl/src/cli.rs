@@ -21,7 +21,7 @@ pub enum Command {
     #[command(subcommand)]
     Project(projects::ProjectCommand),
 
-    /// Create and delete environments
+    /// Create, list and delete environments
     #[command(subcommand)]
     Env(projects::EnvCommand),
 
@@ -122,7 +122,7 @@ pub enum Command {
     Rollout(rollout::RolloutCommand),
 
     /// Find, switch and edit single flags, gates and other objects, and show what refers to them
-    #[command(subcommand, visible_alias = "flag")]
+    #[command(subcommand, name = "flag", visible_alias = "object")]
     Object(objects::ObjectCommand),
 
     /// List and remove pins, which keep a kill switch, a rollback or a change by hand in place

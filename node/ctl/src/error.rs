@@ -7,7 +7,8 @@ use meridian_client::proto::admin::{Finding, finding::Severity};
 use serde::Serialize;
 
 use crate::exit;
-use crate::text::{clean, millis, span};
+use crate::names::EnvironmentName;
+use crate::text::{clean, millis, shell_word, span};
 
 /// Applies to text only. JSON lists all findings.
 const MAX_FINDINGS_SHOWN: usize = 30;
@@ -134,6 +135,16 @@ impl CommandError {
         }
     }
 
+    /// Names the command that creates the project or the environment, if the error is that one of them is missing.
+    pub(crate) fn hint_if_missing(self, at: &EnvironmentName) -> Self {
+        let command = match &*self.reason {
+            "unknown-project" => format!("project create {}", shell_word(at.project.as_str())),
+            "unknown-environment" => format!("env create {}", shell_word(&at.to_string())),
+            _ => return self,
+        };
+        self.hint(format!("`meridian project list` shows what there is; `meridian {command}` creates it"))
+    }
+
     pub(crate) fn reason(self, reason: &str) -> Self {
         Self { reason: reason.into(), ..self }
     }
@@ -257,8 +268,8 @@ impl From<Error> for CommandError {
             Error::Unauthenticated { .. } => Self::new(Kind::NotAllowed, message)
                 .hint("give the operator token with --token or MERIDIAN_TOKEN"),
             Error::PermissionDenied { .. } => Self::new(Kind::NotAllowed, message).hint(
-                "`meridian whoami` shows whose token this is, and its role; an admin can grant the missing role \
-                 with `meridian operator create`. An SDK key only reads its own environment",
+                "check that --token or MERIDIAN_TOKEN is meant for this cluster; an admin makes a token with `meridian \
+                 operator create NAME --role ROLE`. An SDK key only reads its own environment",
             ),
             Error::Busy { retry_after, .. } => {
                 // Rounded up, so that a script never retries too early.
@@ -275,11 +286,11 @@ impl From<Error> for CommandError {
                  TLS see --ca, --client-certificate and --server-name",
             ),
             Error::Unavailable { .. } => Self::new(Kind::Unavailable, message)
-                .hint("nothing was changed; see that nodes run there, or name others with --endpoints or MERIDIAN_ENDPOINTS"),
+                .hint("nothing was changed; `meridian status` shows whether a node answers and whether the quorum is lost. Name other nodes with --endpoints or MERIDIAN_ENDPOINTS"),
             Error::Unknown { request_id, .. } => {
                 let hint = format!(
                     "the change may have been made: ask with `meridian outcome {request_id}`, or repeat the command with \
-                     --request-id {request_id}: it is made at most once, and the answer is the first outcome"
+                     --request-id {request_id}: it is made at most once, and the answer is the first outcome. `meridian status` shows whether the quorum is lost"
                 );
                 Self { request_id: Some(request_id.into()), ..Self::new(Kind::OutcomeUnknown, message) }.hint(hint)
             }

@@ -17,11 +17,11 @@ pub struct Operator {
 
 /// The operator lacks a role or a scope.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this takes {}{}: {who}", article(*.needed), of(.project.as_slice()))]
+#[error("this takes {}{scope}: {who}", article(*.needed))]
 pub struct PermissionError {
     needed: Role,
-    /// `None` for the whole cluster.
-    project: Option<Name>,
+    /// Where the role is needed, such as ` of project shop`. Empty if that is not known yet.
+    scope: String,
     who: String,
     reason: Reason,
 }
@@ -98,7 +98,7 @@ impl Operator {
         }
         Err(PermissionError {
             needed: role,
-            project: project.cloned(),
+            scope: of(project.cloned().as_slice()),
             who: format!("{} is {}{}", self, article(self.token.role), of(&self.token.projects)),
             reason: if self.token.role.includes(role) { Reason::Scope } else { Reason::Role },
         })
@@ -106,7 +106,9 @@ impl Operator {
 
     /// Checks the role in the token's own scope. A token has the same role in all of its projects.
     pub fn must_somewhere(&self, role: Role) -> Result<(), PermissionError> {
+        // The token's own scope says nothing about the scope that the request needs.
         self.must(role, self.token.projects.first())
+            .map_err(|lack| PermissionError { scope: String::new(), ..lack })
     }
 
     /// The validity of this token, which bounds that of the tokens it creates. `None` if it never expires.

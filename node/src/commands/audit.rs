@@ -18,11 +18,15 @@ use meridian_replication::offline::audit;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show the newest records, oldest first
+    #[command(after_help = "Example:\n  \
+        meridian audit tail --project shop --limit 50")]
     Tail(Tail),
     /// Verify the audit log on the disk of every node
     ///
     /// Each node rereads its records and checks their hash chain. The chains must be equal on all nodes.
     /// Exits with 10 if a record was changed, and with 7 if a node could not be checked.
+    #[command(after_help = "Example:\n  \
+        meridian audit verify")]
     Verify(Verify),
 }
 

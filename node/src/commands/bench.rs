@@ -24,7 +24,7 @@ pub enum Command {
     /// and leaves it behind. By default a node allows 5,000 requests a second per address and per key.
     #[command(after_help = "Examples:\n  \
         meridian bench fetch --size 100000 --rate 500\n  \
-        meridian bench fetch --key secret-… --not-modified --rate 3000 --duration 1m --plot fetch.svg")]
+        meridian bench fetch --key \"$SDK_KEY\" --not-modified --rate 3000 --duration 1m --plot fetch.svg")]
     Fetch(read::FetchArgs),
 
     /// Open many streams, publish, and report how soon each stream receives the release
@@ -38,17 +38,23 @@ pub enum Command {
     /// Publish as fast as the cluster responds, and report rate and latency
     ///
     /// Creates a project bench-… and leaves it behind. This load saturates the cluster.
+    #[command(after_help = "Example:\n  \
+        meridian bench publish --clients 16 --seconds 10")]
     Publish(publish::PublishArgs),
 
     /// Measure the index of objects, kept answers, and the time to commit a switch
     ///
     /// The index and the answers are measured in this process, without the network. The switches go to the
     /// cluster, in a project bench-… that stays behind.
+    #[command(after_help = "Example:\n  \
+        meridian bench objects --objects 5000")]
     Objects(objects::ObjectsArgs),
 
     /// Flood the cluster with reads, and report how many were served and refused
     ///
     /// Latency counts from the moment a request was due. Ctrl-C stops early and prints the report.
+    #[command(after_help = "Example:\n  \
+        meridian bench flood --key \"$SDK_KEY\"")]
     Flood(read::FloodArgs),
 }
 

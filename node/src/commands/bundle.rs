@@ -41,7 +41,7 @@ pub enum Command {
     /// Needs no node. The config follows the first three lines: `tail -n +4 FILE`.
     #[command(after_help = "Example:\n  \
         curl -f -H \"authorization: Bearer $KEY\" -o shop.bundle http://node:7402/v1/projects/shop/environments/live/bundle\n  \
-        meridian bundle verify shop.bundle --key ed25519:… --max-age 7d\n\n\
+        meridian bundle verify shop.bundle --key \"$PUBLIC_KEY\" --max-age 7d\n\n\
         Exit codes: 0 it is good, 1 it is not, 2 usage")]
     Verify {
         /// The bundle

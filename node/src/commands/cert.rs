@@ -1,4 +1,4 @@
-//! `meridian cert dev`: creates a certificate authority (CA) for one cluster, and certificates for its nodes
+//! `meridian cert`: creates a certificate authority (CA) for one cluster, and certificates for its nodes
 //! and clients.
 //!
 //! Only a renewal overwrites files. It keeps the CA, so that nodes with old and new certificates trust each
@@ -29,14 +29,30 @@ pub enum Command {
     ///
     /// Prints which file belongs in which configuration key. Each node's directory holds all files that the
     /// node needs. Keep ca-key.pem off the nodes, because its holder can impersonate any node.
+    #[command(
+        visible_alias = "create",
+        after_help = "Example:\n  \
+        meridian cert create --dir certs --cluster-id shop --node 1=localhost,127.0.0.1 --node 2=10.0.0.2"
+    )]
+    Dev {
+        #[command(flatten)]
+        order: Order,
+
+        /// Do what `meridian cert renew` does
+        #[arg(long)]
+        renew: bool,
+    },
+
+    /// Renew the certificates of some nodes and of clients, with the existing authority
+    ///
+    /// Running nodes load them within seconds, without a restart.
     #[command(after_help = "Example:\n  \
-        meridian cert dev --dir certs --cluster-id shop --node 1=localhost,127.0.0.1 --node 2=node2.example,10.0.0.2\n  \
-        meridian cert dev --dir certs --cluster-id shop --node 2=node2.example,10.0.0.2 --renew")]
-    Dev(Dev),
+        meridian cert renew --dir certs --cluster-id shop --node 2=node2.example,10.0.0.2")]
+    Renew(Order),
 }
 
 #[derive(Debug, Args)]
-pub struct Dev {
+pub struct Order {
     /// Output directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
@@ -52,16 +68,13 @@ pub struct Dev {
     /// How long the certificates are valid
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=MAX_DAYS))]
     days: u32,
-
-    /// Renew the certificates of these nodes and of clients, with the existing authority
-    ///
-    /// Running nodes load them within seconds, without a restart.
-    #[arg(long)]
-    renew: bool,
 }
 
 pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
-    let Command::Dev(Dev { dir, cluster_id, nodes, days, renew }) = command;
+    let (Order { dir, cluster_id, nodes, days }, renew) = match command {
+        Command::Dev { order, renew } => (order, renew),
+        Command::Renew(order) => (order, true),
+    };
     if let Some((_, node)) =
         nodes.iter().enumerate().find(|(at, node)| nodes[..*at].iter().any(|it| it.id == node.id))
     {

@@ -39,6 +39,8 @@ pub struct Recover {
 #[derive(Debug, Subcommand)]
 enum RecoverCommand {
     /// Show a stopped node's members, log position and latest changes
+    #[command(after_help = "Example:\n  \
+        meridian recover inspect --data-dir /var/lib/meridian --output json > node-2.json")]
     Inspect {
         /// Data directory of the stopped node
         #[arg(long, value_name = "DIR")]

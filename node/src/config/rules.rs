@@ -25,7 +25,7 @@ pub(super) fn encryption(reader: &mut Reader, listen: &Listen, tls: bool, peer_t
         reader.refuse(
             "peer_tls",
             "is missing: nodes authenticate each other by certificate; name this node's in [peer_tls], or set \
-             insecure = true if the network is trusted (`meridian cert dev` generates certificates)",
+             insecure = true if the network is trusted (`meridian cert create` generates certificates)",
         );
     }
     let public = listen.by_key().into_iter().filter(|(name, _)| *name != "peer");

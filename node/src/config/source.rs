@@ -8,6 +8,7 @@ use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider, util};
 
 use super::error::ConfigError;
+use super::schema;
 
 #[derive(Clone, Debug)]
 pub struct Sources {
@@ -80,12 +81,21 @@ pub(super) fn merge(sources: Sources) -> Result<Figment, ConfigError> {
             continue;
         };
         let key = name.to_ascii_lowercase().replace("__", ".");
+        // Compose sets `${X:-}` to nothing. For a list, that has always meant an empty list.
+        if value.is_empty() && !is_list(&key) {
+            continue;
+        }
         figment = figment.merge(Layer::text(variable.clone(), &key, &value)?);
     }
     for (key, value) in sources.flags {
         figment = figment.merge(Layer::text(format!("--set {key}"), &key, &value)?);
     }
     Ok(figment)
+}
+
+fn is_list(key: &str) -> bool {
+    let mut settings = schema::of_nodes().into_iter().chain(schema::of_edges());
+    settings.any(|setting| setting.key == key && setting.takes.kind == "list")
 }
 
 /// Ignores the variables that Kubernetes sets for a service named `meridian`, such as `MERIDIAN_SERVICE_HOST`

@@ -209,3 +209,42 @@ fn node_with_other_settings_gets_no_vote_until_they_agree() {
     shell.follow("meridian serve --config ./cluster/node-4/node.toml");
     shell.follow("meridian member replace 6 4");
 }
+
+#[test]
+fn advice_leads_a_node_in_out_of_service_and_away() {
+    let mut shell = Shell::founded();
+    let doctor = |shell: &Shell, beginning: &str| {
+        eventually(beginning, SOON, || {
+            let said = shell.run("meridian doctor").stdout;
+            said.contains(beginning).then(|| advice(&said, beginning))
+        })
+    };
+    shell.follow("meridian init ./cluster --add 4=sa-east/a@10.4.0.5");
+    let node = shell.start("meridian serve --config ./cluster/node-4/node.toml");
+    node.wait_says("`meridian member add 127.");
+    shell.follow(&advice(&node.said(), "meridian member add "));
+    node.wait_says("ready to serve");
+
+    until("only the even number speaks against the vote", || {
+        let refusal = shell.run("meridian member promote 4").fails(1, &["`--force`"]);
+        !refusal.contains("node 4 ")
+    });
+    shell.follow("meridian member promote 4 --force");
+    shell.follow(&doctor(&shell, "meridian member demote").replace("NODE", "4"));
+    assert_eq!(shell.members("learner"), [4]);
+
+    shell.follow("meridian drain 4");
+    shell.follow(&doctor(&shell, "meridian undrain 4"));
+    shell.wait_healthy();
+
+    drop(node);
+    shell.follow(&doctor(&shell, "meridian member remove 4"));
+    shell.wait_healthy();
+    assert_eq!(shell.members("learner"), [0; 0]);
+
+    shell.daemons.drain(1..);
+    let refused = shell.run("meridian project create shop --deadline 3s");
+    until("the advice leads to the cause", || {
+        shell.run(&advice(&refused.stderr, "meridian status")).stdout.contains("quorum lost")
+    });
+}

@@ -16,6 +16,7 @@ mod bench;
 mod canary;
 mod clock;
 mod collected;
+mod command_line;
 mod deleting;
 mod dev;
 mod disks;

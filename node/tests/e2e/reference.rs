@@ -98,12 +98,13 @@ fn commands_page_is_current() {
         Vec::from_iter(text.lines().map(str::trim_end)).join("\n")
     };
     let root = help("");
-    // The global options are the last section before the closing text, and every command repeats them.
-    let start = root[..root.find("--endpoints <").unwrap()].rfind("\n\n").unwrap();
-    let global = &root[start..root.find("\n\n`meridian help").unwrap()];
+    // The global options are the last section before the examples, and every command that connects repeats them.
+    let whoami = help("whoami");
+    let start = whoami[..whoami.find("\nCluster and output").unwrap()].trim_end().len();
+    let global = &whoami[start..whoami.find("\n\nExample").unwrap()];
     let mut page = format!(
-        "# Commands\n\n`just reference` generates this page from `--help`. Every command also takes the options \
-         of `meridian` itself.\n\n```text\n{root}\n```\n"
+        "# Commands\n\n`just reference` generates this page from `--help`. Every command that connects to a cluster also \
+         takes the options of `meridian` itself.\n\n```text\n{root}\n```\n"
     );
     for command in interface("command ").filter(|line| !line.contains(" -") && !line.contains(['<', '('])) {
         if !command.starts_with('-') {

@@ -128,7 +128,7 @@ impl View for LiveEvent {
         let environment = if self.environment.is_empty() { "-" } else { &self.environment };
         let Self { kind, name, who, detail, .. } = self;
         let line =
-            format!("{when:<8}  {node:<6}  {kind:<8}  {environment:<12}  {name:<20}  {who:<16}  {detail}");
+            format!("{when:<12}  {node:<6}  {kind:<8}  {environment:<12}  {name:<20}  {who:<16}  {detail}");
         writeln!(to, "{}", clean(line.trim_end()))
     }
 }
@@ -140,7 +140,7 @@ fn moment(now_ms: u64, then_ms: u64) -> String {
         return age(now_ms, then_ms);
     }
     let second = then_ms % DAY_MS / 1_000;
-    format!("{:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
+    format!("{:02}:{:02}:{:02} UTC", second / 3_600, second / 60 % 60, second % 60)
 }
 
 #[derive(Serialize)]
@@ -207,7 +207,7 @@ mod tests {
         };
         check(
             &LiveEvent::from(event),
-            "23:59:59  node 2  exposure  live          checkout              ada\\n              gate, true\n",
+            "23:59:59 UTC  node 2  exposure  live          checkout              ada\\n              gate, true\n",
             r#"{"time_ms":1727999999000,"node":2,"kind":"exposure","environment":"live","name":"checkout","who":"ada\n","detail":"gate, true"}"#,
         );
         let change = admin::LiveEvent {
@@ -219,7 +219,7 @@ mod tests {
         };
         check(
             &LiveEvent::from(change),
-            "3d ago    -       change    -             create-project        ops\n",
+            "3d ago        -       change    -             create-project        ops\n",
             r#"{"time_ms":1727740800000,"node":null,"kind":"change","environment":"","name":"create-project","who":"ops","detail":""}"#,
         );
     }

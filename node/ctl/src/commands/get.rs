@@ -284,7 +284,7 @@ mod tests {
     fn watch_matches_golden() {
         check(
             &watched(served("{ }")),
-            "version 42 (statsig, 430 KB, 9f86d081884c), published 5s ago by alice: checkout on\n",
+            "version 42 (statsig, 430 KB, 9f86d081884c), published 2024-10-03 23:59:55 UTC (5s ago) by alice: checkout on\n",
             r#"{"version":42,"digest":"9f86d081884c7d659a2feaa0c55ad015","fresh_as_of":1727999999600,"region":"eu-west","document":{},"revision":1200,"node":2,"degraded":"","staleness_ms":400}"#,
         );
     }

@@ -50,7 +50,7 @@ pub struct PlanArgs {
     #[command(flatten)]
     pub overrides: OverrideArgs,
     /// A message for the history
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
     /// Print long diffs and lists whole. JSON always has them whole
     #[arg(long)]
@@ -68,7 +68,7 @@ pub struct Apply {
     #[command(flatten)]
     pub overrides: OverrideArgs,
     /// A message for the history
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
     /// Also delete the environments that an earlier `apply` has written, and that have no file any more. Only in the
     /// projects of the directory

@@ -13,7 +13,7 @@ use super::gitops::diff::unified;
 use crate::format::format_name;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::{age, clean, short, size};
+use crate::text::{age, clean, short, size, utc};
 use crate::view::View;
 
 pub(crate) use entries::{of_object, run};
@@ -116,7 +116,7 @@ impl Release {
 
     pub(super) fn line(&self, now_ms: u64) -> String {
         let Self { version, time_ms, author, .. } = self;
-        let published = format!("{} by {}", age(now_ms, *time_ms), clean(author));
+        let published = format!("{} ({}) by {}", utc(*time_ms), age(now_ms, *time_ms), clean(author));
         let line =
             format!("version {version} ({}), published {published}: {}", self.summary(), self.remark());
         line.trim_end_matches(": ").to_owned()

@@ -101,7 +101,7 @@ pub struct Ids {
     #[arg(value_name = "FILE|-", default_value = "-")]
     pub file: String,
     /// A message for the audit log
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
 }
 

@@ -3,12 +3,12 @@
 use meridian_client::proto::admin;
 
 use crate::table::Column;
-use crate::text::age;
+use crate::text::utc;
 use crate::view::{View, list};
 
 pub(crate) fn listed(events: Vec<admin::Event>) -> impl View {
     const COLUMNS: &[Column<admin::Event>] = &[
-        ("WHEN", |event, now_ms| age(now_ms, event.time_ms)),
+        ("WHEN", |event, _| utc(event.time_ms)),
         ("WHO", |event, _| event.actor.clone()),
         ("WHAT", |event, _| event.text.clone()),
     ];
@@ -34,9 +34,9 @@ mod tests {
         ];
         check(
             &listed(events),
-            "WHEN    WHO          WHAT\n\
-             5s ago  self-repair  node 6 takes the vote of node 2\n\
-             6m ago  alice        drained\\n\n",
+            "WHEN                     WHO          WHAT\n\
+             2024-10-03 23:59:55 UTC  self-repair  node 6 takes the vote of node 2\n\
+             2024-10-03 23:53:20 UTC  alice        drained\\n\n",
             r#"{"events":[{"sequence":8,"time_ms":1727999995000,"actor":"self-repair","text":"node 6 takes the vote of node 2"},{"sequence":7,"time_ms":1727999600000,"actor":"alice","text":"drained\n"}]}"#,
         );
     }

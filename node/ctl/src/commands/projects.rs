@@ -72,6 +72,12 @@ pub enum EnvCommand {
         #[command(flatten)]
         retry: Retry,
     },
+    /// List environments with their newest versions
+    #[command(after_help = examples!("meridian env list", "meridian env list shop"))]
+    List {
+        /// Only those of this project
+        project: Option<Name>,
+    },
     /// Delete an environment with its releases, keys and lists. It can be undeleted for seven days
     ///
     /// It is refused during a rollout, while streams are open, and if a key was used within a day.
@@ -126,13 +132,27 @@ pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Ou
 
 pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Output) -> Result<(), Exit> {
     match command {
-        EnvCommand::Create { environment, retry } => {
-            let (project, environment) = environment.parts();
+        EnvCommand::List { project: wanted } => {
+            let mut projects = client.projects().await?;
+            if let Some(wanted) = wanted {
+                projects.retain(|project| project.name == wanted.as_str());
+                if projects.is_empty() {
+                    let message = format!("project {wanted} does not exist, or this token may not read it");
+                    return Err(Error::NotFound { reason: "unknown-project".to_owned(), message }.into());
+                }
+            }
+            output.show(&Projects::from(projects))
+        }
+        EnvCommand::Create { environment: at, retry } => {
+            let (project, environment) = at.parts();
             let request =
                 CreateEnvironmentRequest { project: project.clone(), environment, request_id: retry.id() };
             output.show(&created_environment(
                 project,
-                client.create_environment(request).await.map_err(explain_bound)?,
+                client
+                    .create_environment(request)
+                    .await
+                    .map_err(|error| explain_bound(error).hint_if_missing(&at))?,
             ))
         }
         EnvCommand::Delete { environment, force, args } => {

@@ -46,7 +46,7 @@ pub struct Publish {
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
     pub overrides: Overrides,
@@ -89,7 +89,7 @@ pub struct Rollback {
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
     pub overrides: Overrides,
@@ -170,7 +170,10 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
     }
     let at = &publish.environment;
     let request = write::request(at, What::Document(document), options, &publish.retry);
-    let response = client.write(request).await.map_err(|error| write::with_pin_hint(error, KEEPS))?;
+    let response = client
+        .write(request)
+        .await
+        .map_err(|error| write::with_pin_hint(error, KEEPS).hint_if_missing(at))?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
     change.show_and_wait(&client, at, publish.wait, output).await

@@ -149,7 +149,7 @@ impl CertificateDir {
     fn create_authority(&self, order: &CertificateRequest) -> Result<Authority> {
         if let Some(exists) = self.files(order).find(|path| path.exists()) {
             bail!(
-                "{} exists: --renew makes new certificates under the authority that is there; for another authority choose \
+                "{} exists: `meridian cert renew` makes new certificates under that authority; for another authority choose \
                  another directory",
                 exists.display()
             );
@@ -188,7 +188,7 @@ pub(crate) fn make_directory(path: &Path) -> Result<()> {
 fn read(path: &Path) -> Result<String> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            bail!("there is no {}: leave --renew out to make a new authority", path.display())
+            bail!("there is no {}: make a new authority with `meridian cert create`", path.display())
         }
         read => read.with_context(|| cannot_use(path)),
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use rustls::pki_types::ServerName;
 
 /// Written `1=node1.example,10.0.0.1`.
@@ -25,11 +25,16 @@ impl FromStr for Node {
         let id = written.trim().parse().ok().filter(|id| *id > 0);
         let id = id.with_context(|| format!("{written:?} is not a node id: write a number from 1"))?;
         let name = |name: &str| {
-            let name = name.trim();
             ServerName::try_from(name.to_owned())
                 .map_err(|_| anyhow!("{name:?} is neither a host name nor an IP address"))
         };
-        Ok(Self { id, names: names.split(',').map(name).collect::<Result<_, _>>()? })
+        let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let names: Vec<_> = names.map(name).collect::<Result<_, _>>()?;
+        ensure!(
+            !names.is_empty(),
+            "node {id} has neither a host name nor an IP address: write 1=node1.example"
+        );
+        Ok(Self { id, names })
     }
 }
 

@@ -105,7 +105,7 @@ fn cert_without_renew_overwrites_nothing() {
     refused("other --node 1=localhost --renew", "not the authority of cluster other");
     refused("shop --node 1=localhost --node 1=127.0.0.1 --renew", "node 1 is given twice");
     fs::remove_file(folder.authority().key).unwrap();
-    refused("shop --node 1=localhost --renew", "leave --renew out");
+    refused("shop --node 1=localhost --renew", "`meridian cert create`");
     fs::remove_file(folder.authority().certificate).unwrap();
     refused("shop --node 1=localhost", "exists");
     assert_eq!(fs::read(folder.client().key).unwrap(), before);

@@ -1,4 +1,4 @@
-//! The output of `meridian cert dev`: which file belongs in which setting.
+//! The output of `meridian cert`: which file belongs in which setting.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -43,7 +43,7 @@ pub(super) fn text(folder: &CertificateDir, order: &CertificateRequest) -> Strin
         "SDKs and operators: trust {}
   where a client certificate is asked for, show {}
   with the key {}
-Valid for {} days; the same command with --renew makes new ones.
+Valid for {} days; `meridian cert renew` with the same options makes new ones.
 {} signs for any node: keep it off the nodes.",
         authority.certificate.display(),
         client.certificate.display(),

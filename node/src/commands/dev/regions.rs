@@ -37,8 +37,10 @@ impl FromStr for Regions {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
-        let names = text.split(',').map(|name| name.trim().parse()).collect::<Result<Vec<Name>, _>>();
+        let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let names = names.map(str::parse).collect::<Result<Vec<Name>, _>>();
         let names = names.map_err(|error| anyhow!("a region is badly named: {error}"))?;
+        ensure!(!names.is_empty(), "no region is named: write names such as us-east,eu-west");
         ensure!(
             names.len() <= MAX_REGIONS,
             "{} regions were given: at most {MAX_REGIONS} nodes run on one machine",
@@ -77,7 +79,7 @@ mod tests {
             let regions: Regions = good.parse().unwrap();
             assert_eq!((regions.to_string().as_str(), regions.voters()), (good, voters));
         }
-        assert_eq!("a, b ,c".parse::<Regions>().unwrap().to_string(), "a,b,c");
+        assert_eq!("a, b ,,c,".parse::<Regions>().unwrap().to_string(), "a,b,c");
         assert_eq!(Regions::default().names().len(), 3);
     }
 
@@ -87,8 +89,8 @@ mod tests {
             let error = text.parse::<Regions>().unwrap_err().to_string();
             assert!(error.contains(reason), "{text:?}: {error}");
         };
-        check("", "badly named");
-        check("a,,c", "badly named");
+        check("", "no region is named");
+        check(",", "no region is named");
         check("us/east", "badly named");
         check("../up", "badly named");
         check("a,b,c,d,e,f,g,h,i,j", "10 regions");

@@ -102,7 +102,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
 
 {} signs for any node: keep it off the nodes.
 Certificates are valid for {} days. To renew them (add a --node for each new node):
-  meridian cert dev --dir {} --cluster-id {} --days {} --renew",
+  meridian cert renew --dir {} --cluster-id {} --days {}",
             folder.authority().key.display(),
             order.days,
             cluster.directory.display(),

@@ -91,6 +91,11 @@ impl Process {
         eventually(text, SOON, || self.said.lock().unwrap().contains(text).then_some(()));
     }
 
+    /// The lines of stderr so far.
+    pub(crate) fn said(&self) -> String {
+        self.said.lock().unwrap().clone()
+    }
+
     pub(crate) fn close_stdin(&mut self) {
         self.stdin = None;
     }

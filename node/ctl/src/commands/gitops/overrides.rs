@@ -68,7 +68,8 @@ impl Overrides {
     pub(super) fn unused_over(&self, ids: &[String]) -> Vec<String> {
         let is_unused = |given: &&str| !ids.iter().any(|id| names(given, id));
         let values = self.over.iter().map(String::as_str).filter(is_unused);
-        values.flat_map(|value| value.split(',')).filter(is_unused).map(str::to_owned).collect()
+        let names = values.flat_map(|value| value.split(',')).filter(|name| !name.is_empty());
+        names.filter(is_unused).map(str::to_owned).collect()
     }
 
     /// The flags that accept all of `needs`, unless they are given.

@@ -15,7 +15,7 @@ use crate::commands::environments::{is_upgrade_needed, origin_name};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
-use crate::text::{age, clean, short, size};
+use crate::text::{clean, short, size, utc};
 use crate::view::View;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -148,7 +148,7 @@ impl View for History {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let mut columns: Vec<Column<Entry>> = vec![
             ("VERSION", |it, _| it.release.version.to_string()),
-            ("PUBLISHED", |it, now_ms| age(now_ms, it.release.time_ms)),
+            ("PUBLISHED", |it, _| utc(it.release.time_ms)),
             ("AUTHOR", |it, _| it.release.author.clone()),
         ];
         match &self.id {
@@ -183,9 +183,9 @@ mod tests {
     fn history_matches_golden() {
         check(
             &History { id: None, releases: vec![release(2, 1, "broke\n").into(), release(1, 0, "").into()] },
-            "VERSION  PUBLISHED  AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
-             2        5s ago     alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
-             1        5s ago     alice   statsig  430 KB  9f86d081884c\n",
+            "VERSION  PUBLISHED                AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
+             2        2024-10-03 23:59:55 UTC  alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
+             1        2024-10-03 23:59:55 UTC  alice   statsig  430 KB  9f86d081884c\n",
             r#"{"releases":[{"version":2,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"broke\n","time_ms":1727999995000,"rollback_of":1},{"version":1,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0}]}"#,
         );
     }
@@ -204,9 +204,9 @@ mod tests {
             vec![entry(43, Origin::Objects, "off", "INC-812"), entry(7, Origin::Unspecified, "added", "")];
         assert_eq!(
             written(&History { id: Some("gate/checkout".into()), releases }, OutputFormat::Text),
-            "VERSION  PUBLISHED  AUTHOR  CHANGE  ORIGIN   MESSAGE\n\
-             43       5s ago     alice   off     objects  INC-812 (reason: charges twice)\n\
-             7        5s ago     alice   added   -\n"
+            "VERSION  PUBLISHED                AUTHOR  CHANGE  ORIGIN   MESSAGE\n\
+             43       2024-10-03 23:59:55 UTC  alice   off     objects  INC-812 (reason: charges twice)\n\
+             7        2024-10-03 23:59:55 UTC  alice   added   -\n"
         );
     }
 }

@@ -31,7 +31,7 @@ use crate::view::View;
 #[derive(Clone, Debug, Args)]
 pub struct Terms {
     /// A message for the history
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, short, default_value = "", hide_default_value = true)]
     message: String,
     /// Emergency: change all regions at once. A running rollout goes on with the change. Needs --reason
     #[arg(long, requires = "reason")]

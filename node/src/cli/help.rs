@@ -1,0 +1,116 @@
+//! Arranges the help: commands in groups, connection options only where they apply, and examples that are never wrapped.
+
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+
+use clap::builder::StyledStr;
+use clap::{Arg, Command};
+
+/// Every visible command is in one group.
+#[rustfmt::skip]
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Start here", &["publish", "flag", "status", "get", "rollback", "dev"]),
+    ("Releases", &["history", "diff", "rollout", "pin", "queue", "list", "outcome"]),
+    ("Configs in git", &["plan", "apply", "drift"]),
+    ("Serving applications", &["watch", "follow", "agent", "bundle", "events"]),
+    ("Projects and access", &["project", "env", "key", "operator", "whoami", "expired", "limit", "audit"]),
+    ("Running nodes", &["init", "serve", "edge", "check-config", "health", "cert", "token"]),
+    ("Changing the cluster", &["member", "leader", "placement", "drain", "undrain", "upgrade", "journal"]),
+    ("Checking the cluster", &["doctor", "slo", "drill", "bench"]),
+    ("Backup and recovery", &["backup", "restore", "recover"]),
+    ("Shell", &["completions"]),
+];
+
+/// The commands that do not use the connection options, together with their subcommands.
+#[rustfmt::skip]
+const LOCAL: &[&str] = &[
+    "init", "serve", "edge", "check-config", "token", "cert", "dev", "bundle", "restore", "recover", "completions",
+    "backup verify", "slo rules", "man", "interface", "version",
+];
+
+/// Stands for a space in an example while clap wraps the text, because clap breaks lines at every real space.
+const UNBREAKABLE: char = '\u{a0}';
+
+/// Whether the command with these names, such as `backup` and `verify`, connects to no cluster.
+pub(super) fn is_local(path: &[&str]) -> bool {
+    (1..=path.len()).any(|length| LOCAL.contains(&path[..length].join(" ").as_str()))
+}
+
+/// Every option that all commands take says how to reach a cluster, except for the output format.
+pub(super) fn is_connection_option(argument: &Arg) -> bool {
+    argument.is_global_set() && argument.get_id() != "output"
+}
+
+/// The program as [`print`] shows it.
+pub(super) fn for_terminal(program: Command) -> Command {
+    let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
+    let header = *program.get_styles().get_header();
+    for (title, names) in GROUPS {
+        let _ = writeln!(template, "{header}{title}:{header:#}\n{}", listed(&program, names).ansi());
+    }
+    let _ = write!(template, "{header}Options:{header:#}\n{{options}}{{after-help}}");
+    protect_examples(hide_unused_options(program)).help_template(template)
+}
+
+/// Prints the help that parsing with [`for_terminal`] has produced.
+pub(super) fn print(help: &clap::Error) {
+    let text = styled_text(help);
+    // A closed pipe has read enough. The streams drop the colours unless they are terminals.
+    let _: io::Result<()> = match help.use_stderr() {
+        true => anstream::stderr().write_all(text.as_bytes()),
+        false => anstream::stdout().write_all(text.as_bytes()),
+    };
+}
+
+fn styled_text(help: &clap::Error) -> String {
+    help.render().ansi().to_string().replace(UNBREAKABLE, " ")
+}
+
+/// Hides the connection options of local commands, and of commands that only list their subcommands.
+pub(crate) fn hide_unused_options(program: Command) -> Command {
+    fn below(command: Command, path: &[&str], globals: &[Arg]) -> Command {
+        command.mut_subcommands(|command| {
+            let name = command.get_name().to_owned();
+            let path = [path, &[name.as_str()]].concat();
+            let is_unused = is_local(&path) || command.is_subcommand_required_set();
+            let is_own = |global: &&Arg| command.get_arguments().any(|own| own.get_id() == global.get_id());
+            // A command keeps its own copy of a global option.
+            let copies =
+                globals.iter().filter(|global| !is_own(global)).cloned().map(|global| match is_unused {
+                    true if is_connection_option(&global) => global.hide(true),
+                    true => global.help_heading(None),
+                    false => global,
+                });
+            let copies = Vec::from_iter(copies);
+            below(command.args(copies), &path, globals)
+        })
+    }
+    let globals =
+        Vec::from_iter(program.get_arguments().filter(|argument| argument.is_global_set()).cloned());
+    below(program, &[], &globals)
+}
+
+/// The names and summaries of these commands, in this order.
+fn listed(program: &Command, names: &[&str]) -> StyledStr {
+    let commands = names.iter().filter_map(|name| program.find_subcommand(name)).enumerate();
+    let commands = commands.map(|(place, command)| command.clone().display_order(place));
+    Command::new("group")
+        .disable_help_subcommand(true)
+        .subcommands(commands)
+        .help_template("{subcommands}")
+        .render_help()
+}
+
+/// The examples are the indented lines at the end of a command's help.
+fn protect_examples(command: Command) -> Command {
+    let command = command.mut_subcommands(protect_examples);
+    let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
+    let protect = |line: &str| match line.starts_with(' ') {
+        true => line.replace(' ', &UNBREAKABLE.to_string()),
+        false => line.to_owned(),
+    };
+    command.after_help(String::from_iter(text.split_inclusive('\n').map(protect)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -14,6 +14,10 @@ use crate::config::{Config, IpFilter};
 use crate::console::Console;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
+use crate::http::caching::Caching;
+use crate::http::cors::Cors;
+use crate::http::heads::Heads;
+use crate::http::routes::Routes;
 use crate::intake::Intake;
 use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
@@ -51,6 +55,7 @@ pub struct Frontend {
     listener_metrics: listener::Metrics,
     rollout_metrics: rollout::Metrics,
     denials: Denials,
+    names: http::names::Names,
     objects: Objects,
     payload_metrics: payloads::Metrics,
     renderings: Renderings,
@@ -84,6 +89,7 @@ impl Frontend {
             pushes: Pushes::register(registry),
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
+            names: http::names::Names::new(config.hides_names),
             objects: Objects::register(registry),
             payload_metrics: payloads::Metrics::register(registry),
             rollout_metrics: rollout::Metrics::register(registry),
@@ -115,7 +121,15 @@ impl Frontend {
         };
         let (health, stopping) = (self.health.clone(), CancellationToken::new());
         let guard = stopping.clone().drop_guard();
-        let ended = http::admin::spawn(listener, health, metrics.clone(), console.clone(), options, stopping);
+        let ended = http::admin::spawn(
+            listener,
+            health,
+            metrics.clone(),
+            self.names.clone(),
+            console.clone(),
+            options,
+            stopping,
+        );
         Ok((ended.context("cannot start the admin thread")?, guard))
     }
 
@@ -138,7 +152,8 @@ impl Frontend {
         let replica = state.replica();
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
-        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
+        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone())
+            .hiding_names(config.hides_names);
         let (auth, upstream) = match state {
             Backend::Agent(_, upstream) => (auth.of_agent(), Some(upstream.clone())),
             Backend::Member(_) if config.console_is_open => (auth.with_anonymous_console(), None),
@@ -184,6 +199,7 @@ impl Frontend {
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
+        self.names.open(access);
         let admin = self.start_rollouts(state.clone(), access, tasks).map(grpc::Admin::new);
         let services = grpc::Services {
             state,
@@ -219,27 +235,27 @@ impl Frontend {
             access.intake.outbox.get_or_init(|| outbox);
         }
         let metrics = self.http_metrics.clone();
-        let caching = http::config::Caching::new(&config.http);
+        let heads = Heads::new(Caching::new(&config.http));
         let context =
-            http::Context { access: access.clone(), caching, metrics, is_tls: self.tls.http().is_some() };
-        let configs = http::config::routes().with_state(context.clone());
+            http::Context { access: access.clone(), heads, metrics, is_tls: self.tls.http().is_some() };
+        let configs = Routes::new(context, protocols::http_routes())?;
         let signed = http::bundle::Source {
             configs: configs.clone(),
             access: access.clone(),
             key_file: config.bundle_key_file.clone(),
             cluster_id: config.cluster_id.to_string(),
         };
-        let router = configs
+        let others = http::openapi::routes()
+            .fallback(|| async { http::no_such_path() })
             .merge(http::bundle::routes().with_state(signed))
-            .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))
             .layer(admission.http_layer())
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
-            .merge(http::health::routes().with_state(self.health.clone()));
-        let router = http::cors::allow(&config.http.allowed_origins, router);
+            .merge(http::health::public_routes().with_state(self.health.clone()));
+        let service = http::routes::Service::new(configs, others, Cors::new(&config.http.allowed_origins));
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
-        let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());
+        let serving = listener::serve(adopted(http_listener)?, service, options, stopping.clone());
         tasks.spawn("http listener", Policy::Essential, serving);
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
@@ -294,10 +310,12 @@ impl Frontend {
         listener::Options {
             protocol,
             ip_filter: ip_filter.clone(),
+            forwarded_header: config.network.forwarded_header,
             places,
             tls,
             handshake_timeout: config.network.handshake_timeout,
             header_timeout: config.network.header_timeout,
+            idle_timeout: config.network.idle_timeout,
             floor: config.limits.floor,
             service: self.health.service().clone(),
             age: self.admission.connection_age(),

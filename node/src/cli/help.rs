@@ -28,6 +28,9 @@ const LOCAL: &[&str] = &[
     "backup verify", "slo rules", "man", "interface", "version",
 ];
 
+/// The place of an option that follows a command's own, because clap gives `--help` 999.
+const BEFORE_HELP: usize = 998;
+
 /// Stands for a space in an example while clap wraps the text, because clap breaks lines at every real space.
 const UNBREAKABLE: char = '\u{a0}';
 
@@ -78,7 +81,7 @@ pub(crate) fn hide_unused_options(program: Command) -> Command {
             let copies =
                 globals.iter().filter(|global| !is_own(global)).cloned().map(|global| match is_unused {
                     true if is_connection_option(&global) => global.hide(true),
-                    true => global.help_heading(None),
+                    true => global.help_heading(None).display_order(BEFORE_HELP),
                     false => global,
                 });
             let copies = Vec::from_iter(copies);

@@ -102,14 +102,17 @@ fn commands_page_is_current() {
     let whoami = help("whoami");
     let start = whoami[..whoami.find("\nCluster and output").unwrap()].trim_end().len();
     let global = &whoami[start..whoami.find("\n\nExample").unwrap()];
+    let output = &global[global.find("  -o, --output").unwrap()..global.find("      --deadline").unwrap()];
     let mut page = format!(
-        "# Commands\n\n`just reference` generates this page from `--help`. Every command that connects to a cluster also \
-         takes the options of `meridian` itself.\n\n```text\n{root}\n```\n"
+        "# Commands\n\n`just reference` generates this page from `--help`. Every command also takes the options \
+         of `meridian` itself.\n\n```text\n{root}\n```\n"
     );
     for command in interface("command ").filter(|line| !line.contains(" -") && !line.contains(['<', '('])) {
         if !command.starts_with('-') {
-            page +=
-                &format!("\n## meridian {command}\n\n```text\n{}\n```\n", help(command).replace(global, ""));
+            page += &format!(
+                "\n## meridian {command}\n\n```text\n{}\n```\n",
+                help(command).replace(global, "").replace(output, "")
+            );
         }
     }
     check_page("reference/commands.md", &page);

@@ -1,4 +1,4 @@
-# Who may speak to whom. A flood of clients ends at learners and edges: nothing lets it reach a voter.
+# The allowed connections. A flood of clients ends at learners and edges, because no rule lets it reach a voter.
 
 resource "aws_security_group" "voters" {
   name        = "${var.cluster_id}-voters"

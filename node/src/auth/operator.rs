@@ -119,7 +119,8 @@ impl Operator {
         if self.token.role.includes(role) {
             return Ok(());
         }
-        Err(self.lacks(role, &of(self.token.scopes().first().cloned().as_slice())))
+        // The token's own scope says nothing about the scope that the request needs.
+        Err(self.lacks(role, ""))
     }
 
     /// Refuses a policy-only token. `what` is the option or the command that overrides a policy, a check or a pin.

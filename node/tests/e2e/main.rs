@@ -17,6 +17,7 @@ mod canary;
 mod clock;
 mod collected;
 mod contexts;
+mod command_line;
 mod deleting;
 mod dev;
 mod disks;

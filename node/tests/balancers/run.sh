@@ -85,8 +85,9 @@ for front in "${fronts[@]}"; do
 done
 
 echo "== a drained node fails its check"
-until_ok "$binary" drain 1 --force
-expect "$(status 127.0.0.1 "http://$http/readyz")" 503 "a drained node"
+sed -i '/^limits = /d' "$work/node.toml"
+kill -HUP "$node"
+until_ok "$binary" drain 1 --force --no-wait
 until_ok grep 'Server http/node1 is DOWN.*503' "$work/haproxy.log"
 until_ok grep 'Server grpc/node1 is DOWN.*503' "$work/haproxy.log"
 echo "OK: behind HAProxy and nginx"

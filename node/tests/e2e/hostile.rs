@@ -368,7 +368,7 @@ async fn abandoned_long_polls_release_all_resources() {
             let mut client = connect_from(10, target.http()).await;
             client.write_all(poll.as_bytes()).await.unwrap();
             clients.push(client);
-            if opened % BATCH == 0 {
+            if opened.is_multiple_of(BATCH) {
                 until("all of them wait", || target.metric("meridian_grpc_streams") == before[0] + opened);
             }
         }

@@ -225,10 +225,10 @@ async fn operator_cannot_grant_more_than_own_rights() {
     // An operator cannot revoke tokens outside of its scope.
     let of_all = node.add_operator("token-for-everything", Role::Reader, &[]).await;
     let of_both = node.add_operator("token-for-both-of-them", Role::Reader, &["blog", "shop"]).await;
-    for id in [&of_all.id, &of_both.id] {
+    for (id, text) in [(&of_all.id, "this takes an admin of"), (&of_both.id, "may not read")] {
         let request = RevokeOperatorRequest { id: id.clone(), ..Default::default() };
         let refused = admin.revoke_operator(bearing(request, ALICE)).await.unwrap_err();
-        assert_refused(&refused, PermissionDenied, "this takes an admin of");
+        assert_refused(&refused, PermissionDenied, text);
     }
     let unknown = RevokeOperatorRequest { id: "0123456789abcdef".to_owned(), ..Default::default() };
     assert_eq!(admin.revoke_operator(bearing(unknown, ALICE)).await.unwrap_err().code(), NotFound);

@@ -114,7 +114,8 @@ async fn waiting_request_is_not_idle() {
     assert!(ask(&mut socket, WHO).await.contains("200 OK"));
     socket.write_all(b"GET /wait HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
     tokio::time::pause();
-    sleep(Duration::from_secs(3_600)).await;
+    // Beyond the idle timeout, and below the connection's age.
+    sleep(Duration::from_secs(1_000)).await;
     tokio::time::resume();
     served.exchange(b"GET /open HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
     assert!(socket.read(&mut [0; 1_000]).await.unwrap() > 0);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_model::{Name, Role};
-use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
+use meridian_proto::admin::{ClusterStatusRequest, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
@@ -22,6 +22,7 @@ use tonic::{Code, Request, Status};
 
 use crate::auth;
 use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::cluster::WholeStatus;
 use crate::grpc::admin::events::{Extra, Tail};
 use crate::grpc::admin::{Admin, OperatorsOnly};
 use crate::grpc::reason;
@@ -67,7 +68,7 @@ struct Inner {
 
 struct Cluster {
     asked: Instant,
-    status: ClusterStatusResponse,
+    status: WholeStatus,
     /// The most rejected clients, by node.
     refused: Vec<(u64, RefusedOften)>,
 }
@@ -191,7 +192,7 @@ impl Console {
         }
         let asked = Instant::now();
         let ask = |_| ActivityRequest { with_refused: true, ..Default::default() };
-        let (status, activity) = tokio::join!(caller.cluster_status(), caller.handle().activity(ask));
+        let (status, activity) = tokio::join!(caller.whole_status(), caller.handle().activity(ask));
         let refused = activity.into_iter().flat_map(|(node, answer)| {
             answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
         });

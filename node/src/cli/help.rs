@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Configs in git", &["plan", "apply", "drift"]),
     ("Serving applications", &["watch", "follow", "agent", "bundle", "events"]),
     ("Projects and access", &["project", "env", "key", "operator", "whoami", "expired", "limit", "audit"]),
+    ("Signing in", &["login", "logout", "context", "issuer"]),
     ("Running nodes", &["init", "serve", "edge", "check-config", "health", "cert", "token"]),
     ("Changing the cluster", &["member", "leader", "placement", "drain", "undrain", "upgrade", "journal"]),
     ("Checking the cluster", &["doctor", "slo", "drill", "bench"]),

@@ -81,10 +81,11 @@ impl Caller {
     }
 
     pub(super) fn cluster_json(&self, cluster: &Cluster) -> Value {
-        let diagnoses = cluster.status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+        let status = self.visible_status(cluster.status.clone());
+        let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         json!({
             "now_ms": now_ms(),
-            "status": json::status(cluster.status.clone()),
+            "status": json::status(status.clone()),
             "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
             "refused": self.rejections_json(&cluster.refused),
         })

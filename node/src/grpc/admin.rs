@@ -26,7 +26,7 @@ mod backup;
 mod bodies;
 pub(crate) mod caller;
 mod change;
-mod cluster;
+pub(crate) mod cluster;
 mod drill;
 pub(crate) mod events;
 mod expired;

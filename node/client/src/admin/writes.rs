@@ -2,9 +2,9 @@
 
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{
-    AmendRequest, AmendResponse, DescribeClusterRequest, DescribeClusterResponse, FinishUpgradeRequest, FinishUpgradeResponse, GetProjectsRequest,
-    GetProjectsResponse, HistoryRequest, HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse,
-    Mode, WriteRequest, WriteResponse,
+    AmendRequest, AmendResponse, DescribeClusterRequest, DescribeClusterResponse, FinishUpgradeRequest,
+    FinishUpgradeResponse, GetProjectsRequest, GetProjectsResponse, HistoryRequest, HistoryResponse,
+    ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
 };
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;

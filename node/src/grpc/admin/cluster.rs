@@ -1,7 +1,8 @@
 //! The status and service levels of the whole cluster.
 
+use meridian_model::EnvironmentRef;
 use meridian_proto::admin::diagnosis::Severity;
-use meridian_proto::admin::{Answers, ClusterStatusResponse, GetServiceLevelsResponse, Node};
+use meridian_proto::admin::{Answers, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, Node};
 use meridian_replication::{ListedMember, NodeReport, NodeStatus};
 
 use super::caller::Caller;
@@ -15,9 +16,29 @@ mod member_checks;
 
 use cluster_checks::ClusterFacts;
 
+/// The status before it is cut to what a caller may read, so that the consoles of all callers can share it.
+#[derive(Clone)]
+pub(crate) struct WholeStatus {
+    without_holds: ClusterStatusResponse,
+    holds: Vec<(EnvironmentRef, Diagnosis)>,
+}
+
 impl Caller {
     /// Works on a node that is not ready too, because operators need it most then.
     pub(crate) async fn cluster_status(&self) -> ClusterStatusResponse {
+        self.visible_status(self.whole_status().await)
+    }
+
+    pub(crate) fn visible_status(&self, whole: WholeStatus) -> ClusterStatusResponse {
+        let mut status = whole.without_holds;
+        // Not among the problems, because one held rollout must not stop a rolling restart.
+        let holds = whole.holds.into_iter().filter(|(at, _)| self.sees_environment(at));
+        status.diagnoses.extend(holds.map(|(_, hold)| hold));
+        sort_by_severity(&mut status.diagnoses);
+        status
+    }
+
+    pub(crate) async fn whole_status(&self) -> WholeStatus {
         let (reports, holds) = tokio::join!(self.handle().cluster(), rollout::long_holds(self.handle()));
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();
@@ -27,17 +48,15 @@ impl Caller {
         let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         let problems = findings.map(|it| it.seen.clone()).collect();
         diagnoses.extend(member_checks::diagnoses(&reports, crate::now_ms()));
-        // Not among the problems, because one held rollout must not stop a rolling restart.
-        diagnoses.extend(holds.into_iter().filter(|(at, _)| self.sees_environment(at)).map(|(_, hold)| hold));
-        sort_by_severity(&mut diagnoses);
-        ClusterStatusResponse {
+        let without_holds = ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),
             answered_by: self.handle().node_id(),
             nodes: nodes(&reports),
             problems,
             placement: Some(fleet::placement(fleet.placement())),
             diagnoses,
-        }
+        };
+        WholeStatus { without_holds, holds }
     }
 
     /// Leaves out the projects that the caller may not read.

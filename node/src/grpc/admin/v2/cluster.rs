@@ -54,7 +54,7 @@ impl Caller {
         let view = self.handle().catalog().view();
         let keys = view.directory.keys().filter_map(|key| {
             let expires_at_ms = key.expires_at_ms.filter(|at_ms| between(now_ms, *at_ms) < SOON)?;
-            self.sees(&key.environment.project).then(|| {
+            self.sees_environment(&key.environment).then(|| {
                 let mut credential = ExpiringCredential::default();
                 credential.id = key.hash.id().to_string();
                 credential.environment = key.environment.to_string();

@@ -92,8 +92,9 @@ pub(super) fn with_news<'a>(
     directory: &Directory,
     environments: impl Iterator<Item = &'a EnvironmentRef>,
 ) -> ListEnvironmentsResponse {
-    let has_news =
-        |it: &pb::Environment| it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0 || it.large_documents;
+    let has_news = |it: &pb::Environment| {
+        it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0 || it.large_documents
+    };
     let mut response = ListEnvironmentsResponse::default();
     response.state_version = directory.state_version();
     response.environments = environments.map(|at| environment(directory, at)).filter(has_news).collect();

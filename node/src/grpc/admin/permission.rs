@@ -8,11 +8,11 @@ use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DeleteRequest, DescribeOperatorsRequest, DescribeRolloutsRequest,
-    FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest,
-    IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest,
-    PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest,
-    UndeleteRequest, WriteRequest,
+    self, AmendRequest, DeleteRequest, DescribeClusterRequest, DescribeOperatorsRequest,
+    DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest,
+    IssueKeyRequest, IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest,
+    ListKeyKindsRequest, PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest,
+    SetPolicyRequest, SignOutRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -206,7 +206,7 @@ table! {
     GetOutcomeRequest => |request| Somewhere(if request.settle { Publisher } else { Reader });
 
     ClusterStatusRequest => |_| Somewhere(Reader);
-    admin_v2::DescribeClusterRequest => |_| Somewhere(Reader);
+    DescribeClusterRequest => |_| Somewhere(Reader);
     GetServiceLevelsRequest => |_| Somewhere(Reader);
     GetPlacementRequest => |_| Somewhere(Reader);
     ChangeMembersRequest => |_| Cluster(Admin);

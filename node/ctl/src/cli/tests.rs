@@ -52,7 +52,7 @@ fn help_examples_parse() {
     }
     let mut taught = 0;
     visit(&Cli::command(), &mut taught);
-    assert_eq!(taught, 91);
+    assert_eq!(taught, 97);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn invalid_arguments_give_advice() {
         ("key rotate 9f86d081884c7d65 --request-id 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66", "--import"),
         ("operator create alice", "--role"),
         ("operator create alice --role owner", "[possible values: reader, publisher, admin, edge]"),
-        ("operator create alice --role admin --project a/b", "spaces, slashes"),
+        ("operator create alice --role admin --project a/b/c", "spaces, slashes"),
         ("limit set --rate 1 --burst 1", "<PROJECT|--key <ID>>"),
         ("limit set shop --key 9f86d081884c7d65 --rate 1 --burst 1", "cannot be used with"),
         ("limit set shop --rate 1", "--burst"),

@@ -55,7 +55,7 @@ async fn console_assets_are_public_and_data_needs_token() {
         assert_eq!(node.probe(&format!("/console/{file}")).await.status, 200, "{file}");
     }
     let index = get(node.listen.admin, "/", &[("accept", "text/html")]).await;
-    assert_eq!((index.status, index.header("location")), (303, Some("/console/")));
+    assert_eq!((index.status, index.header("location")), (303, Some("console/")));
     assert!(node.probe("/").await.body.starts_with("/console/ "));
 
     for (token, status) in

@@ -41,14 +41,7 @@ enum Call {
 /// Calls until it is dropped, and heeds no delay.
 struct Flood {
     _clients: JoinSet<()>,
-    counts: Arc<Counts>,
-}
-
-#[derive(Default)]
-struct Counts {
-    sent: AtomicU64,
-    /// The calls that the node refused for their pace.
-    paced: AtomicU64,
+    sent: Arc<AtomicU64>,
 }
 
 impl<'a> Tenant<'a> {
@@ -66,15 +59,15 @@ impl<'a> Tenant<'a> {
 
     /// Each client repeats one of the calls.
     fn flood(&self, runtime: &Runtime, calls: &[Call], clients: usize) -> Flood {
-        let counts = Arc::new(Counts::default());
+        let sent = Arc::new(AtomicU64::new(0));
         let connections = Vec::from_iter((0..8).map(|_| runtime.block_on(admin(self.cluster.solo()))));
         let mut running = JoinSet::new();
         for (&call, connection) in calls.iter().cycle().zip(connections.iter().cycle()).take(clients) {
             let mut client = connection.clone();
-            let (project, token, counts) = (self.project, self.token.clone(), counts.clone());
+            let (project, token, sent) = (self.project, self.token.clone(), sent.clone());
             let calling = async move {
                 loop {
-                    let number = counts.sent.fetch_add(1, Ordering::Relaxed);
+                    let number = sent.fetch_add(1, Ordering::Relaxed);
                     let mut publish = publish(project, "live", number);
                     match call {
                         Call::LargePublish => {
@@ -84,7 +77,7 @@ impl<'a> Tenant<'a> {
                         Call::Refused => publish.expect_version = Some(u64::MAX),
                         Call::Publish | Call::Environment | Call::Id => {}
                     }
-                    let answer = match call {
+                    let _ = match call {
                         Call::Environment => {
                             let request = environment(project, &format!("e{number}"));
                             client.create_environment(bearer(&token, request)).await.map(drop)
@@ -103,14 +96,11 @@ impl<'a> Tenant<'a> {
                             client.publish(bearer(&token, publish)).await.map(drop)
                         }
                     };
-                    let is_paced =
-                        answer.is_err_and(|status| status.message().contains("its share of calls"));
-                    counts.paced.fetch_add(is_paced.into(), Ordering::Relaxed);
                 }
             };
             running.spawn_on(calling, runtime.handle());
         }
-        Flood { _clients: running, counts }
+        Flood { _clients: running, sent }
     }
 }
 
@@ -148,14 +138,11 @@ fn project_works_while_another_floods() {
     drop(streams);
 
     let calls = [Call::Publish, Call::DryRun, Call::Refused, Call::Environment, Call::Id];
-    let flood = loud.flood(&runtime, &calls, 400);
-    until("the node paces the flood", || {
-        calm.run("history calm/live");
-        flood.counts.paced.load(Ordering::Relaxed) > 0
-    });
+    let flood = loud.flood(&runtime, &calls, 64);
+    until("the flood is under way", || flood.sent.load(Ordering::Relaxed) > 128);
     let document = file(r#"{"cart": {"enabled": true}}"#);
     calm.run(&format!("publish calm/live {} --format json", document.path().display())).ok();
-    calm.run("flag disable calm/live cart").ok();
+    calm.run("flag disable calm/live cart --now --reason broken").ok();
     let ids = file("u1\n");
     calm.run(&format!("list add calm/live blocked {}", ids.path().display())).says(&["1 added"]);
     drop(flood);

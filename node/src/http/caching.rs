@@ -10,7 +10,7 @@ use crate::config;
 
 pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// How long a cache may keep a response, and for whom.
+/// How long a cache may keep a response, and for which clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifetime {
     /// For long polls, and for reads with a consistency requirement.

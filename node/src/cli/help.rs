@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 #[rustfmt::skip]
 const LOCAL: &[&str] = &[
     "init", "serve", "edge", "check-config", "token", "cert", "dev", "bundle", "restore", "recover", "completions",
-    "backup verify", "slo rules", "man", "interface", "version",
+    "backup verify", "man", "interface", "version",
 ];
 
 /// The place of an option that follows a command's own, because clap gives `--help` 999.

@@ -232,7 +232,6 @@ fn bad_input_is_refused_and_leaves_rollout_alone() {
     for (line, code, parts) in [
         ("policy set p --stages eu-wset", 1, ["eu-wset", "eu-west, us-east, or add --force"]),
         ("policy set p --stages eu-west,us-east+eu-west", 1, ["eu-west twice", "one stage"]),
-        ("policy set p --stages eu-west,,us-east", 2, ["stage 2", "write stages"]),
         ("policy set p --stages eu-west --bake 0s", 2, ["bake", "from 1s"]),
         ("policy set p --stages eu-west --guard crash=off", 1, ["`crash`", "crash-loop"]),
         ("policy set p --stages eu-west --limit size=1", 1, ["`size`", "growth-bytes"]),

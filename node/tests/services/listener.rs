@@ -131,6 +131,7 @@ async fn reflection_lists_all_services() {
             "grpc.reflection.v1alpha.ServerReflection",
             "meridian.admin.v1.AdminService",
             "meridian.admin.v2.AdminService",
+            "meridian.admin.v2.SignInService",
             "meridian.config.v1.ConfigService",
             "meridian.config.v1.WatchService",
             "meridian.relay.v1.AgentService",

@@ -107,6 +107,20 @@ fn purged_project_leaves_its_successor_only_its_versions() {
 }
 
 #[test]
+fn prune_keeps_the_kill_switch_of_a_renamed_file() {
+    let at = Staged::new("renamed", "json", "1");
+    at.write("renamed/staging.json", r#"{"cart":{"enabled":true}}"#);
+    at.run("apply DIR").ok();
+    at.run("flag disable renamed/staging cart --now --reason fire").ok();
+    fs::rename(at.path("renamed/staging.json"), at.path("renamed/preprod.json")).unwrap();
+    at.says("plan DIR", 2, &["renamed/staging has no file: it has pins"]);
+    at.run("apply DIR --prune").ok();
+    at.run("pin list renamed/staging").says(&["fire"]);
+    at.run("pin remove renamed/staging --all --reason moved").ok();
+    at.run("apply DIR --prune --accept removed").says(&["deleted renamed/staging"]);
+}
+
+#[test]
 fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
     let at = Staged::new("pruned", "json", "1");
     let rename = |from: &str, to: &str| fs::rename(at.path(from), at.path(to)).unwrap();

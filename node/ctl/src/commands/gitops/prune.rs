@@ -38,6 +38,8 @@ enum Prune {
     KeepsUnapplied,
     /// `project.toml` chooses its policy, so each later `apply` would be refused.
     KeepsChosen,
+    /// Its file may have been renamed, and then lacks what was changed by hand, such as a kill switch.
+    KeepsPinned,
 }
 
 impl WithoutFile {
@@ -67,6 +69,7 @@ impl WithoutFile {
                     _ if with_file.contains(name) => continue,
                     false => Prune::KeepsUnapplied,
                     true if chosen.contains(name) => Prune::KeepsChosen,
+                    true if state.has_pins(name) => Prune::KeepsPinned,
                     true => Prune::Deletes,
                 };
                 if prune == Prune::Deletes {
@@ -111,6 +114,11 @@ impl WithoutFile {
             Prune::KeepsChosen => {
                 "`apply --prune` deletes it once project.toml no longer names it".to_owned()
             }
+            Prune::KeepsPinned => format!(
+                "it has pins, which a renamed file does not keep: put the changes of `meridian pin list {0}` into that file; \
+                 `apply --prune` deletes it after `meridian pin remove {0} --all --reason TEXT`",
+                self.name()
+            ),
         };
         format!("{} has no file: {advice}", self.name())
     }

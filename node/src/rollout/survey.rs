@@ -130,10 +130,7 @@ impl Survey {
             survey.holds.extend(response.holds);
             response.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
         }
-        // An edge that has changed its upstream appears twice.
-        edges.sort_by_key(|edge| (edge.id, edge.age_ms));
-        edges.dedup_by_key(|edge| edge.id);
-        for edge in edges {
+        for edge in last_reports(edges) {
             let Ok(region) = edge.region.parse() else { continue };
             let NodeUptake { host, address, .. } = &edge;
             let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
@@ -389,4 +386,29 @@ fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptak
 
 fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
     answered(answers).map(|it| u64::from(count(it))).sum()
+}
+
+/// An edge that has changed its upstream appears twice. Its sign-off is its last word, although it counts as the oldest.
+fn last_reports(mut edges: Vec<NodeUptake>) -> Vec<NodeUptake> {
+    edges.sort_by_key(|edge| (edge.id, !edge.has_stopped, edge.age_ms));
+    edges.dedup_by_key(|edge| edge.id);
+    edges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sign_off_of_an_edge_outweighs_the_report_at_its_former_upstream() {
+        let report =
+            |id, age_ms, has_stopped| NodeUptake { id, age_ms, has_stopped, ..NodeUptake::default() };
+        let reports = vec![
+            report(1, 98_000, false),
+            report(1, u64::MAX, true),
+            report(2, 98_000, false),
+            report(2, 5, false),
+        ];
+        assert_eq!(last_reports(reports), [report(1, u64::MAX, true), report(2, 5, false)]);
+    }
 }

@@ -32,6 +32,15 @@ impl Connection {
                 let (Some(pipeline), TokenSource::File(path)) = (pipeline, &source) else {
                     return source.read().await;
                 };
+                // A node also denies a valid token that lacks a role, which a new one would lack too.
+                if let Ok(stored) = source.read().await
+                    && Client::new(Options { token: Some(stored.clone()), ..options.clone() })?
+                        .who_am_i()
+                        .await
+                        .is_ok()
+                {
+                    return Ok(stored);
+                }
                 let token = pipeline.sign_in(options).await?.token;
                 // Without the file, the next command signs in again.
                 let _ = context::write(path, token.expose());

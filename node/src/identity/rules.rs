@@ -46,7 +46,8 @@ const PUBLIC: [Public; 3] = [
 ];
 
 /// At any issuer, the tokens of unrelated holders share the values of these claims.
-const SHARED: [&str; 12] = [
+const SHARED: [&str; 13] = [
+    "branch",
     "email_verified",
     "ref",
     "ref_type",
@@ -61,12 +62,23 @@ const SHARED: [&str; 12] = [
     "runner_environment",
 ];
 
+/// The value of such a claim begins with its owner, or ends with it after an `@`.
+const OWNED: [&str; 4] = ["sub", "email", "repository", "project_path"];
+
+/// A stranger can register `acme-2`, which `acme*` matches, but nothing below `acme/`.
+fn has_whole_owner(pattern: &str) -> bool {
+    pattern.split_once('*').is_none_or(|(start, _)| start.contains('/'))
+}
+
 /// Refuses conditions that do not say whose tokens they mean.
 pub(crate) fn check_breadth(issuer_url: &str, conditions: &[Condition]) -> Result<(), String> {
     let Some(public) = PUBLIC.iter().find(|public| public.url == issuer_url) else {
         let narrows = |Condition { claim, pattern }: &Condition| {
             let is_shared = OF_THE_TOKEN.contains(&claim.as_str()) || SHARED.contains(&claim.as_str());
-            !is_shared && pattern.chars().any(char::is_alphanumeric)
+            let has_whole_domain = pattern.rsplit('*').next().is_some_and(|end| end.contains('@'));
+            let lacks_owner =
+                OWNED.contains(&claim.as_str()) && !has_whole_owner(pattern) && !has_whole_domain;
+            !is_shared && !lacks_owner && pattern.chars().any(char::is_alphanumeric)
         };
         return conditions.iter().any(narrows).then_some(()).ok_or_else(|| {
             format!(
@@ -75,9 +87,6 @@ pub(crate) fn check_breadth(issuer_url: &str, conditions: &[Condition]) -> Resul
             )
         });
     };
-    // A stranger can register `acme-2`, which `acme*` matches, but nothing below `acme/`.
-    let has_whole_owner =
-        |pattern: &str| pattern.split_once('*').is_none_or(|(start, _)| start.contains('/'));
     let names_owner =
         |it: &Condition| public.owners.contains(&it.claim.as_str()) && has_whole_owner(&it.pattern);
     conditions.iter().any(names_owner).then_some(()).ok_or_else(|| {
@@ -209,6 +218,8 @@ mod tests {
             (google, "hd=example.com", true),
             (google, "email=*@gmail.com", false),
             (own, "email=*@example.com", true),
+            (own, "sub=repo:acme/*", true),
+            (own, "sub=repo:* repository=*/configs branch=main email=*.com", false),
             (own, "", false),
             (own, "sub=* email=*@* aud=meridian ref=main", false),
         ] {

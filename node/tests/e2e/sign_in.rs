@@ -159,6 +159,24 @@ fn pipeline_stores_no_secret_and_its_waiting_command_signs_in_again() {
 }
 
 #[test]
+fn context_has_one_token_after_refusals_and_a_second_login() {
+    let cluster = own_cluster();
+    let issuer = trust(&cluster, &format!("--audience {AUDIENCE}"));
+    let (home, job_url) = (tempfile::tempdir().unwrap(), format!("{}/job?api-version=2", issuer.signer.url));
+    let job = [
+        ("XDG_CONFIG_HOME", home.path().to_str().unwrap()),
+        ("ACTIONS_ID_TOKEN_REQUEST_URL", &job_url),
+        ("ACTIONS_ID_TOKEN_REQUEST_TOKEN", JOB_SECRET),
+    ];
+    let line = format!("login ci --jwt --audience {AUDIENCE} --endpoints http://{}", cluster.solo());
+    meridian_with(&job, &words(&line)).ok();
+    meridian_with(&job, &words(&line)).ok();
+    meridian_with(&job, &words("project create other")).fails(6, &["admin"]);
+    let operators = cluster.meridian(&words("operator list")).ok();
+    assert_eq!(operators.matches("repo:acme/configs").count(), 1, "{operators}");
+}
+
+#[test]
 fn login_keeps_a_lasting_token() {
     let (cluster, home) = (shared(), tempfile::tempdir().unwrap());
     let run = |line: &str| meridian_with(&[("XDG_CONFIG_HOME", home.path().to_str().unwrap())], &words(line));

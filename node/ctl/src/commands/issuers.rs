@@ -4,12 +4,13 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Subcommand;
-use meridian_client::Client;
 use meridian_client::proto::admin;
 use meridian_client::proto::admin_v2::{self as pb, SetIssuerRequest, SetIssuerRuleRequest};
+use meridian_client::{Client, Error};
 use serde::Serialize;
 
 use super::operators::{Role, role_name};
+use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, up_to_a_day};
 use crate::names::{self, Name};
@@ -121,7 +122,11 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             };
             issuer.valid_for_ms = expires.map_or(0, millis);
             issuer.contact = contact.unwrap_or_default();
-            let response = client.set_issuer(request).await?;
+            let lacks_consoles = issuer.consoles.is_empty() && issuer.is_for_people;
+            let response = client.set_issuer(request).await.map_err(|error| explain_address(error, &name))?;
+            if lacks_consoles {
+                output.note("it has no --console, so people can sign in only with `meridian login`");
+            }
             let issuer = Issuer::from(response.issuer.unwrap_or_default());
             let redirect_uris = issuer.redirect_uris.clone();
             output.show(&line(issuer, |it, _| {
@@ -182,6 +187,17 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             }))
         }
     }
+}
+
+fn explain_address(error: Error, name: &Name) -> CommandError {
+    if matches!(&error, Error::Refused { reason, .. } if reason == "exists") {
+        let hint = format!(
+            "an issuer keeps its address, because its rules are written for that one: see `meridian issuer list`, and \
+             begin anew after `meridian issuer remove {name}`"
+        );
+        return CommandError::from(error).hint(hint);
+    }
+    error.into()
 }
 
 fn named_rule(issuer: &Name, name: &Name) -> pb::IssuerRule {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use meridian_client::proto::admin_v2::SignOutRequest;
-use meridian_client::{Client, Error, Options};
+use meridian_client::{Client, Error, Options, Secret};
 use serde::Serialize;
 
 use super::operators::Operator;
@@ -60,6 +60,8 @@ struct Target {
     contexts: Contexts,
     name: ContextName,
     context: Context,
+    /// The token of an earlier sign-in at the same endpoints.
+    replaced: Option<Secret>,
 }
 
 pub(crate) async fn login(mut global: Global, args: Login, output: Output) -> Result<(), Exit> {
@@ -71,11 +73,11 @@ pub(crate) async fn login(mut global: Global, args: Login, output: Output) -> Re
     let jwt_file = absolute(&args.jwt_file)?;
     let pipeline = args.jwt.then(|| Pipeline { jwt_file, audience: args.audience, rule: args.rule.clone() });
     let signed_in = match &pipeline {
-        Some(pipeline) => pipeline.sign_in(options).await,
+        Some(pipeline) => pipeline.sign_in(options.clone()).await,
         None => {
             let issuers = Client::new(options.clone())?.sign_ins().await?.issuers;
             let identity_token = device::identity_token(issuers, args.issuer.as_deref(), output).await?;
-            pipeline::exchange(options, identity_token, args.rule.as_deref()).await
+            pipeline::exchange(options.clone(), identity_token, args.rule.as_deref()).await
         }
     };
     let SignedIn { token, response } = signed_in.map_err(without_hint_at_tokens)?;
@@ -86,12 +88,17 @@ pub(crate) async fn login(mut global: Global, args: Login, output: Output) -> Re
         context: None,
         token: None,
     };
-    let Some(Target { contexts, name, context }) = target else {
+    let Some(Target { contexts, name, context, replaced }) = target else {
         session.token = Some(token.expose().to_owned());
         return output.show(&line(session, |session, _| session.token.clone().unwrap_or_default()));
     };
 
     contexts.store(&name, Context { pipeline, ..context }, Some(&token))?;
+    if replaced.is_some() {
+        // `logout` could no longer end that token. It may have ended by itself.
+        let _ =
+            Client::new(Options { token: replaced, ..options })?.sign_out(SignOutRequest::default()).await;
+    }
     let selected = contexts.selected()?;
     if selected.is_none() {
         contexts.select(Some(&name))?;
@@ -144,7 +151,9 @@ impl Target {
         let base = source.map(|source| contexts.load(&source)).transpose()?;
         let context = global.to_context_over(base.unwrap_or_default())?;
         context.check().map_err(|why| CommandError::new(Kind::Usage, why))?;
-        Ok(Self { contexts, name, context })
+        let token_file = old.filter(|old| old.endpoints == context.endpoints).and_then(|old| old.token_file);
+        let replaced = token_file.and_then(|path| token::read_file(&path).ok());
+        Ok(Self { contexts, name, context, replaced })
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
         CommandError::new(Kind::DocumentRefused, why)
             .about(name)
             .reason("invalid-id-list")
-            .hint("nothing was changed; write one id per line, in double quotes if it has unusual characters")
+            .hint("nothing was changed; export only the ids, as text, one per line. An id that is really written so needs double quotes")
     })
 }
 
@@ -85,6 +85,7 @@ fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
         Err(why) => Err(format!("line {number} is not an id, because {why}: {:?}", beginning(line))),
     });
     let mut doubts = BTreeMap::new();
+    let mut words = 0;
     let mut long_numbers = 0;
     let mut first = None;
     let mut last = None;
@@ -94,6 +95,7 @@ fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
             let new = || Doubted { first_line: number, first_id: beginning(&id), lines: 0 };
             doubts.entry(doubt).or_insert_with(new).lines += 1;
         }
+        words += usize::from(!id.bytes().all(|byte| byte.is_ascii_digit()));
         long_numbers += usize::from(doubt::is_long_number(&id));
         first.get_or_insert_with(|| id.to_string());
         last = Some(id.clone());
@@ -105,6 +107,16 @@ fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
             "it has {} ids, and a list holds {max_ids}: split it over several lists",
             ids.len()
         ));
+    }
+    // One word above numbers is a heading in any language.
+    if let Some(first) =
+        first.as_deref().filter(|id| words == 1 && ids.len() > 1 && id.chars().all(char::is_alphabetic))
+    {
+        doubts.entry(Doubt::Heading).or_insert(Doubted {
+            first_line: 1,
+            first_id: beginning(first),
+            lines: 1,
+        });
     }
     // Some long numbers end in zeros by chance. After a spreadsheet, all do.
     doubts.retain(|doubt, doubted| *doubt != Doubt::CutDigits || doubted.lines == long_numbers);
@@ -134,6 +146,8 @@ fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = (u64, &str)>, String> {
     let lines = text.split(if text.contains('\n') { '\n' } else { '\r' });
     // Concatenated files have a byte order mark each.
     let lines = (1u64..).zip(lines.map(|line| line.trim_start_matches('\u{feff}').trim()));
+    // A spreadsheet adds empty cells for the columns that it has once used.
+    let lines = lines.map(|(number, line)| (number, line.trim_end_matches([',', ';'])));
     // In a file of one column, pandas and sqlite3 write an empty cell as two quotes.
     Ok(lines.filter(|(_, line)| !matches!(*line, "" | "\"\"")))
 }
@@ -184,6 +198,7 @@ mod tests {
             ("\"Acme, Inc.\"\n\"#5\"\"\"", &["Acme, Inc.", "#5\""]),
             ("+4930123\n12e45", &["+4930123", "12e45"]),
             ("a\n\"\"\nb", &["a", "b"]),
+            ("1001,\n,\n1002;;", &["1001", "1002"]),
             ("1234567890123450\n1234567890123451", &["1234567890123450", "1234567890123451"]),
         ] {
             let file = parse("ids", text.as_bytes(), 2).unwrap();
@@ -204,6 +219,12 @@ mod tests {
                 r#"line 3 and 1 more: "1001.0" is read with its decimal places: export the column as text or as integers"#,
             ]
         );
+    }
+
+    #[test]
+    fn id_file_warns_of_any_word_above_numbers() {
+        let warnings = |text: &str| parse("ids", text.as_bytes(), 9).unwrap().warnings.len();
+        assert_eq!(["Kundennummer\n1\n2", "ann\nbob\n2", "ann"].map(warnings), [1, 0, 0]);
     }
 
     #[test]

@@ -69,8 +69,8 @@ impl Target {
     }
 
     fn directory(path: &Path, shown: &str) -> anyhow::Result<Self> {
-        let path = path.canonicalize();
-        let path = path.with_context(|| format!("cannot use directory {shown}: make it first"))?;
+        let missing = || format!("cannot use directory {}: make it first", path.display());
+        let path = path.canonicalize().with_context(missing)?;
         let store = LocalFileSystem::new_with_prefix(&path).with_context(|| format!("cannot use {shown}"))?;
         Ok(Self {
             store: Arc::new(store.with_fsync(true)),

@@ -74,7 +74,7 @@ pub enum EnvCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Change a setting of an environment. Needs an admin
+    /// Change a setting of an environment, which needs an admin. Without an option, show the settings
     #[command(after_help = examples!("meridian env set shop/production --large-documents on"))]
     Set {
         /// The environment's name
@@ -82,7 +82,7 @@ pub enum EnvCommand {
         environment: EnvironmentName,
         /// Take documents of up to 25 MB instead of 4.19 MB. Statsig's and flagd's SDKs stop updating over gRPC above 4 MiB
         #[arg(long, value_name = "on|off", hide_possible_values = true)]
-        large_documents: OnOff,
+        large_documents: Option<OnOff>,
         #[command(flatten)]
         retry: Retry,
     },
@@ -175,7 +175,11 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
                     .map_err(|error| explain_bound(error).hint_if_missing(&at))?,
             ))
         }
-        EnvCommand::Set { environment, large_documents, retry } => {
+        EnvCommand::Set { environment, large_documents: None, .. } => {
+            let listed = environments::list(client, Some(&environment)).await?.environments.pop();
+            output.show(&settings(listed.ok_or(Error::Malformed { missing: "environment" })?.into()))
+        }
+        EnvCommand::Set { environment, large_documents: Some(large_documents), retry } => {
             let amendment = Amendment::SetLargeDocuments(large_documents == OnOff::On);
             let after = environments::amend(client, &environment, amendment, String::new(), &retry).await?;
             output.show(&settings(after))

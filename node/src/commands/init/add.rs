@@ -93,7 +93,7 @@ impl Addition<'_> {
         let is_edge = *role == Role::Edge;
         ensure!(
             is_edge || nodes.iter().all(|node| node.id != site.id),
-            "node id {} is taken, and an id is never used again: choose {}",
+            "node id {0} is taken, and an id is never used again: choose {1}. If node {0} has never run, delete its directory instead",
             site.id,
             nodes.iter().map(|node| node.id.saturating_add(1)).max().unwrap_or(1)
         );
@@ -118,8 +118,8 @@ impl Addition<'_> {
         let mut warnings = Vec::new();
         for node in nodes.iter().filter(|node| node.collides_with(site)) {
             warnings.push(format!(
-                "node {} has the same ports at {}: remove that node first",
-                node.id, node.grpc
+                "node {0} has the same ports at {1}: if that is a mistake, delete {2} and repeat the command; if it is a replacement, remove node {0} first",
+                node.id, node.grpc, directory.display()
             ));
         }
         if !is_edge && model.value("network", "peer").and_then(|peer| peer.get("allow")).is_some() {

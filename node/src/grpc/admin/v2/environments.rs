@@ -1,5 +1,6 @@
 //! Lists and amends the pins, the queues and the settings of environments.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_model::bounds::MAX_PINS;
@@ -39,8 +40,10 @@ impl Caller {
         }
         let is_asked =
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
-        let visible =
-            directory.environments().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees_environment(at));
+        // Describes only these, because `status` must not slow down with the number of environments.
+        let large = directory.environments().filter(|(_, it)| it.takes_large_documents).map(|(at, _)| at);
+        let candidates = BTreeSet::from_iter(directory.pinnings().map(|(at, _)| at).chain(large));
+        let visible = candidates.into_iter().filter(|at| is_asked(at) && self.sees_environment(at));
         Ok(with_news(directory, visible))
     }
 

@@ -1,6 +1,5 @@
 //! Lists and amends the pins, the queues and the settings of environments.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_model::bounds::MAX_PINS;
@@ -40,10 +39,9 @@ impl Caller {
         }
         let is_asked =
             |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
-        // Describes only these, because `status` must not slow down with the number of environments.
-        let large = directory.environments().filter(|(_, it)| it.takes_large_documents).map(|(at, _)| at);
-        let candidates = BTreeSet::from_iter(directory.pinnings().map(|(at, _)| at).chain(large));
-        let visible = candidates.into_iter().filter(|at| is_asked(at) && self.sees_environment(at));
+        // Looks only at these, because `status` must not slow down with the number of environments.
+        let visible =
+            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees_environment(at));
         Ok(with_news(directory, visible))
     }
 

@@ -37,12 +37,15 @@ impl Caller {
             response.environments.push(with_details(directory, &at));
             return Ok(response);
         }
-        let is_asked =
-            |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
-        // Looks only at these, because `status` must not slow down with the number of environments.
-        let visible =
-            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees_environment(at));
-        Ok(with_news(directory, visible))
+        let is_visible = |at: &&EnvironmentRef| self.sees_environment(at);
+        if !request.project.is_empty() {
+            let project = request.project.parse().ok();
+            let environments = project.iter().flat_map(|project| directory.environments_of(project));
+            return Ok(with_news(directory, environments.map(|(at, _)| at).filter(is_visible)));
+        }
+        // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
+        let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
+        Ok(with_news(directory, pinned.map(|(at, _)| at).filter(is_visible)))
     }
 
     pub(super) async fn amend(&self, request: AmendRequest) -> Result<AmendResponse, Status> {

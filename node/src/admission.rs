@@ -36,6 +36,10 @@ use top_rejected::{Subject, TopRejected};
 /// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
 const MAX_UNMETERED_BYTES: u64 = 4 << 10;
 
+/// A larger response counts as this much, because the clients of a document share its bytes. Otherwise two slow clients of
+/// a large document would hold the whole share of their project.
+const MAX_METERED_BYTES: u64 = 8 << 20;
+
 /// The drain rate of the delivery queue until one is measured: a tenth of a fast network.
 const ASSUMED_BYTES_PER_S: u64 = 100 << 20;
 
@@ -73,6 +77,8 @@ impl Class {
     /// The class of a gRPC path that is not an SDK method. An unknown path is limited like a fetch.
     pub(crate) fn of_grpc(path: &str) -> Self {
         match path.trim_start_matches('/').split_once('/') {
+            // Has no credential, so it must not count for a service level.
+            Some(("meridian.admin.v2.SignInService", _)) => Self::Health,
             Some((service, _)) if service.starts_with("meridian.admin.") => Self::Operators,
             Some((service, _)) if service.starts_with("meridian.relay.") => Self::Edge,
             Some((service, _)) if service.starts_with("grpc.") => Self::Health,
@@ -160,7 +166,7 @@ impl Admission {
         let permit = if bytes <= MAX_UNMETERED_BYTES {
             None
         } else {
-            Some(self.0.deliveries.hold(project, bytes).await?)
+            Some(self.0.deliveries.hold(project, bytes.min(MAX_METERED_BYTES)).await?)
         };
         Ok(BytePermit { requested: bytes, _bytes: permit })
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_model::{Name, Role};
-use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
+use meridian_proto::admin::{ClusterStatusRequest, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use serde_json::Value;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
@@ -22,15 +22,17 @@ use tonic::{Code, Request, Status};
 
 use crate::auth;
 use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::cluster::WholeStatus;
 use crate::grpc::admin::events::{Extra, Tail};
-use crate::grpc::admin::{Admin, OperatorsOnly, acquire};
+use crate::grpc::admin::{Admin, OperatorsOnly};
 use crate::grpc::reason;
-use crate::shares::Shares;
+use crate::shares::{Place, Places, Shares};
 use crate::tls::settings::Settings;
 
 mod forward;
 mod messages;
 mod session;
+pub(crate) mod sign_in;
 
 pub use session::Session;
 
@@ -53,8 +55,10 @@ pub struct Console(Arc<Inner>);
 struct Inner {
     admin: Admin,
     interceptor: OperatorsOnly,
-    pages: Arc<Semaphore>,
+    pages: Places,
     sessions: Shares<session::Account>,
+    /// Bounds the calls to issuers, which a request without a token can cause.
+    code_exchanges: Semaphore,
     /// The gRPC ports of the other members are assumed to match.
     tls: Settings,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
@@ -64,7 +68,7 @@ struct Inner {
 
 struct Cluster {
     asked: Instant,
-    status: ClusterStatusResponse,
+    status: WholeStatus,
     /// The most rejected clients, by node.
     refused: Vec<(u64, RefusedOften)>,
 }
@@ -89,7 +93,7 @@ pub struct Page {
     polled_at: Option<Instant>,
     fast_until: Instant,
     marker: ChangeMarker,
-    _permit: OwnedSemaphorePermit,
+    _permit: Place,
 }
 
 /// Local state that shows an election or an operator's change.
@@ -113,8 +117,9 @@ impl Console {
         Self(Arc::new(Inner {
             interceptor: OperatorsOnly(admin.shared.access.clone()),
             admin,
-            pages: Arc::new(Semaphore::new(MAX_PAGES)),
+            pages: Places::new(MAX_PAGES),
             sessions: Shares::new(),
+            code_exchanges: Semaphore::new(sign_in::MAX_CODE_EXCHANGES),
             tls,
             cluster: Mutex::default(),
             stopping,
@@ -130,7 +135,7 @@ impl Console {
     ) -> Result<Page, Status> {
         let request = self.authenticate(headers, extensions, Role::Reader)?;
         let admin = &self.0.admin;
-        let (caller, project) = match project {
+        let (mut caller, project) = match project {
             None => (admin.admit(request.map(|()| ClusterStatusRequest {})).await?.0, None),
             Some(project) => {
                 let asked = TailEventsRequest { project, after: Vec::new() };
@@ -139,8 +144,7 @@ impl Console {
                 (caller, Some(project))
             }
         };
-        let text = "this node has too many open consoles: close one, or open that of another node";
-        let place = acquire(&self.0.pages, reason::CONSOLES_OPEN, text)?;
+        let place = caller.open_stream(&self.0.pages, reason::CONSOLES_OPEN, "consoles")?;
         Ok(Page {
             console: self.clone(),
             project: project.map(|name| follow(&caller, name)),
@@ -188,7 +192,7 @@ impl Console {
         }
         let asked = Instant::now();
         let ask = |_| ActivityRequest { with_refused: true, ..Default::default() };
-        let (status, activity) = tokio::join!(caller.cluster_status(), caller.handle().activity(ask));
+        let (status, activity) = tokio::join!(caller.whole_status(), caller.handle().activity(ask));
         let refused = activity.into_iter().flat_map(|(node, answer)| {
             answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
         });

@@ -8,6 +8,7 @@ use std::time::Duration;
 use meridian_client::Witness;
 use meridian_proto::admin::admin_service_server::{self, AdminServiceServer};
 use meridian_proto::admin_v2::admin_service_server as admin_v2_server;
+use meridian_proto::admin_v2::sign_in_service_server::{self, SignInServiceServer};
 use meridian_proto::relay::relay_service_server::{self, RelayServiceServer};
 use meridian_replication::edge::EdgeReplica;
 use meridian_replication::{Handle, Replica};
@@ -30,6 +31,7 @@ mod edge;
 mod edge_admin_stub;
 mod health;
 mod lookup;
+mod message_limit;
 mod methods;
 pub mod reason;
 mod response;
@@ -41,10 +43,13 @@ pub(crate) mod watch;
 mod web;
 pub(crate) mod wire;
 
+pub use admin::permission;
+
 pub use admin::Admin;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};
 pub use health::report_health;
+pub(crate) use message_limit::MessageLimit;
 pub(crate) use methods::{Handler, decode};
 pub use methods::{Metrics, SdkService};
 pub(crate) use response::{FrameStream, GrpcFrame, SharedFields};
@@ -89,17 +94,23 @@ impl Backend {
     }
 }
 
-/// Fits the largest document, with enough margin to tell a client by how much its document is too large.
+/// Fits a whole ID list, or a change of objects.
 const MAX_UPLOAD_BYTES: usize = 8 << 20;
+
+/// Fits the largest document, with enough margin to tell a client the size of one that is too large.
+const MAX_DOCUMENT_UPLOAD_BYTES: usize = 26_000_000;
+
+/// Fits the largest document as it is stored. The edge's log takes as much.
+const MAX_RELAYED_BYTES: usize = 8 << 20;
 
 /// Fits a few names and a key. Also applies to calls without a credential.
 const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
 
-/// The default limit of clients. Fits the largest document with its release.
+/// The default limit of clients. Fits an ordinary document with its release.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
-/// What the client library takes. The references of one object can be longer than their document.
-const MAX_ADMIN_RESPONSE_BYTES: usize = 16 << 20;
+/// What the client library takes. Fits the largest document.
+const MAX_ADMIN_RESPONSE_BYTES: usize = 32 << 20;
 
 pub const PROTOCOL: Protocol = Protocol {
     // For browsers.
@@ -114,9 +125,10 @@ pub const PROTOCOL: Protocol = Protocol {
 };
 
 /// The services besides those of SDKs. The descriptors also hold the peer contract, which this port lacks.
-const OTHER_SERVICES: [&str; 6] = [
+const OTHER_SERVICES: [&str; 7] = [
     admin_service_server::SERVICE_NAME,
     admin_v2_server::SERVICE_NAME,
+    sign_in_service_server::SERVICE_NAME,
     relay_service_server::SERVICE_NAME,
     health_server::SERVICE_NAME,
     "grpc.reflection.v1.ServerReflection",
@@ -130,7 +142,7 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
     let sdks = sdk_services(&foreign);
     let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
     let edges = edge::EdgeService { access: access.clone(), state: state.clone() };
-    let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RESPONSE_BYTES);
+    let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RELAYED_BYTES);
 
     let descriptor_sets = [meridian_proto::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET];
     let reflection = || {
@@ -144,7 +156,7 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
     };
     let methods = methods::Methods::new(&offered, &sdks, &descriptor_sets)?;
 
-    // Authenticates before the body is read, so that anonymous clients cannot claim 8 MB each.
+    // Authenticates before the body is read, so that anonymous clients cannot claim megabytes each.
     let interceptor = admin::OperatorsOnly(access.clone());
     let bodies = admin::Bodies::new(access.clone());
     let routes = Routes::new(InterceptedService::new(bodies.guard(edges), interceptor.clone()))
@@ -159,18 +171,25 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
         Backend::Member(handle) => {
             let admin = admin.unwrap_or_else(|| Admin::new(Writes::new(handle, access.clone())));
             let released = AdminServiceServer::new(admin.clone())
-                .max_decoding_message_size(MAX_UPLOAD_BYTES)
+                .max_decoding_message_size(MAX_DOCUMENT_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
+            let sign_in =
+                SignInServiceServer::new(admin.clone()).max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
             let growing = admin_v2_server::AdminServiceServer::new(admin)
-                .max_decoding_message_size(MAX_UPLOAD_BYTES)
+                .max_decoding_message_size(MAX_DOCUMENT_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             routes
                 .add_service(InterceptedService::new(bodies.guard(released), interceptor.clone()))
                 .add_service(InterceptedService::new(bodies.guard(growing), interceptor))
+                .add_service(sign_in)
         }
         Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
             .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone(), access.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed, access.clone())),
+            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed.clone(), access.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<{ edge_admin_stub::SIGN_IN }>(
+                followed,
+                access.clone(),
+            )),
     };
 
     Ok(Calls(Arc::new(call::CallContext {

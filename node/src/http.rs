@@ -40,6 +40,7 @@ mod refusal;
 pub(crate) mod rollout;
 pub mod routes;
 pub mod runbooks;
+mod sign_in;
 
 pub use metrics::Metrics;
 pub(crate) use refusal::Refusal;

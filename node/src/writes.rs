@@ -7,7 +7,7 @@
 //! | `request`, `answer`, `error` | what goes in and comes out |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
 //! | `queue` | changes of objects that wait for a rollout |
-//! | `validation`, `checks`, `targets` | the rules of formats, of policies and for bound keys |
+//! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
 //! | `pins` | what a write does to pins, and its warnings about them |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
@@ -25,6 +25,7 @@ mod request;
 mod rollback;
 mod running;
 mod schedule;
+mod size;
 mod targets;
 mod turns;
 mod validation;
@@ -33,23 +34,26 @@ use std::sync::Arc;
 
 pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule};
 pub(crate) use error::{Conflict, WriteError};
-use meridian_model::KeyId;
+use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, Mode, NamedChange, Options, Pace, Sender, To, What, WhenBusy,
     Write, reason, text,
 };
-use tokio::sync::Semaphore;
 
+use self::validation::Lane;
 use crate::reads::access::Access;
 use crate::shares::Shares;
 
-/// Large documents that are checked at once for writes. Each takes a core for tens of milliseconds.
+/// Documents that are checked at once for writes. Each takes a core for up to a second.
 const MAX_VALIDATIONS: usize = 2;
 
 /// The same for dry runs, which have a lane of their own, so that a publish never waits for one.
 const MAX_DRY_RUNS: usize = 1;
+
+/// The changes of objects that wait in one environment. More would wait longer than a client's deadline.
+const MAX_WAITING_CHANGES: usize = 64;
 
 /// All listeners of a member share one, because it holds the turns and the bounds. Cheap to clone.
 #[derive(Clone)]
@@ -58,10 +62,11 @@ pub struct Writes(Arc<Shared>);
 struct Shared {
     handle: Handle,
     access: Arc<Access>,
-    validations: Arc<Semaphore>,
-    dry_runs: Arc<Semaphore>,
+    validations: Lane,
+    dry_runs: Lane,
     waiting_dry_runs: Shares<KeyId>,
-    turns: turns::Turns,
+    /// Changes of objects take turns, so that they do not conflict in the log.
+    turns: turns::Turns<EnvironmentRef>,
 }
 
 impl Writes {
@@ -69,10 +74,10 @@ impl Writes {
         Self(Arc::new(Shared {
             handle,
             access,
-            validations: Arc::new(Semaphore::new(MAX_VALIDATIONS)),
-            dry_runs: Arc::new(Semaphore::new(MAX_DRY_RUNS)),
+            validations: Lane::new(MAX_VALIDATIONS),
+            dry_runs: Lane::new(MAX_DRY_RUNS),
             waiting_dry_runs: Shares::new(),
-            turns: turns::Turns::default(),
+            turns: turns::Turns::new(MAX_WAITING_CHANGES),
         }))
     }
 

@@ -57,7 +57,9 @@ fn history() -> Vec<Command> {
             name: "ada".into(),
             role: Role::Publisher,
             projects: vec![project],
+            narrowing: Default::default(),
             valid_for_ms: Some(10_000),
+            ends_by_ms: None,
         },
         Mutation::Publish {
             environment,

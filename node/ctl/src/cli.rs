@@ -7,8 +7,9 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members, objects,
-    operators, outcome, pins, placement, projects, publish, queue, quota, rollout, slo, status, upgrade,
+    contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, issuers, journal, keys,
+    login, members, objects, operators, outcome, pins, placement, projects, publish, queue, quota, rollout,
+    slo, status, upgrade,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -21,7 +22,7 @@ pub enum Command {
     #[command(subcommand)]
     Project(projects::ProjectCommand),
 
-    /// Create and delete environments
+    /// Create, list and delete environments
     #[command(subcommand)]
     Env(projects::EnvCommand),
 
@@ -33,6 +34,24 @@ pub enum Command {
     #[command(subcommand)]
     Operator(operators::OperatorCommand),
 
+    /// Trust identity providers and pipelines, so that people and jobs sign in without a stored token
+    #[command(subcommand)]
+    Issuer(issuers::IssuerCommand),
+
+    /// Sign in at an issuer that the cluster trusts, and keep the short-lived token in a context
+    ///
+    /// A person confirms a code in any browser. The context is selected if no other one is.
+    #[command(after_help = examples!(
+        "meridian login prod --endpoints https://10.0.0.1:7400 --ca ca.pem",
+        "meridian login",
+        "meridian login ci --jwt --audience meridian-prod"
+    ))]
+    Login(login::Login),
+
+    /// End the token of a sign-in, and remove it from its context
+    #[command(after_help = examples!("meridian logout"))]
+    Logout,
+
     /// List and reinstate expired keys and tokens
     #[command(subcommand)]
     Expired(expired::ExpiredCommand),
@@ -40,6 +59,10 @@ pub enum Command {
     /// Show the operator and role of the current token
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
     WhoAmI,
+
+    /// Keep the endpoints, CA and token of each cluster under a name
+    #[command(subcommand)]
+    Context(contexts::ContextCommand),
 
     /// Show and set the request quotas of projects and SDK keys
     #[command(subcommand, visible_alias = "quota")]
@@ -122,7 +145,7 @@ pub enum Command {
     Rollout(rollout::RolloutCommand),
 
     /// Find, switch and edit single flags, gates and other objects, and show what refers to them
-    #[command(subcommand, visible_alias = "flag")]
+    #[command(subcommand, name = "flag", visible_alias = "object")]
     Object(objects::ObjectCommand),
 
     /// List and remove pins, which keep a kill switch, a rollback or a change by hand in place
@@ -255,16 +278,26 @@ pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = Exit
 }
 
 async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), Exit> {
-    let client = &global.client()?;
+    // These commands must work while the selected context is broken.
     match command {
+        Command::Context(command) => return contexts::run(&global, command, output),
+        Command::Login(args) => return login::login(global, args, output).await,
+        Command::Logout => return login::logout(&global, output).await,
+        _ => {}
+    }
+    let connection = global.connect().await?;
+    let client = &connection.clone().client()?;
+    match command {
+        Command::Context(_) | Command::Login(_) | Command::Logout => unreachable!("it has returned above"),
         Command::Project(command) => projects::project(client, command, output).await,
         Command::Env(command) => projects::environment(client, command, output).await,
         Command::Key(command) => keys::run(client, command, output).await,
         Command::Operator(command) => operators::run(client, command, output).await,
+        Command::Issuer(command) => issuers::run(client, command, output).await,
         Command::Expired(command) => expired::run(client, command, output).await,
-        Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
+        Command::WhoAmI => output.show(&operators::identity(operators::own(client).await?)),
         Command::Limit(command) => quota::run(client, command, output).await,
-        Command::Publish(args) => publish::publish(&global, args, output).await,
+        Command::Publish(args) => publish::publish(connection, args, output).await,
         Command::Get(args) => get::get(client, args, output).await,
         Command::Watch(args) => get::watch(client, args, global.deadline, output).await,
         Command::Follow(args) => follow::run(client, args, output).await,
@@ -290,7 +323,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Placement(command) => placement::placement(client, command, output).await,
         Command::Drain { change, force } => drain::run(client, change, Goal::Drained, force, output).await,
         Command::Undrain(change) => drain::run(client, change, Goal::Serving, false, output).await,
-        Command::Drill(command) => drill::run(&global, client, command, output).await,
+        Command::Drill(command) => drill::run(&connection.options, client, command, output).await,
         Command::Events(command) => events::run(client, command, output).await,
         Command::Journal { limit } => output.show(&journal::listed(client.events(limit).await?)),
     }

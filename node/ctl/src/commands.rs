@@ -1,5 +1,6 @@
 //! One module per subject: arguments, calls, output and golden tests.
 
+pub(crate) mod contexts;
 mod deletions;
 pub(crate) mod doctor;
 pub(crate) mod drain;
@@ -12,9 +13,11 @@ pub(crate) mod get;
 pub(crate) mod gitops;
 pub(crate) mod history;
 pub(crate) mod id_lists;
+pub(crate) mod issuers;
 pub(crate) mod journal;
 pub(crate) mod keys;
 mod last_use;
+pub(crate) mod login;
 pub(crate) mod members;
 pub(crate) mod objects;
 pub(crate) mod operators;

@@ -18,6 +18,7 @@ pub struct Network {
     pub http: IpFilter,
     pub admin: IpFilter,
     pub sdk_grpc: IpFilter,
+    pub console: IpFilter,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
     /// From the handshake to the end of the first header. Also the grace for a request body.
@@ -116,13 +117,14 @@ const IDLE_TIMEOUT_MS: u64 = 620_000;
 impl Network {
     /// Applies the lists of a new configuration. Open connections stay.
     pub(crate) fn reload(&self, new: &Self) {
-        let Self { grpc, peer, http, admin, sdk_grpc, .. } = new;
+        let Self { grpc, peer, http, admin, sdk_grpc, console, .. } = new;
         for (own, new) in [
             (&self.grpc, grpc),
             (&self.peer, peer),
             (&self.http, http),
             (&self.admin, admin),
             (&self.sdk_grpc, sdk_grpc),
+            (&self.console, console),
         ] {
             own.0.store(new.0.load_full());
         }
@@ -138,6 +140,7 @@ impl Network {
             http: IpFilter::read_with_proxies(table.table("http")),
             admin: IpFilter::read_with_proxies(table.table("admin")),
             sdk_grpc: IpFilter::read_with_proxies(table.table("sdk_grpc")),
+            console: IpFilter::read_with_proxies(table.table("console")),
             forwarded_header: table.or("forwarded_header", ForwardedHeader::XForwardedFor),
             handshake_timeout: table.ms("handshake_timeout_ms", 10_000, TIMEOUT_MS),
             header_timeout: table.ms("header_timeout_ms", 20_000, TIMEOUT_MS),

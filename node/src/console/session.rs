@@ -6,6 +6,8 @@ use meridian_model::pin::names;
 use meridian_model::{EnvironmentRef, Role};
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::SignOutRequest;
+use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use serde_json::{Value, json};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
@@ -50,19 +52,20 @@ impl AdminRequest for Permission<'_> {
 }
 
 impl Console {
-    /// Checks the role in the project, or else in the token's own scope.
+    /// Checks the role in a project or a `project/environment`, or else in the token's own scope.
     pub async fn session(
         &self,
         headers: HeaderMap,
         extensions: Extensions,
         role: Role,
-        project: Option<&str>,
+        scope: Option<&str>,
     ) -> Result<Session, Status> {
         let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
         let request = self.authenticate(headers, extensions, role)?;
         let extensions = request.extensions().clone();
+        let scopes = scope.map(|scope| [scope.to_owned()]);
         let permission =
-            project.map_or(Permission::Somewhere(role), |project| Permission::Project(role, project));
+            scopes.as_ref().map_or(Permission::Somewhere(role), |it| Permission::Scopes(role, it));
         let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
         self.check_origin(&extensions)?;
         let limits =
@@ -79,7 +82,7 @@ impl Console {
     }
 
     /// The admin listener asks for no client certificate, and must not be a way around a required one.
-    fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
+    pub(super) fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
         let is_required =
             self.0.tls.tls.as_ref().is_some_and(|tls| matches!(tls.clients, Clients::Required(_)));
         if is_required && !extensions.get().is_some_and(|from: &crate::listener::Origin| from.is_local) {
@@ -95,9 +98,11 @@ impl Session {
     /// The operator, and the environments that they may read.
     pub fn describe(&self) -> Result<Value, Status> {
         let (view, token) = (self.caller.view()?, self.caller.operator.token());
-        let projects = view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees(name));
+        let projects =
+            view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees_within(name));
         let environments: Vec<String> = projects
             .flat_map(|name| view.directory.environments_of(name))
+            .filter(|(at, _)| self.caller.sees_environment(at))
             .map(|(at, _)| at.to_string())
             .collect();
         Ok(
@@ -177,6 +182,16 @@ impl Session {
         self.caller.additions_to(answer)
     }
 
+    pub async fn sign_out(&self) -> Result<(), Status> {
+        let asked = SignOutRequest::default();
+        match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                self.leader().await?.sign_out(asked).await.map(drop).map_err(forward::into_status)
+            }
+            answer => answer.map(drop),
+        }
+    }
+
     /// Whether no rollout runs in the environment.
     pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
         let (project, environment) = (project.to_owned(), environment.to_owned());
@@ -185,7 +200,7 @@ impl Session {
     }
 
     async fn leader(&self) -> Result<Client, Status> {
-        forward::client(self.caller.handle(), self.console.0.tls.clone(), self.token.clone()).await
+        forward::client(self.caller.handle(), self.console.0.tls.clone(), Some(self.token.clone())).await
     }
 
     fn request<T>(&self, asked: T) -> Request<T> {

@@ -11,13 +11,14 @@ use meridian_model::KeyKind;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
 use meridian_replication::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tonic::service::Interceptor;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
-use super::status;
 use crate::auth::{self, Reason};
+use crate::identity::Issuers;
 use crate::reads::access::Access;
+use crate::shares::Places;
 use crate::writes::Writes;
 
 mod audit;
@@ -25,7 +26,7 @@ mod backup;
 mod bodies;
 pub(crate) mod caller;
 mod change;
-mod cluster;
+pub(crate) mod cluster;
 mod drill;
 pub(crate) mod events;
 mod expired;
@@ -37,12 +38,15 @@ mod members;
 mod objects;
 mod operators;
 mod outcome;
-pub(crate) mod permission;
+mod pace;
+pub mod permission;
 mod projects;
 mod quotas;
 mod releases;
 mod rollout;
+pub(crate) mod sign_in;
 mod targets;
+mod uploads;
 mod v2;
 mod write_headers;
 mod writes;
@@ -63,12 +67,18 @@ pub(crate) struct Shared {
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
-    tails: Arc<Semaphore>,
+    tails: Places,
+    pace: pace::Pace,
+    pub(crate) issuers: Issuers,
+    /// Bounds the sign-ins that wait for the log, so that they leave its room to changes.
+    sign_ins: Semaphore,
 }
 
 const MAX_BACKUPS: usize = 2;
 
 const MAX_TAILS: usize = 32;
+
+const MAX_PENDING_SIGN_INS: usize = 16;
 
 /// The number of items in a page, for a request's `limit`. 0 means the default.
 fn page_size(limit: u32) -> usize {
@@ -78,15 +88,6 @@ fn page_size(limit: u32) -> usize {
     if limit == 0 { DEFAULT_PAGE_SIZE } else { MAX_PAGE_SIZE.min(limit as usize) }
 }
 
-/// Takes one of a bounded number of slots, or refuses the call with `reason` and `text`.
-pub(crate) fn acquire(
-    slots: &Arc<Semaphore>,
-    reason: &'static str,
-    text: &str,
-) -> Result<OwnedSemaphorePermit, Status> {
-    slots.clone().try_acquire_owned().map_err(|_| status::because(Code::ResourceExhausted, reason, text))
-}
-
 impl Admin {
     pub fn new(writes: Writes) -> Self {
         let shared = Shared {
@@ -94,7 +95,10 @@ impl Admin {
             access: writes.access().clone(),
             writes,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
-            tails: Arc::new(Semaphore::new(MAX_TAILS)),
+            tails: Places::new(MAX_TAILS),
+            pace: pace::Pace::default(),
+            issuers: Issuers::new(),
+            sign_ins: Semaphore::new(MAX_PENDING_SIGN_INS),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -116,6 +120,8 @@ impl OperatorsOnly {
              configuration"
         } else if auth.authenticate(token).is_some() {
             "this is an sdk key: administration needs an operator token"
+        } else if token.starts_with(meridian_ctl::secret::SIGN_IN_PREFIX) {
+            "this sign-in has ended: sign in again, in a terminal with `meridian login`"
         } else {
             "this operator token is not known: it was never created, it expired, or it was revoked"
         };
@@ -202,7 +208,7 @@ calls! {
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
     who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());
     create_operator(CreateOperatorRequest) -> CreateOperatorResponse:
-        |caller, asked| caller.create_operator(asked).await;
+        |caller, asked| caller.create_operator(asked, operators::Terms::default()).await;
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse: |caller, _| caller.list_operators();
     revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse:
         |caller, asked| caller.revoke_operator(asked).await;

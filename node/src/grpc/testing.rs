@@ -50,8 +50,10 @@ impl Shop {
             prefix: token[..8].to_owned(),
             name: "alice".to_owned(),
             role,
+            narrowing: Default::default(),
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
             valid_for_ms: None,
+            ends_by_ms: None,
         });
     }
 

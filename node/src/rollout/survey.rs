@@ -8,6 +8,7 @@ use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
 use meridian_proto::admin::RolloutProgress;
 use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::rollout_progress::Laggard;
+use meridian_proto::admin_v2::Edge;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::{
     LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
@@ -129,10 +130,7 @@ impl Survey {
             survey.holds.extend(response.holds);
             response.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
         }
-        // An edge that has changed its upstream appears twice.
-        edges.sort_by_key(|edge| (edge.id, edge.age_ms));
-        edges.dedup_by_key(|edge| edge.id);
-        for edge in edges {
+        for edge in last_reports(edges) {
             let Ok(region) = edge.region.parse() else { continue };
             let NodeUptake { host, address, .. } = &edge;
             let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
@@ -149,6 +147,23 @@ impl Survey {
             *streams = streams.saturating_add(node.streams);
         }
         regions
+    }
+
+    /// The edges that are not gone, and that serve all projects or one that `is_visible` accepts.
+    pub(crate) fn edges(&self, is_visible: impl Fn(&str) -> bool) -> Vec<Edge> {
+        let present = self.nodes.iter().filter(|node| node.silent_ms.is_none_or(|ms| ms < EDGE_GONE_MS));
+        let visible =
+            present.filter(|node| node.scope.is_empty() || node.scope.iter().any(|it| is_visible(it)));
+        let edges = visible.filter_map(|node| {
+            let mut edge = Edge::default();
+            edge.name = node.edge.clone()?;
+            edge.region = node.region.to_string();
+            edge.streams = node.streams;
+            edge.uptime_ms = node.uptime_ms;
+            edge.silent_ms = node.silent_ms;
+            Some(edge)
+        });
+        edges.collect()
     }
 
     /// Each edge that serves this environment, by name. The survey must have asked about this version.
@@ -371,4 +386,29 @@ fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptak
 
 fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
     answered(answers).map(|it| u64::from(count(it))).sum()
+}
+
+/// An edge that has changed its upstream appears twice. Its sign-off is its last word, although it counts as the oldest.
+fn last_reports(mut edges: Vec<NodeUptake>) -> Vec<NodeUptake> {
+    edges.sort_by_key(|edge| (edge.id, !edge.has_stopped, edge.age_ms));
+    edges.dedup_by_key(|edge| edge.id);
+    edges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sign_off_of_an_edge_outweighs_the_report_at_its_former_upstream() {
+        let report =
+            |id, age_ms, has_stopped| NodeUptake { id, age_ms, has_stopped, ..NodeUptake::default() };
+        let reports = vec![
+            report(1, 98_000, false),
+            report(1, u64::MAX, true),
+            report(2, 98_000, false),
+            report(2, 5, false),
+        ];
+        assert_eq!(last_reports(reports), [report(1, u64::MAX, true), report(2, 5, false)]);
+    }
 }

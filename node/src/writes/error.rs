@@ -37,6 +37,8 @@ pub(crate) enum WriteError {
         "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
     )]
     LaxPolicy { at: EnvironmentRef, named: Name, own: Name },
+    #[error(transparent)]
+    NotAllowed(crate::auth::PermissionError),
     #[error("this operator token was revoked, or it expired")]
     Revoked,
     /// The client may try again soon.
@@ -92,10 +94,11 @@ pub(crate) enum Conflict {
     #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
     NoRollout(EnvironmentRef),
     #[error(
-        "this environment has keys with targets, which need a document of at most {} objects and {} references: \
-         split it, or revoke these keys",
+        "this environment has keys with targets, which need a document of at most {} objects and {} references, \
+         or {} times as many if it is large: split it, or revoke these keys",
         meridian_model::bounds::MAX_OBJECTS,
-        meridian_model::bounds::MAX_REFERENCES
+        meridian_model::bounds::MAX_REFERENCES,
+        meridian_model::bounds::LARGE_OBJECTS_FACTOR
     )]
     NoPayloads,
     #[error(
@@ -122,6 +125,7 @@ impl WriteError {
             | Self::Refused(_)
             | Self::RolloutRunning(_)
             | Self::LaxPolicy { .. }
+            | Self::NotAllowed(_)
             | Self::Index(objects::Error::TooMany(_)) => true,
             Self::Revoked
             | Self::Busy(_)

@@ -43,6 +43,9 @@ impl Job<'_> {
             self.meet_pins(directory, &valid.document, is_by_hand.then_some(Cause::ByHand), &mut verdict)
                 .await?;
         }
+        if let Some(kept) = &verdict.kept {
+            self.bounds(directory).check(kept)?;
+        }
         let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
         overrides.again |= verdict.lifts_take_back();
         let plan = self.plan(directory, &document, &overrides);
@@ -209,7 +212,7 @@ impl Job<'_> {
         };
         let is_free = options.mode != Mode::Commit
             || !options.reason.is_empty()
-            || operator.may(Role::Admin, Some(&at.project));
+            || operator.token().may_in(Role::Admin, at);
         match directory.policy(named).zip(directory.policy_of(at)) {
             Some((policy, (own, own_policy))) if !is_free && policy.asks_less_than(own_policy) => {
                 Err(WriteError::LaxPolicy { at: at.clone(), named: named.clone(), own: own.clone() })

@@ -2,18 +2,20 @@
 //! one. A validation ends when its request does.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_model::formats::change::Content;
 use meridian_model::formats::{self, Finding, Options};
 use meridian_model::id_list::IdListName;
 use meridian_model::state::Directory;
-use meridian_model::{Document, Format};
+use meridian_model::{Document, Format, Name};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pipeline::Job;
+use super::turns::Turns;
 use super::{Author, Mode, WriteError};
 
 /// Publishes up to this size are validated on the request's task, which takes less than a millisecond. Flag sets
@@ -30,8 +32,32 @@ pub(super) struct Valid {
     pub(super) warnings: Vec<Finding>,
 }
 
+/// Some cores, which the projects get in turn.
+pub(super) struct Lane {
+    cores: Arc<Semaphore>,
+    /// Only the first of each project waits for a core.
+    projects: Turns<Name>,
+}
+
+impl Lane {
+    pub(super) fn new(cores: usize) -> Self {
+        // The byte budget of bodies bounds the waiting calls.
+        Self { cores: Arc::new(Semaphore::new(cores)), projects: Turns::new(usize::MAX) }
+    }
+
+    async fn take(&self, project: &Name, timeout: Duration) -> Option<OwnedSemaphorePermit> {
+        let core = async {
+            let _first = self.projects.take(project, timeout).await?;
+            self.cores.clone().acquire_owned().await.ok()
+        };
+        tokio::time::timeout(timeout, core).await.ok()?
+    }
+}
+
 impl Job<'_> {
     pub(super) async fn validate(&self, format: Format, plain: &Bytes) -> Result<Valid, WriteError> {
+        let plain = &plain.slice_ref(without_byte_order_mark(plain));
+        self.admit_length(format, plain.len()).await?;
         let options = &self.write.options;
         let directory = &self.view().directory;
         let id_lists = self.id_lists(directory);
@@ -79,10 +105,8 @@ impl Job<'_> {
             }
             Author::Operator(_) | Author::Cluster(_) => (&self.shared.validations, None),
         };
-        match tokio::time::timeout(self.time_left(), lane.clone().acquire_owned()).await {
-            Ok(Ok(turn)) => Ok(turn),
-            _ => Err(busy("too many large documents are being checked: try again soon")),
-        }
+        let turn = lane.take(&self.write.at.project, self.time_left()).await;
+        turn.ok_or_else(|| busy("too many large documents are being checked: try again soon"))
     }
 }
 
@@ -99,13 +123,15 @@ pub(super) async fn run<T: Send + 'static>(
 }
 
 fn validate(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, WriteError> {
-    let plain = plain.slice_ref(without_byte_order_mark(plain));
-    let report = formats::check_with(format, &plain, options).ok_or(WriteError::Interrupted)?;
+    // Sealing comes first, because it takes a fraction of the time of the rules.
+    let document = Document::seal(format, plain.clone());
+    super::size::check_stored(&document, 0)?;
+    let report = formats::check_with(format, plain, options).ok_or(WriteError::Interrupted)?;
     if !report.is_accepted() {
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
-    let (content, warnings) = (Content::of(format, &plain), report.findings().to_vec());
-    Ok(Valid { document: Document::seal(format, plain), content, warnings })
+    let (content, warnings) = (Content::of(format, plain), report.findings().to_vec());
+    Ok(Valid { document, content, warnings })
 }
 
 #[cfg(test)]
@@ -113,18 +139,27 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    #[tokio::test(start_paused = true)]
+    async fn projects_get_a_lane_in_turn() {
+        let lane = Lane::new(1);
+        let served = parking_lot::Mutex::new(Vec::new());
+        let check = async |project: &'static str| {
+            let _core = lane.take(&project.parse().unwrap(), Duration::from_secs(60)).await.unwrap();
+            served.lock().push(project);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        futures::future::join_all(["shop", "shop", "shop", "shop", "blog"].map(&check)).await;
+        assert_eq!(*served.lock(), ["shop", "shop", "blog", "shop", "shop"]);
+    }
+
     #[test]
     fn document_is_sealed_or_refused_whole() {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
-        let valid = validate(Format::Json, &"\u{feff}{\"a\":1}".into(), options).unwrap();
+        let valid = validate(Format::Json, &"{\"a\":1}".into(), options).unwrap();
         assert_eq!(valid.document.open().unwrap(), "{\"a\":1}");
         assert!(valid.warnings.is_empty());
-        for (format, document) in [
-            (Format::Json, "{\"a\":"),
-            (Format::Statsig, "{}"),
-            (Format::Flagd, "{}"),
-            (Format::Json, &*format!("\"{}\"", "x".repeat(5_000_000))),
-        ] {
+        for (format, document) in [(Format::Json, "{\"a\":"), (Format::Statsig, "{}"), (Format::Flagd, "{}")]
+        {
             let refused = validate(format, &document.to_owned().into(), options).err().unwrap();
             assert!(matches!(refused, WriteError::InvalidDocument(_)));
             assert!(refused.to_string().starts_with("the document is refused: error at $"), "{refused}");

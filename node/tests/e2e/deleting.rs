@@ -107,6 +107,20 @@ fn purged_project_leaves_its_successor_only_its_versions() {
 }
 
 #[test]
+fn prune_keeps_the_kill_switch_of_a_renamed_file() {
+    let at = Staged::new("renamed", "json", "1");
+    at.write("renamed/staging.json", r#"{"cart":{"enabled":true}}"#);
+    at.run("apply DIR").ok();
+    at.run("flag disable renamed/staging cart --now --reason fire").ok();
+    fs::rename(at.path("renamed/staging.json"), at.path("renamed/preprod.json")).unwrap();
+    at.says("plan DIR", 2, &["renamed/staging has no file: it has pins"]);
+    at.run("apply DIR --prune").ok();
+    at.run("pin list renamed/staging").says(&["fire"]);
+    at.run("pin remove renamed/staging --all --reason moved").ok();
+    at.run("apply DIR --prune --accept removed").says(&["deleted renamed/staging"]);
+}
+
+#[test]
 fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
     let at = Staged::new("pruned", "json", "1");
     let rename = |from: &str, to: &str| fs::rename(at.path(from), at.path(to)).unwrap();
@@ -114,9 +128,11 @@ fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
     at.write("pruned/staging.json", "2");
     at.run("apply DIR").ok();
     at.says("plan DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
+    at.says("drift DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
 
     rename("pruned/staging.json", "pruned/preprod.json");
     at.says("plan DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
+    at.says("drift DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
     at.write(".plan", at.run("plan DIR --output json").stdout);
     let publisher = at.run("operator create pruner --role publisher --project pruned").ok();
     at.run(&format!("apply DIR --prune --token {}", publisher.trim()))

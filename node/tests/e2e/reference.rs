@@ -8,6 +8,8 @@ use meridian::config::schema::{self, SettingSchema, Unset};
 
 use crate::support::{Behavior, Cluster, Collector, ManualCluster, http_get, meridian, meridian_with};
 
+mod permissions;
+
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
 /// The cells of a table row. The first one is its key.
@@ -98,17 +100,21 @@ fn commands_page_is_current() {
         Vec::from_iter(text.lines().map(str::trim_end)).join("\n")
     };
     let root = help("");
-    // The global options are the last section before the closing text, and every command repeats them.
-    let start = root[..root.find("--endpoints <").unwrap()].rfind("\n\n").unwrap();
-    let global = &root[start..root.find("\n\n`meridian help").unwrap()];
+    // The global options are the last section before the examples, and every command that connects repeats them.
+    let whoami = help("whoami");
+    let start = whoami[..whoami.find("\nCluster and output").unwrap()].trim_end().len();
+    let global = &whoami[start..whoami.find("\n\nExample").unwrap()];
+    let output = &global[global.find("  -o, --output").unwrap()..global.find("      --deadline").unwrap()];
     let mut page = format!(
         "# Commands\n\n`just reference` generates this page from `--help`. Every command also takes the options \
          of `meridian` itself.\n\n```text\n{root}\n```\n"
     );
     for command in interface("command ").filter(|line| !line.contains(" -") && !line.contains(['<', '('])) {
         if !command.starts_with('-') {
-            page +=
-                &format!("\n## meridian {command}\n\n```text\n{}\n```\n", help(command).replace(global, ""));
+            page += &format!(
+                "\n## meridian {command}\n\n```text\n{}\n```\n",
+                help(command).replace(global, "").replace(output, "")
+            );
         }
     }
     check_page("reference/commands.md", &page);

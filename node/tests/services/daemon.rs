@@ -68,8 +68,15 @@ impl Cluster {
         let bound: Vec<Listeners> = regions
             .iter()
             .map(|_| {
-                Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None })
-                    .unwrap()
+                Listeners::bind(&Listen {
+                    grpc: any,
+                    peer: any,
+                    http: any,
+                    admin: any,
+                    sdk_grpc: None,
+                    console: None,
+                })
+                .unwrap()
             })
             .collect();
         let founders: String = regions
@@ -89,6 +96,7 @@ impl Cluster {
                 http: listeners.http.local_addr().unwrap(),
                 admin: listeners.admin.local_addr().unwrap(),
                 sdk_grpc: None,
+                console: None,
             };
             let mut node = Daemon { config, listen, running: None, _data_dir: data_dir };
             node.run(listeners);

@@ -321,6 +321,54 @@ pub struct HistoryEntry {
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetProjectsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// The response leaves out a project that does not exist, or that the token may not read.
+    #[prost(string, repeated, tag = "2")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetProjectsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub projects: ::prost::alloc::vec::Vec<super::v1::Project>,
+    /// The quotas of these projects, without those of their keys.
+    #[prost(message, repeated, tag = "2")]
+    pub limits: ::prost::alloc::vec::Vec<super::v1::Limit>,
+    /// All policies, and the rollouts of these projects.
+    #[prost(message, optional, tag = "3")]
+    pub rollouts: ::core::option::Option<DescribeRolloutsResponse>,
+    #[prost(message, optional, tag = "4")]
+    pub environments: ::core::option::Option<ListEnvironmentsResponse>,
+    /// What the whole cluster holds.
+    #[prost(message, optional, tag = "5")]
+    pub total: ::core::option::Option<Usage>,
+    /// By project. Empty below state version 4, which has no shares.
+    #[prost(map = "string, message", tag = "6")]
+    pub usage: ::std::collections::HashMap<::prost::alloc::string::String, Usage>,
+}
+/// Counts against the bounds that projects share. Deleted environments count until they are purged.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Usage {
+    #[prost(uint64, tag = "1")]
+    pub environments: u64,
+    #[prost(uint64, tag = "2")]
+    pub lists: u64,
+    #[prost(uint64, tag = "3")]
+    pub ids: u64,
+    #[prost(uint64, tag = "4")]
+    pub running_rollouts: u64,
+    /// Only in the total.
+    #[prost(uint64, tag = "5")]
+    pub projects: u64,
+    /// Only in the total.
+    #[prost(uint64, tag = "6")]
+    pub quotas: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListEnvironmentsRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
@@ -336,7 +384,7 @@ pub struct ListEnvironmentsResponse {
     /// Below 4 the cluster keeps no origins, pins or queues.
     #[prost(uint32, tag = "1")]
     pub state_version: u32,
-    /// Unless the request names an environment, only those that have a source, a pin mode, pins or a queue.
+    /// Unless the request names an environment, only those that have a source, a pin mode, pins, a queue or large documents.
     #[prost(message, repeated, tag = "2")]
     pub environments: ::prost::alloc::vec::Vec<Environment>,
 }
@@ -361,6 +409,9 @@ pub struct Environment {
     pub pins: ::prost::alloc::vec::Vec<Pin>,
     #[prost(message, repeated, tag = "8")]
     pub queue: ::prost::alloc::vec::Vec<QueuedChange>,
+    /// It takes documents of up to 25,000,000 bytes instead of 4,190,000.
+    #[prost(bool, tag = "20")]
+    pub large_documents: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -397,7 +448,7 @@ pub struct AmendRequest {
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
     /// A name that is not pinned or queued is refused as `unknown-object`.
-    #[prost(oneof = "amend_request::Amendment", tags = "10, 11, 12, 13")]
+    #[prost(oneof = "amend_request::Amendment", tags = "10, 11, 12, 13, 25")]
     pub amendment: ::core::option::Option<amend_request::Amendment>,
 }
 /// Nested message and enum types in `AmendRequest`.
@@ -416,6 +467,9 @@ pub mod amend_request {
         RemoveQueued(super::Selection),
         #[prost(bool, tag = "13")]
         ResumeQueue(bool),
+        /// Needs an admin. Turning it off leaves the served documents as they are.
+        #[prost(bool, tag = "25")]
+        SetLargeDocuments(bool),
     }
 }
 #[non_exhaustive]
@@ -449,6 +503,60 @@ pub struct FinishUpgradeResponse {
     pub state_version_before: u32,
     #[prost(uint32, tag = "2")]
     pub state_version: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeClusterRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeClusterResponse {
+    /// At most 1,000, the silent ones first. Those behind a member that does not answer are missing.
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<Edge>,
+    #[prost(uint32, tag = "2")]
+    pub edge_count: u32,
+    /// At most 20: first those that were used, each part by expiry.
+    #[prost(message, repeated, tag = "3")]
+    pub expiring: ::prost::alloc::vec::Vec<ExpiringCredential>,
+    #[prost(uint32, tag = "4")]
+    pub expiring_count: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Edge {
+    /// Its machine and its address.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub streams: u64,
+    /// As of its last report. 0 for an older edge.
+    #[prost(uint64, tag = "4")]
+    pub uptime_ms: u64,
+    /// The time since its last report. Absent while it reports.
+    #[prost(uint64, optional, tag = "5")]
+    pub silent_ms: ::core::option::Option<u64>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiringCredential {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// `project/environment` of an SDK key. Empty for an operator's token.
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// The label of a key, or the name of an operator.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub expires_at_ms: u64,
+    /// Absent if no member has reported a use. Uses at edges are not included.
+    #[prost(uint64, optional, tag = "5")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -603,6 +711,69 @@ pub struct ListKeyKindsResponse {
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueTokenRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// An entry of `projects` may be `project/environment`. Both versions of this API list it in that form.
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::CreateOperatorRequest>,
+    /// For a publisher. The token cannot override a policy, a check or a pin.
+    #[prost(bool, tag = "3")]
+    pub policy_only: bool,
+    /// No rotation moves the end of the token. Needs `valid_for_ms`, unless the caller's own token has an end.
+    #[prost(bool, tag = "7")]
+    pub not_renewable: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub operator: ::core::option::Option<DescribedOperator>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribedOperator {
+    #[prost(message, optional, tag = "1")]
+    pub base: ::core::option::Option<super::v1::Operator>,
+    #[prost(bool, tag = "2")]
+    pub policy_only: bool,
+    /// The caller does not manage this token. `base` has only its id, name and role, and its scopes in the named project.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+    #[prost(bool, tag = "7")]
+    pub not_renewable: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeOperatorsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// Absent: the caller's token, and those that the caller manages.
+    #[prost(oneof = "describe_operators_request::Selection", tags = "2, 3")]
+    pub selection: ::core::option::Option<describe_operators_request::Selection>,
+}
+/// Nested message and enum types in `DescribeOperatorsRequest`.
+pub mod describe_operators_request {
+    /// Absent: the caller's token, and those that the caller manages.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Selection {
+        /// Only the caller's token.
+        #[prost(bool, tag = "2")]
+        Own(bool),
+        /// Each token with a role in this project, in a part of it, or in the whole cluster. Needs an admin of the project.
+        #[prost(string, tag = "3")]
+        Project(::prost::alloc::string::String),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeOperatorsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub operators: ::prost::alloc::vec::Vec<DescribedOperator>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
@@ -729,6 +900,166 @@ pub struct Deleted {
     pub kept_until_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub contents: ::core::option::Option<Contents>,
+}
+/// An OpenID Connect provider, or a service that gives identity tokens to pipelines.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Issuer {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The claim `iss` of its tokens, to the letter.
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    /// The claim `aud` of its tokens. For people it is the id of a public client.
+    #[prost(string, tag = "3")]
+    pub audience: ::prost::alloc::string::String,
+    /// Whether the console and `meridian login` offer it.
+    #[prost(bool, tag = "4")]
+    pub is_for_people: bool,
+    /// For people: what a sign-in asks for besides `openid`.
+    #[prost(string, repeated, tag = "5")]
+    pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For people: the addresses under which browsers reach `console/`, each with a final slash.
+    #[prost(string, repeated, tag = "6")]
+    pub consoles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The lifetime of an operator token, at most a day. 0: eight hours for people, one hour for pipelines.
+    #[prost(uint64, tag = "7")]
+    pub valid_for_ms: u64,
+    /// Whom a person without a rule should ask.
+    #[prost(string, tag = "8")]
+    pub contact: ::prost::alloc::string::String,
+}
+/// Gives a role to the identity tokens that meet all conditions.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct IssuerRule {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub conditions: ::prost::alloc::vec::Vec<ClaimCondition>,
+    #[prost(enumeration = "super::v1::Role", tag = "4")]
+    pub role: i32,
+    /// As in `IssueTokenRequest`.
+    #[prost(string, repeated, tag = "5")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub policy_only: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimCondition {
+    /// A dot leads into an object.
+    #[prost(string, tag = "1")]
+    pub claim: ::prost::alloc::string::String,
+    /// `*` stands for any text. One matching element of a list is enough.
+    #[prost(string, tag = "2")]
+    pub pattern: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetIssuerRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub issuer: ::core::option::Option<Issuer>,
+    /// Only the name of `issuer` counts then.
+    #[prost(bool, tag = "3")]
+    pub remove: bool,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetIssuerResponse {
+    /// Absent after a removal.
+    #[prost(message, optional, tag = "1")]
+    pub issuer: ::core::option::Option<Issuer>,
+    /// For example, that the leader cannot fetch the issuer's keys.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetIssuerRuleRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub rule: ::core::option::Option<IssuerRule>,
+    /// Only the issuer and the name of `rule` count then.
+    #[prost(bool, tag = "3")]
+    pub remove: bool,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetIssuerRuleResponse {}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListIssuersRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListIssuersResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub issuers: ::prost::alloc::vec::Vec<Issuer>,
+    #[prost(message, repeated, tag = "2")]
+    pub rules: ::prost::alloc::vec::Vec<IssuerRule>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignOutRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignOutResponse {}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSignInsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSignInsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub issuers: ::prost::alloc::vec::Vec<Issuer>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// A signed JSON Web Token.
+    #[prost(string, tag = "2")]
+    pub identity_token: ::prost::alloc::string::String,
+    /// The new operator token, which the client generates: 16 to 256 visible ASCII characters.
+    #[prost(string, tag = "3")]
+    pub token: ::prost::alloc::string::String,
+    /// Uses only this rule. Empty: the matching rules with the highest role.
+    #[prost(string, tag = "4")]
+    pub rule: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInResponse {
+    #[prost(message, optional, tag = "1")]
+    pub operator: ::core::option::Option<DescribedOperator>,
+    #[prost(string, tag = "2")]
+    pub issuer: ::prost::alloc::string::String,
+    /// The rules from which the token has its rights.
+    #[prost(string, repeated, tag = "3")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a staged write does while another rollout runs.
 #[non_exhaustive]
@@ -1123,6 +1454,7 @@ pub mod admin_service_client {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
+        /// The request may be compressed with zstd.
         pub async fn write(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteRequest>,
@@ -1169,6 +1501,33 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "History"));
             self.inner.unary(req, path, codec).await
         }
+        /// Describes the named projects in a time that does not depend on the others.
+        pub async fn get_projects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetProjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetProjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/GetProjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "GetProjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the pins and the queues of environments.
         pub async fn list_environments(
             &mut self,
@@ -1196,7 +1555,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the pins or the queue of an environment, and makes no release.
+        /// Changes the pins, the queue or a setting of an environment, and makes no release.
         pub async fn amend(
             &mut self,
             request: impl tonic::IntoRequest<super::AmendRequest>,
@@ -1243,6 +1602,33 @@ pub mod admin_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("meridian.admin.v2.AdminService", "FinishUpgrade"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        pub async fn describe_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "DescribeCluster"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -1402,6 +1788,61 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.CreateOperator` for a narrow token, which needs state version 4. A rotation keeps it narrow.
+        pub async fn issue_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::IssueTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/IssueToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "IssueToken"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// `meridian.admin.v1.ListOperators` and `WhoAmI` with the additions, or all operators of one project.
+        pub async fn describe_operators(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeOperatorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOperatorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeOperators",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "meridian.admin.v2.AdminService",
+                        "DescribeOperators",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Takes an environment or an empty project out of service, and keeps it for seven days. Raises the state version to 4.
         /// Refused as `in-use` while an environment has clients. The node answers RESOURCE_EXHAUSTED with a delay until its edges have
         /// counted theirs.
@@ -1500,6 +1941,110 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Trusts an issuer of identity tokens, or removes it with its rules and tokens. Raises the state version to 4.
+        pub async fn set_issuer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetIssuerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetIssuerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/SetIssuer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "SetIssuer"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets or removes a rule of an issuer. The tokens that came from its former content end.
+        pub async fn set_issuer_rule(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetIssuerRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetIssuerRuleResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/SetIssuerRule",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "SetIssuerRule"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the issuers with their rules, by name.
+        pub async fn list_issuers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListIssuersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ListIssuers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ListIssuers"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the caller's token, which must come from a sign-in. Its queued changes stay.
+        pub async fn sign_out(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignOutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignOutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/SignOut",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "SignOut"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1518,6 +2063,7 @@ pub mod admin_service_server {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
+        /// The request may be compressed with zstd.
         async fn write(
             &self,
             request: tonic::Request<super::WriteRequest>,
@@ -1534,6 +2080,16 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Describes the named projects in a time that does not depend on the others.
+        async fn get_projects(
+            &self,
+            request: tonic::Request<super::GetProjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetProjectsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Lists the pins and the queues of environments.
         async fn list_environments(
             &self,
@@ -1544,7 +2100,7 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Changes the pins or the queue of an environment, and makes no release.
+        /// Changes the pins, the queue or a setting of an environment, and makes no release.
         async fn amend(
             &self,
             request: tonic::Request<super::AmendRequest>,
@@ -1558,6 +2114,16 @@ pub mod admin_service_server {
             request: tonic::Request<super::FinishUpgradeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FinishUpgradeResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        async fn describe_cluster(
+            &self,
+            request: tonic::Request<super::DescribeClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1622,6 +2188,26 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// `meridian.admin.v1.CreateOperator` for a narrow token, which needs state version 4. A rotation keeps it narrow.
+        async fn issue_token(
+            &self,
+            request: tonic::Request<super::IssueTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueTokenResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.ListOperators` and `WhoAmI` with the additions, or all operators of one project.
+        async fn describe_operators(
+            &self,
+            request: tonic::Request<super::DescribeOperatorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOperatorsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Takes an environment or an empty project out of service, and keeps it for seven days. Raises the state version to 4.
         /// Refused as `in-use` while an environment has clients. The node answers RESOURCE_EXHAUSTED with a delay until its edges have
         /// counted theirs.
@@ -1654,6 +2240,46 @@ pub mod admin_service_server {
             request: tonic::Request<super::ListDeletedRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListDeletedResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Trusts an issuer of identity tokens, or removes it with its rules and tokens. Raises the state version to 4.
+        async fn set_issuer(
+            &self,
+            request: tonic::Request<super::SetIssuerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetIssuerResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Sets or removes a rule of an issuer. The tokens that came from its former content end.
+        async fn set_issuer_rule(
+            &self,
+            request: tonic::Request<super::SetIssuerRuleRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetIssuerRuleResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Lists the issuers with their rules, by name.
+        async fn list_issuers(
+            &self,
+            request: tonic::Request<super::ListIssuersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Ends the caller's token, which must come from a sign-in. Its queued changes stay.
+        async fn sign_out(
+            &self,
+            request: tonic::Request<super::SignOutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignOutResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1824,6 +2450,51 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/meridian.admin.v2.AdminService/GetProjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetProjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetProjectsRequest>
+                    for GetProjectsSvc<T> {
+                        type Response = super::GetProjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetProjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_projects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetProjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/meridian.admin.v2.AdminService/ListEnvironments" => {
                     #[allow(non_camel_case_types)]
                     struct ListEnvironmentsSvc<T: AdminService>(pub Arc<T>);
@@ -1944,6 +2615,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishUpgradeSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeClusterSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeClusterRequest>
+                    for DescribeClusterSvc<T> {
+                        type Response = super::DescribeClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeClusterSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2230,6 +2946,97 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/meridian.admin.v2.AdminService/IssueToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct IssueTokenSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::IssueTokenRequest>
+                    for IssueTokenSvc<T> {
+                        type Response = super::IssueTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::issue_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueTokenSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeOperators" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeOperatorsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeOperatorsRequest>
+                    for DescribeOperatorsSvc<T> {
+                        type Response = super::DescribeOperatorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeOperatorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_operators(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeOperatorsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/meridian.admin.v2.AdminService/Delete" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSvc<T: AdminService>(pub Arc<T>);
@@ -2409,6 +3216,186 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/meridian.admin.v2.AdminService/SetIssuer" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetIssuerSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::SetIssuerRequest>
+                    for SetIssuerSvc<T> {
+                        type Response = super::SetIssuerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetIssuerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::set_issuer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetIssuerSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/SetIssuerRule" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetIssuerRuleSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::SetIssuerRuleRequest>
+                    for SetIssuerRuleSvc<T> {
+                        type Response = super::SetIssuerRuleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetIssuerRuleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::set_issuer_rule(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetIssuerRuleSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ListIssuers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListIssuersSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListIssuersRequest>
+                    for ListIssuersSvc<T> {
+                        type Response = super::ListIssuersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListIssuersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_issuers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListIssuersSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/SignOut" => {
+                    #[allow(non_camel_case_types)]
+                    struct SignOutSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::SignOutRequest>
+                    for SignOutSvc<T> {
+                        type Response = super::SignOutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignOutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::sign_out(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SignOutSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -2446,6 +3433,389 @@ pub mod admin_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "meridian.admin.v2.AdminService";
     impl<T> tonic::server::NamedService for AdminServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod sign_in_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The calls that need no operator token.
+    #[derive(Debug, Clone)]
+    pub struct SignInServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SignInServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SignInServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SignInServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SignInServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the issuers, without their rules, contacts and consoles.
+        pub async fn list_sign_ins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSignInsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSignInsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.SignInService/ListSignIns",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.SignInService", "ListSignIns"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Exchanges an identity token for an operator token. UNAUTHENTICATED means that the identity token is not valid, and
+        /// PERMISSION_DENIED that no rule admits it.
+        pub async fn sign_in(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignInRequest>,
+        ) -> std::result::Result<tonic::Response<super::SignInResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.SignInService/SignIn",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.SignInService", "SignIn"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod sign_in_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SignInServiceServer.
+    #[async_trait]
+    pub trait SignInService: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the issuers, without their rules, contacts and consoles.
+        async fn list_sign_ins(
+            &self,
+            request: tonic::Request<super::ListSignInsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSignInsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Exchanges an identity token for an operator token. UNAUTHENTICATED means that the identity token is not valid, and
+        /// PERMISSION_DENIED that no rule admits it.
+        async fn sign_in(
+            &self,
+            request: tonic::Request<super::SignInRequest>,
+        ) -> std::result::Result<tonic::Response<super::SignInResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+    }
+    /// The calls that need no operator token.
+    #[derive(Debug)]
+    pub struct SignInServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SignInServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SignInServiceServer<T>
+    where
+        T: SignInService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/meridian.admin.v2.SignInService/ListSignIns" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSignInsSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::ListSignInsRequest>
+                    for ListSignInsSvc<T> {
+                        type Response = super::ListSignInsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSignInsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::list_sign_ins(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSignInsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.SignInService/SignIn" => {
+                    #[allow(non_camel_case_types)]
+                    struct SignInSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::SignInRequest>
+                    for SignInSvc<T> {
+                        type Response = super::SignInResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignInRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::sign_in(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SignInSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SignInServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "meridian.admin.v2.SignInService";
+    impl<T> tonic::server::NamedService for SignInServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -20,7 +20,7 @@ pub struct Command {
     pub facts: ::core::option::Option<Facts>,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42, 46, 47, 48, 49"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -91,6 +91,14 @@ pub mod command {
         Undelete(super::Owner),
         #[prost(message, tag = "42")]
         Purge(super::Owner),
+        #[prost(message, tag = "46")]
+        SetIssuer(super::SetIssuer),
+        #[prost(message, tag = "47")]
+        SetIssuerRule(super::SetIssuerRule),
+        #[prost(message, tag = "48")]
+        SignIn(super::SignIn),
+        #[prost(message, tag = "49")]
+        SignOut(super::RevokeOperator),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -418,7 +426,7 @@ pub struct Amend {
     pub environment: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9, 21")]
     pub amendment: ::core::option::Option<amend::Amendment>,
 }
 /// Nested message and enum types in `Amend`.
@@ -443,6 +451,8 @@ pub mod amend {
         RemoveQueued(Selection),
         #[prost(bool, tag = "9")]
         ResumeQueue(bool),
+        #[prost(bool, tag = "21")]
+        LargeDocuments(bool),
     }
 }
 /// See `model::rollout::Overrides`.
@@ -633,6 +643,113 @@ pub struct CreateOperator {
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint64, optional, tag = "6")]
     pub valid_for_ms: ::core::option::Option<u64>,
+    /// From state version 4 on.
+    #[prost(message, optional, tag = "7")]
+    pub narrowing: ::core::option::Option<Narrowing>,
+    /// From state version 4 on: the token keeps its end, which is this time at the latest.
+    #[prost(uint64, optional, tag = "11")]
+    pub ends_by_ms: ::core::option::Option<u64>,
+}
+/// See `model::credential::Narrowing`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Narrowing {
+    /// Each is `project/environment`.
+    #[prost(string, repeated, tag = "1")]
+    pub environments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub is_policy_only: bool,
+}
+/// Also the row of an issuer. See `model::issuer::Issuer`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Issuer {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub audience: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub people: ::core::option::Option<issuer::People>,
+    #[prost(uint64, tag = "4")]
+    pub valid_for_ms: u64,
+    #[prost(string, tag = "5")]
+    pub contact: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Issuer`.
+pub mod issuer {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct People {
+        #[prost(string, repeated, tag = "1")]
+        pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(string, repeated, tag = "2")]
+        pub consoles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// Also the row of a rule. See `model::issuer::Rule`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct IssuerRule {
+    #[prost(message, repeated, tag = "1")]
+    pub conditions: ::prost::alloc::vec::Vec<issuer_rule::Condition>,
+    #[prost(enumeration = "Role", tag = "2")]
+    pub role: i32,
+    #[prost(string, repeated, tag = "3")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "4")]
+    pub narrowing: ::core::option::Option<Narrowing>,
+}
+/// Nested message and enum types in `IssuerRule`.
+pub mod issuer_rule {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Condition {
+        #[prost(string, tag = "1")]
+        pub claim: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub pattern: ::prost::alloc::string::String,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetIssuer {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "2")]
+    pub issuer: ::core::option::Option<Issuer>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetIssuerRule {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "3")]
+    pub rule: ::core::option::Option<IssuerRule>,
+}
+/// See `model::issuer::SignIn`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignIn {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub hash: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub issuer_name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub issuer: ::core::option::Option<Issuer>,
+    #[prost(message, repeated, tag = "7")]
+    pub rules: ::prost::alloc::vec::Vec<sign_in::Matched>,
+}
+/// Nested message and enum types in `SignIn`.
+pub mod sign_in {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Matched {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "2")]
+        pub rule: ::core::option::Option<super::IssuerRule>,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeOperator {
@@ -912,6 +1029,9 @@ pub struct EnvironmentRow {
     /// Present while a rollout runs.
     #[prost(message, optional, tag = "11")]
     pub staged: ::core::option::Option<Staged>,
+    /// From state version 4 on.
+    #[prost(bool, tag = "23")]
+    pub large_documents: bool,
 }
 /// See `model::rollout::Staged`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1083,6 +1203,25 @@ pub struct OperatorRow {
     /// From state version 4 on: the id of the token from which this one comes by rotations.
     #[prost(bytes = "bytes", tag = "7")]
     pub first_token: ::prost::bytes::Bytes,
+    /// Only in a narrow token. Its row key is of another kind, because an older program would ignore this field.
+    #[prost(message, optional, tag = "8")]
+    pub narrowing: ::core::option::Option<Narrowing>,
+    /// From state version 4 on: no rotation moves `expires_at_ms` to a later time.
+    #[prost(bool, tag = "11")]
+    pub keeps_end: bool,
+    /// From state version 4 on, for a token from a sign-in.
+    #[prost(message, optional, tag = "12")]
+    pub signed_in: ::core::option::Option<SignedIn>,
+}
+/// See `model::issuer::SignedIn`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignedIn {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub principal: ::prost::bytes::Bytes,
+    #[prost(string, repeated, tag = "3")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A key or token that has expired and can be reinstated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1193,6 +1332,23 @@ pub struct AuditRecord {
     pub detail: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "12")]
     pub request_id: ::prost::bytes::Bytes,
+    /// From state version 4 on: the project in whose share a record without a project counts.
+    #[prost(string, tag = "21")]
+    pub charged_to: ::prost::alloc::string::String,
+    /// Only in a `trim-audit` record: SHA-256 over the hashes of all older records that are kept.
+    #[prost(bytes = "bytes", tag = "22")]
+    pub seal: ::prost::bytes::Bytes,
+}
+/// A refusal that came again after its record. See `model::state::repeats`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepeatsRow {
+    /// An encoded `AuditRecord`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub first: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_time_ms: u64,
 }
 /// A request's first outcome, kept for retries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1204,6 +1360,9 @@ pub struct RequestRow {
     pub fingerprint: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "3")]
     pub outcome: ::core::option::Option<Outcome>,
+    /// From state version 4 on: the project in whose share the request counts.
+    #[prost(string, tag = "4")]
+    pub project: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlacementRow {
@@ -1664,6 +1823,12 @@ pub struct StatusResponse {
     /// The duration of its last sync of the log, or of a pending one that takes longer.
     #[prost(uint64, tag = "32")]
     pub sync_ms: u64,
+    /// The whole validity of each certificate in `vitals`, by its setting. An older node sends none.
+    #[prost(map = "string, uint64", tag = "50")]
+    pub certificate_lives_ms: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {

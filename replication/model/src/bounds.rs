@@ -1,13 +1,27 @@
 //! The fixed sizes of the model, each with its reason. Request rates are in [`crate::quota`].
 
-/// The size as an SDK receives it. SDKs accept 4 MiB per gRPC message, which leaves 4,304 bytes for framing
-/// and the other fields.
-pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;
+pub use meridian_proto::formats::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES};
 
-/// Ten times the objects of a real project of the largest size. A document with more has no index.
+/// A document after compression. A log entry takes 16 MiB, and a switch during a rollout carries two documents.
+pub const MAX_STORED_BYTES: usize = 7 << 20;
+
+/// Switches and rollbacks may exceed each bound of a document by this much, so that a full document never blocks
+/// them. A switch adds one byte, so this suffices for all objects of a large document.
+pub const SWITCH_ROOM_BYTES: usize = 256 << 10;
+
+/// The bound of a text that is made from `source_bytes` of a document. It rises only above the 4 MiB that default
+/// gRPC clients accept, so that a switch in a full document does not change what those clients get.
+pub const fn max_derived_bytes(source_bytes: usize) -> usize {
+    if source_bytes <= 4 << 20 { MAX_DOCUMENT_BYTES } else { MAX_LARGE_DOCUMENT_BYTES }
+}
+
+/// Ten times the objects of a real project of [`MAX_DOCUMENT_BYTES`]. A document with more has no index.
 pub const MAX_OBJECTS: usize = 50_000;
 /// See [`MAX_OBJECTS`].
 pub const MAX_REFERENCES: usize = 200_000;
+
+/// A larger document may have this many times the objects and references. Its index then takes up to 250 MB.
+pub const LARGE_OBJECTS_FACTOR: usize = 4;
 
 pub use meridian_proto::documents::MAX_OBJECT_ID_BYTES;
 
@@ -27,6 +41,22 @@ pub const MAX_TARGET_NAME_BYTES: usize = 64;
 
 /// One token per person and pipeline of a large company, doubled for rotation.
 pub const MAX_OPERATORS: usize = 10_000;
+
+/// A company has one provider for people, and a few services for pipelines.
+pub const MAX_ISSUERS: usize = 16;
+
+/// The rules of all issuers. The leader holds each sign-in against those of its issuer, and one response lists all.
+pub const MAX_ISSUER_RULES: usize = 1_000;
+
+/// The longest life of a token from a sign-in, because the provider cannot end it.
+pub const MAX_SIGN_IN_MS: u64 = 24 * 3_600 * 1_000;
+
+/// The valid tokens from sign-ins: twice what 10,000 sign-ins a day leave at the longest life. They take no room
+/// from [`MAX_OPERATORS`].
+pub const MAX_SIGN_INS: usize = 20_000;
+
+/// A further sign-in ends the principal's oldest token, so that a looping pipeline cannot lock others out.
+pub const MAX_SIGN_INS_PER_PRINCIPAL: usize = 100;
 
 /// An operator who needs more gets access to all projects.
 pub const MAX_PROJECTS_PER_OPERATOR: usize = 64;
@@ -48,7 +78,7 @@ pub const EXPIRY_HOLD_MS: u64 = 5 * 60_000;
 /// An expired credential can be reinstated for this long, which covers a week of holidays.
 pub const EXPIRED_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
-/// All tokens, and nine keys of each environment that the design targets. Beyond it, the oldest are dropped.
+/// All tokens, and nine keys of each environment that the design targets. Beyond it, old ones are dropped.
 pub const MAX_EXPIRED: usize = 100_000;
 
 /// An operator can undelete an environment or a project for this long, which covers a week of holidays.
@@ -80,16 +110,30 @@ pub const fn max_id_list_entries(ids: u64) -> u64 {
     2 * ids + 1_024
 }
 
-/// A record takes about 350 bytes of memory, and at most 1,700 (85 MB in total). This covers months of human
-/// work, or an afternoon of a runaway pipeline, because refusals are recorded too. `meridian audit tail
-/// --follow` exports records for longer retention.
+/// A record takes about 500 bytes of memory, and at most 1,900 (95 MB in total). This covers months of human
+/// work. `meridian audit tail --follow` exports records for longer retention.
 pub const MAX_AUDIT_RECORDS: usize = 50_000;
+
+/// From state version 4 on, old records go once in this many, because each trim hashes the list of the kept ones.
+pub const AUDIT_TRIM_INTERVAL: u64 = 1_000;
+
+/// The different refusals whose repeats are counted at a time. Each tick looks at all. Others get a record each.
+pub const MAX_COUNTED_REFUSALS: usize = 1_000;
+
+/// The count of a refusal is recorded after this long without a repeat. A client's retries pause for less.
+pub const REPEATS_END_AFTER_MS: u64 = 10_000;
+
+/// A refusal that never stops leaves two records in this time.
+pub const MAX_REPEATS_MS: u64 = 10 * 60_000;
 
 /// Bounds each text of an audit record that a client can influence.
 pub const MAX_AUDIT_TEXT_BYTES: usize = 256;
 
 /// Releases kept per environment. Older ones are dropped with their documents, unless a region serves them.
 pub const MAX_RELEASES: usize = 1_000;
+
+/// The kept releases above [`MAX_DOCUMENT_BYTES`] of one environment, because each snapshot writes all of them.
+pub const MAX_LARGE_RELEASES_BYTES: u64 = 100 * MAX_LARGE_DOCUMENT_BYTES as u64;
 
 /// Outcomes kept for retries. At 10,000 changes per second they cover 13 s, more than a client's deadline of
 /// 10 s.

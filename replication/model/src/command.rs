@@ -7,6 +7,7 @@ use crate::facts::Facts;
 use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
+use crate::issuer::{Issuer, Rule, SignIn};
 use crate::pin::PinMode;
 use crate::queue::QueuedChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
@@ -95,7 +96,11 @@ pub enum Mutation {
         role: Role,
         /// Empty for all projects and the cluster. The proposer checks that the caller has these rights.
         projects: Vec<Name>,
+        narrowing: crate::credential::Narrowing,
         valid_for_ms: Option<u64>,
+        /// If set, the token keeps its end, which is this time at the latest. It is the end of the creator's token, or
+        /// `u64::MAX`. A retry may have another one.
+        ends_by_ms: Option<u64>,
     },
     RevokeOperator {
         id: KeyId,
@@ -107,6 +112,23 @@ pub enum Mutation {
         prefix: String,
         overlap_ms: u64,
         valid_for_ms: Option<u64>,
+    },
+    SetIssuer {
+        name: Name,
+        /// `None` removes it with its rules and tokens.
+        issuer: Option<Box<Issuer>>,
+    },
+    /// Ends the tokens that came from another content of this rule.
+    SetIssuerRule {
+        issuer: Name,
+        name: Name,
+        /// `None` removes it.
+        rule: Option<Rule>,
+    },
+    SignIn(Box<SignIn>),
+    /// Ends a token from a sign-in. Unlike a revocation, it leaves the principal's queued changes.
+    SignOut {
+        id: KeyId,
     },
     /// Makes an expired key or token valid again.
     Reinstate {
@@ -148,7 +170,7 @@ pub enum Mutation {
         /// The document to release instead, which has the pinned switches off. From state version 4 on.
         kept: Option<Document>,
     },
-    /// Changes the pins or the queue of an environment, and makes no release.
+    /// Changes the pins, the queue or a setting of an environment, and makes no release.
     Amend {
         environment: EnvironmentRef,
         amendment: Amendment,
@@ -222,6 +244,7 @@ pub enum Amendment {
     /// The ids or names of the objects. Empty: all.
     RemoveQueued(Vec<String>),
     ResumeQueue,
+    SetLargeDocuments(bool),
 }
 
 impl Mutation {
@@ -275,8 +298,12 @@ impl Mutation {
     fn state_version_without_documents(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
+            Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
+            Self::Publish { .. } if self.documents().any(Document::is_large) => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
+            Self::CreateOperator { ends_by_ms: Some(_), .. } => 4,
+            Self::CreateOperator { narrowing, .. } if !narrowing.is_empty() => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.has_additions() => 4,
             Self::SetRolloutPolicy { .. } | Self::UseRolloutPolicy { .. } | Self::StepRollout { .. } => 3,

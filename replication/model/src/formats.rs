@@ -25,7 +25,7 @@ mod unleash;
 
 use std::fmt;
 
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::{MAX_LARGE_DOCUMENT_BYTES, SWITCH_ROOM_BYTES};
 use crate::document::Format;
 use crate::id_list::IdListName;
 use change::Accepted;
@@ -43,9 +43,9 @@ static DIALECTS: [&Dialect; Format::ALL.len()] =
 /// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
 const MAX_PORTABLE_LEVELS: usize = 64;
 
-/// The longest document of this format that may be published, in bytes.
-pub fn max_document_bytes(format: Format) -> usize {
-    MAX_DOCUMENT_BYTES - dialect(format).envelope_bytes
+/// The longest document of this format that a node can serve in `served_bytes`.
+pub fn max_document_bytes(format: Format, served_bytes: usize) -> usize {
+    served_bytes - dialect(format).envelope_bytes
 }
 
 /// Whether the references in a short document can stand for megabytes, so that its check may take long.
@@ -60,6 +60,11 @@ pub fn reports_missing_names(format: Format) -> bool {
 
 pub(crate) fn dialect(format: Format) -> &'static Dialect {
     DIALECTS[format as usize]
+}
+
+/// No write makes a longer document. The leader checks the lower bounds of each environment.
+pub(crate) fn max_checked_bytes(format: Format) -> usize {
+    max_document_bytes(format, MAX_LARGE_DOCUMENT_BYTES) + SWITCH_ROOM_BYTES
 }
 
 #[derive(Clone, Copy)]
@@ -90,10 +95,10 @@ pub(crate) fn check_parts(
     concerns: &dyn Fn(&Path<'_>) -> bool,
 ) -> Option<Report> {
     let mut findings = Findings::new(options, concerns);
-    let limit = max_document_bytes(format);
+    let limit = max_checked_bytes(format);
     if document.len() > limit {
         let text = format_args!(
-            "{} bytes, {} more than a {} document may have; SDKs would refuse it",
+            "{} bytes, {} more than a {} document may have: split it over several environments",
             document.len(),
             document.len() - limit,
             format.as_str()

@@ -10,9 +10,10 @@
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
+//! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
-//! | [`bounds`] | fixed sizes |
+//! | [`bounds`], [`share`] | fixed sizes, and a project's part of them |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
 //! | [`state`] | `State::apply`, the only mutation |
@@ -32,8 +33,10 @@ pub mod document;
 pub mod facts;
 pub mod fleet;
 pub mod formats;
+mod holdings;
 pub mod id_list;
 pub mod ids;
+pub mod issuer;
 mod names;
 pub mod objects;
 pub mod outcome;
@@ -43,6 +46,7 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
+pub mod share;
 pub mod snapshot;
 pub mod state;
 pub mod wire;

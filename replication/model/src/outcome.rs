@@ -4,6 +4,7 @@ use crate::deletion::Owner;
 use crate::document::Format;
 use crate::ids::Version;
 use crate::rollout::duration_text;
+use crate::share::Shared;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -105,6 +106,13 @@ pub enum Refusal {
          frees it"
     )]
     PolicyOfDeleted { policy: String, environment: String },
+    #[error("{0} does not exist: `meridian issuer list` lists the issuers and their rules")]
+    UnknownIssuer(String),
+    #[error(
+        "rule {rule} of issuer {issuer} names the project: change it with `meridian issuer allow`, or run `meridian \
+         issuer remove {issuer} --rule {rule}`"
+    )]
+    ProjectInRule { issuer: String, rule: String },
     /// The outcome under the ticket of a queued change.
     #[error("the queued change was dropped, because {0}")]
     QueueDropped(String),
@@ -114,6 +122,13 @@ pub enum Refusal {
     /// A bound of [`crate::bounds`] is reached.
     #[error("the limit of {limit} {what} is reached")]
     LimitReached { what: String, limit: u64 },
+    /// The project would hold more of a bound than it leaves free.
+    #[error(
+        "project {project} holds {held} of the cluster's {} {}, and may not take more than it leaves free for other projects",
+        .what.limit(),
+        .what.noun()
+    )]
+    ShareReached { project: String, what: Shared, held: u64 },
     #[error(
         "the placement is at version {current}, not {expected}: somebody else changed it; look at it and try again"
     )]

@@ -1,5 +1,6 @@
 //! The keys of stored rows. Their values are defined in `row.proto`.
 
+use crate::checksum::Checksum;
 use crate::deletion::Owner;
 use crate::fleet::NodeId;
 use crate::id_list::IdListRef;
@@ -39,6 +40,10 @@ use crate::quota::QuotaTarget;
 /// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
 /// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
 /// | 29 | purged floor | one, once there are too many of 28 | purges | – |
+/// | 30 | narrow operator | per token with environments, or policy-only | rotation | SHA-256 of the token |
+/// | 33 | issuer | per issuer | by hand | name |
+/// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
+/// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,9 +60,11 @@ pub enum RowKey {
     Retired(NodeId),
     Event(u64),
     Operator(KeyHash),
+    NarrowOperator(KeyHash),
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
+    Repeats(Checksum),
     StateVersion,
     IdList(IdListRef),
     IdListChunk(IdListRef, u64),
@@ -72,6 +79,9 @@ pub enum RowKey {
     Deleted(Owner, Box<RowKey>),
     Purged(EnvironmentRef),
     PurgedFloor,
+    Issuer(Name),
+    /// The issuer, and the rule.
+    IssuerRule(Name, Name),
 }
 
 /// The bytes are not a row key that this version knows.
@@ -107,6 +117,10 @@ const QUEUED: u8 = 26;
 const DELETED: u8 = 27;
 const PURGED: u8 = 28;
 const PURGED_FLOOR: u8 = 29;
+const NARROW_OPERATOR: u8 = 30;
+const ISSUER: u8 = 33;
+const ISSUER_RULE: u8 = 34;
+const REPEATS: u8 = 38;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -118,7 +132,11 @@ impl RowKey {
 
     /// The id of the valid or expired key or token in this row.
     pub(crate) fn credential(&self) -> Option<KeyId> {
-        let (Self::Key(hash) | Self::BoundKey(hash) | Self::Operator(hash) | Self::Expired(hash)) = self
+        let (Self::Key(hash)
+        | Self::BoundKey(hash)
+        | Self::Operator(hash)
+        | Self::NarrowOperator(hash)
+        | Self::Expired(hash)) = self
         else {
             return None;
         };
@@ -161,11 +179,16 @@ impl RowKey {
             Self::Deleted(owner, key) => deleted(owner, &key.encode()),
             Self::Purged(at) => environment(PURGED, at, &[]),
             Self::PurgedFloor => vec![PURGED_FLOOR],
+            Self::Issuer(name) => [&[ISSUER], name.as_str().as_bytes()].concat(),
+            Self::IssuerRule(issuer, name) => {
+                [&[ISSUER_RULE], issuer.as_str().as_bytes(), &[0], name.as_str().as_bytes()].concat()
+            }
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
             Self::Operator(hash) => [&[OPERATOR][..], &hash.0].concat(),
+            Self::NarrowOperator(hash) => [&[NARROW_OPERATOR][..], &hash.0].concat(),
             Self::Quota(QuotaTarget::Project(name)) => {
                 [&[QUOTA, QUOTA_OF_PROJECT], name.as_str().as_bytes()].concat()
             }
@@ -173,6 +196,7 @@ impl RowKey {
             Self::Expired(hash) => [&[EXPIRED][..], &hash.0].concat(),
             Self::VersionFloor => vec![VERSION_FLOOR],
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
+            Self::Repeats(key) => [&[REPEATS][..], key].concat(),
             Self::AuditHead => vec![AUDIT_HEAD],
             Self::StateVersion => vec![STATE_VERSION],
             Self::IdList(at) => id_list(ID_LIST, at, &[]),
@@ -198,7 +222,17 @@ impl RowKey {
     pub fn is_for_edges(bytes: &[u8]) -> bool {
         matches!(
             bytes.first(),
-            Some(&(PROJECT | ENVIRONMENT | KEY | BOUND_KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
+            Some(
+                &(PROJECT
+                    | ENVIRONMENT
+                    | KEY
+                    | BOUND_KEY
+                    | OPERATOR
+                    | NARROW_OPERATOR
+                    | QUOTA
+                    | ID_LIST
+                    | ID_LIST_CHUNK)
+            )
         )
     }
 
@@ -247,6 +281,11 @@ impl RowKey {
             }
             PURGED => Self::Purged(environment(rest)?),
             PURGED_FLOOR if rest.is_empty() => Self::PurgedFloor,
+            ISSUER => Self::Issuer(name(rest)?),
+            ISSUER_RULE => {
+                let (issuer, rule) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+                Self::IssuerRule(issuer.parse().ok()?, rule.parse().ok()?)
+            }
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
             POLICY => Self::Policy(name(rest)?),
@@ -257,6 +296,7 @@ impl RowKey {
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
             OPERATOR => Self::Operator(KeyHash(rest.try_into().ok()?)),
+            NARROW_OPERATOR => Self::NarrowOperator(KeyHash(rest.try_into().ok()?)),
             QUOTA => Self::Quota(match rest.split_first()? {
                 (&QUOTA_OF_PROJECT, project) => QuotaTarget::Project(name(project)?),
                 (&QUOTA_OF_KEY, id) => QuotaTarget::Key(KeyId(id.try_into().ok()?)),
@@ -265,6 +305,7 @@ impl RowKey {
             EXPIRED => Self::Expired(KeyHash(rest.try_into().ok()?)),
             VERSION_FLOOR if rest.is_empty() => Self::VersionFloor,
             AUDIT => Self::Audit(number(rest)?),
+            REPEATS => Self::Repeats(rest.try_into().ok()?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
             STATE_VERSION if rest.is_empty() => Self::StateVersion,
             ID_LIST => Self::IdList(id_list(rest)?),
@@ -299,6 +340,8 @@ mod tests {
             (RowKey::deleted(&(&at).into(), RowKey::Pinning(at.clone())), b"\x1bweb\0prod\0\x19web\0prod"),
             (RowKey::Purged(at.clone()), b"\x1cweb\0prod"),
             (RowKey::PurgedFloor, b"\x1d"),
+            (RowKey::Issuer("okta".parse().unwrap()), b"\x21okta"),
+            (RowKey::IssuerRule("okta".parse().unwrap(), "web".parse().unwrap()), b"\x22okta\0web"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),
@@ -311,6 +354,8 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
+            (RowKey::NarrowOperator(KeyHash([7; 32])), &[&[30][..], &[7; 32]].concat()),
+            (RowKey::Repeats([7; 16]), &[&[38][..], &[7; 16]].concat()),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),
             (RowKey::Expired(KeyHash([7; 32])), &[&[18][..], &[7; 32]].concat()),

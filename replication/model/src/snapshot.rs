@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::ids::Digest;
 use crate::row::{RowKey, RowKeyError};
-use crate::state::{Directory, Expiring, State, Tally};
+use crate::state::{Directory, Expiring, Retention, State, Tally};
 use crate::wire::{self, DecodeError};
 
 /// The rows are damaged, or come from a newer version.
@@ -51,8 +51,9 @@ impl State {
         let retired = fleet.retired.iter().map(|(node, at)| (RowKey::Retired(*node), wire::retired_row(*at)));
         let events =
             fleet.events.iter().map(|(sequence, event)| (RowKey::Event(*sequence), wire::event_row(event)));
-        let operators =
-            directory.operators.iter().map(|(hash, o)| (RowKey::Operator(*hash), wire::operator_row(o)));
+        let operators = |is_narrow| {
+            directory.operators_of_kind(is_narrow).map(|token| (token.row_key(), wire::operator_row(token)))
+        };
         let expired =
             directory.expired.iter().map(|(hash, e)| (RowKey::Expired(*hash), wire::expired_row(e)));
         let floor = directory.row(&RowKey::VersionFloor).map(|row| (RowKey::VersionFloor, row));
@@ -81,6 +82,7 @@ impl State {
             .iter()
             .map(|((at, number), change)| (RowKey::Queued(at.clone(), *number), wire::queued_row(change)));
         let deletions = directory.deletion_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
+        let issuers = directory.issuer_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
         clock
             .into_iter()
             .chain(projects)
@@ -92,7 +94,7 @@ impl State {
             .chain(drained)
             .chain(retired)
             .chain(events)
-            .chain(operators)
+            .chain(operators(false))
             .chain(quotas)
             .chain(links)
             .chain(head)
@@ -107,6 +109,9 @@ impl State {
             .chain(pinnings)
             .chain(queue)
             .chain(deletions)
+            .chain(operators(true))
+            .chain(issuers)
+            .chain(self.repeats.iter().map(|(key, it)| (RowKey::Repeats(*key), wire::repeats_row(it))))
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -125,6 +130,7 @@ impl State {
         for (key, row) in rows {
             let (key, row) = (key.as_ref(), row.as_ref());
             let parsed = RowKey::decode(key)?;
+            state.directory.usage.count(&parsed, None, Some(row));
             state.restore(&parsed, row).map_err(|source| Error::Row { key: parsed, source })?;
             state.tally.add(key, row);
         }
@@ -132,6 +138,7 @@ impl State {
             *state.document_uses.entry(release.digest).or_default() += 1;
         }
         state.listed_ids = state.directory.listed_ids();
+        state.retention = Retention::of(&state.directory.audit);
         state.expiring = Expiring::of(&state.directory);
         Ok(state)
     }
@@ -147,6 +154,7 @@ impl State {
     fn restore(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::Request(sequence) => self.requests.restore(*sequence, wire::read_request_row(row)?),
+            RowKey::Repeats(key) => drop(self.repeats.insert(*key, wire::read_repeats_row(row)?)),
             _ => self.directory.put_row(key, row)?,
         }
         Ok(())
@@ -179,12 +187,16 @@ impl Directory {
             RowKey::Deleted(owner, key) => self.deleted(owner)?.rows.row(key),
             RowKey::Purged(at) => self.purged.get(at).copied().map(wire::purged_row),
             RowKey::PurgedFloor => self.purged_floor.map(wire::purged_row),
-            RowKey::Request(_) => None,
+            RowKey::Issuer(name) => self.issuer(name).map(|issuer| wire::issuer_row(issuer)),
+            RowKey::IssuerRule(issuer, name) => self.issuer_rule(issuer, name).map(wire::rule_row),
+            RowKey::Request(_) | RowKey::Repeats(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
             RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
             RowKey::Event(sequence) => fleet.events.get(sequence).map(|event| wire::event_row(event)),
-            RowKey::Operator(hash) => self.operator(hash).map(wire::operator_row),
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                self.operator_in_row(key, hash).map(wire::operator_row)
+            }
             RowKey::IdList(at) => self.id_list(at).map(wire::id_list_row),
             RowKey::IdListChunk(at, index) => {
                 self.id_list_chunks.get(&(at.clone(), *index)).map(wire::id_list_chunk_row)
@@ -210,7 +222,15 @@ impl Directory {
             RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
             RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
-            RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                if self.operator_in_row(key, hash).is_some() {
+                    self.remove_operator(hash);
+                }
+            }
+            RowKey::Issuer(name) => drop(self.issuers.by_name.remove_mut(name)),
+            RowKey::IssuerRule(issuer, name) => {
+                self.issuers.rules.remove_mut(&(issuer.clone(), name.clone()));
+            }
             RowKey::IdList(at) => drop(self.id_lists.remove_mut(at)),
             RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
@@ -229,6 +249,7 @@ impl Directory {
             RowKey::Clock
             | RowKey::PurgedFloor
             | RowKey::Request(_)
+            | RowKey::Repeats(_)
             | RowKey::VersionFloor
             | RowKey::Placement
             | RowKey::AuditHead
@@ -236,7 +257,7 @@ impl Directory {
         }
     }
 
-    /// Inserts or replaces an encoded row. Fails for request rows, which are not part of a directory.
+    /// Inserts or replaces an encoded row. Fails for requests and repeats, which are not part of a directory.
     pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::StateVersion => self.state_version = Some(wire::read_state_version_row(row)?),
@@ -277,15 +298,25 @@ impl Directory {
             RowKey::Deleted(owner, key) => self.put_deleted(owner, key, row)?,
             RowKey::Purged(at) => self.purged.insert_mut(at.clone(), wire::read_purged_row(row)?),
             RowKey::PurgedFloor => self.purged_floor = Some(wire::read_purged_row(row)?),
-            RowKey::Request(_) => return Err(DecodeError::Field("key")),
+            RowKey::Request(_) | RowKey::Repeats(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),
             RowKey::Retired(node) => self.fleet.retired.insert_mut(*node, wire::read_retired_row(row)?),
             RowKey::Event(sequence) => {
                 self.fleet.events.insert_mut(*sequence, Arc::new(wire::read_event_row(row)?));
             }
-            RowKey::Operator(hash) => {
-                self.operators.insert_mut(*hash, Arc::new(wire::read_operator_row(*hash, row)?));
+            RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
+                let read = wire::read_operator_row(*hash, row)?;
+                if read.row_key() != *key {
+                    return Err(DecodeError::Field("narrowing"));
+                }
+                self.insert_operator(read);
+            }
+            RowKey::Issuer(name) => {
+                self.issuers.by_name.insert_mut(name.clone(), Arc::new(wire::read_issuer_row(row)?));
+            }
+            RowKey::IssuerRule(issuer, name) => {
+                self.issuers.rules.insert_mut((issuer.clone(), name.clone()), wire::read_rule_row(row)?);
             }
             RowKey::IdList(at) => self.id_lists.insert_mut(at.clone(), wire::read_id_list_row(row)?),
             RowKey::IdListChunk(at, index) => {

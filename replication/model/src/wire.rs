@@ -14,7 +14,9 @@ use crate::quota::{QuotaOverride, QuotaTarget};
 
 mod deletions;
 mod facts;
+mod grants;
 mod id_lists;
+mod issuers;
 mod outcomes;
 mod rollouts;
 mod rows;
@@ -22,7 +24,9 @@ mod rows;
 pub(crate) use deletions::{deletion_row, purged_row, read_deletion_row, read_purged_row};
 pub use facts::facts_bytes;
 pub(crate) use facts::{pin_row, pinning_row, queued_row, read_pin_row, read_pinning_row, read_queued_row};
+use grants::{narrowing_from_proto, narrowing_to_proto};
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
+pub(crate) use issuers::{issuer_row, read_issuer_row, read_rule_row, rule_row};
 pub(crate) use rollouts::{policy_row, read_policy_row, read_rollout_row, rollout_row};
 pub(crate) use rows::*;
 pub use rows::{audit_head_row, audit_row, read_audit_head_row, read_audit_row};
@@ -108,6 +112,10 @@ pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
             document.stored = Bytes::new();
         }
     }
+    // A rotation with an overlap may bring the creator's end forward between attempts.
+    if let pb::command::Mutation::CreateOperator(create) = &mut mutation {
+        create.ends_by_ms = create.ends_by_ms.and(Some(0));
+    }
     // The pins may change between attempts too.
     if let pb::command::Mutation::Rollback(rollback) = &mut mutation {
         rollback.kept = None;
@@ -140,6 +148,10 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateOperator { .. }
         | Mutation::RevokeOperator { .. }
         | Mutation::RotateOperator { .. }
+        | Mutation::SetIssuer { .. }
+        | Mutation::SetIssuerRule { .. }
+        | Mutation::SignIn(_)
+        | Mutation::SignOut { .. }
         | Mutation::ChangeIdList { .. }
         | Mutation::DeleteIdList { .. }
         | Mutation::Reinstate { .. }
@@ -188,16 +200,25 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             valid_for_ms: *valid_for_ms,
         }),
         Mutation::RevokeKey { id } => To::RevokeKey(pb::RevokeKey { id: Bytes::copy_from_slice(&id.0) }),
-        Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
-            To::CreateOperator(pb::CreateOperator {
-                hash: Bytes::copy_from_slice(&hash.0),
-                prefix: prefix.clone(),
-                name: name.clone(),
-                role: role_to_proto(*role).into(),
-                projects: projects.iter().map(Name::to_string).collect(),
-                valid_for_ms: *valid_for_ms,
-            })
-        }
+        Mutation::CreateOperator {
+            hash,
+            prefix,
+            name,
+            role,
+            projects,
+            narrowing,
+            valid_for_ms,
+            ends_by_ms,
+        } => To::CreateOperator(pb::CreateOperator {
+            ends_by_ms: *ends_by_ms,
+            hash: Bytes::copy_from_slice(&hash.0),
+            prefix: prefix.clone(),
+            name: name.clone(),
+            role: role_to_proto(*role).into(),
+            projects: projects.iter().map(Name::to_string).collect(),
+            narrowing: narrowing_to_proto(narrowing),
+            valid_for_ms: *valid_for_ms,
+        }),
         Mutation::RevokeOperator { id } => {
             To::RevokeOperator(pb::RevokeOperator { id: Bytes::copy_from_slice(&id.0) })
         }
@@ -210,6 +231,17 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
             })
         }
+        Mutation::SetIssuer { name, issuer } => To::SetIssuer(pb::SetIssuer {
+            name: name.to_string(),
+            issuer: issuer.as_deref().map(issuers::issuer_to_proto),
+        }),
+        Mutation::SetIssuerRule { issuer, name, rule } => To::SetIssuerRule(pb::SetIssuerRule {
+            issuer: issuer.to_string(),
+            name: name.to_string(),
+            rule: rule.as_ref().map(issuers::rule_to_proto),
+        }),
+        Mutation::SignIn(sign_in) => To::SignIn(issuers::sign_in_to_proto(sign_in)),
+        Mutation::SignOut { id } => To::SignOut(pb::RevokeOperator { id: Bytes::copy_from_slice(&id.0) }),
         Mutation::ChangeIdList { list, change } => To::ChangeIdList(id_lists::change_to_proto(list, change)),
         Mutation::DeleteIdList { list, accept_removal } => To::DeleteIdList(pb::DeleteIdList {
             list: Some(id_lists::ref_to_proto(list)),
@@ -330,11 +362,13 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         },
         From::RevokeKey(m) => Mutation::RevokeKey { id: KeyId(array(&m.id, "id")?) },
         From::CreateOperator(m) => Mutation::CreateOperator {
+            ends_by_ms: m.ends_by_ms,
             role: role_from_proto(m.role())?,
             hash: KeyHash(array(&m.hash, "hash")?),
             prefix: m.prefix,
             name: m.name,
             projects: names(&m.projects)?,
+            narrowing: narrowing_from_proto(m.narrowing, &m.projects)?,
             valid_for_ms: m.valid_for_ms,
         },
         From::RevokeOperator(m) => Mutation::RevokeOperator { id: KeyId(array(&m.id, "id")?) },
@@ -345,6 +379,17 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             overlap_ms: m.overlap_ms,
             valid_for_ms: m.valid_for_ms,
         },
+        From::SetIssuer(m) => Mutation::SetIssuer {
+            name: m.name.parse()?,
+            issuer: m.issuer.map(issuers::issuer_from_proto).map(Box::new),
+        },
+        From::SetIssuerRule(m) => Mutation::SetIssuerRule {
+            issuer: m.issuer.parse()?,
+            name: m.name.parse()?,
+            rule: m.rule.map(issuers::rule_from_proto).transpose()?,
+        },
+        From::SignIn(m) => Mutation::SignIn(Box::new(issuers::sign_in_from_proto(m)?)),
+        From::SignOut(m) => Mutation::SignOut { id: KeyId(array(&m.id, "id")?) },
         From::ChangeIdList(m) => id_lists::change_from_proto(m)?,
         From::DeleteIdList(m) => Mutation::DeleteIdList {
             list: id_lists::ref_from_proto(m.list)?,

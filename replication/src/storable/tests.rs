@@ -70,7 +70,9 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     name: "ann".into(),
                     role: Role::Reader,
                     projects: names,
+                    narrowing: Default::default(),
                     valid_for_ms,
+                    ends_by_ms: None,
                 },
                 4 => Mutation::Rollback {
                     environment,

@@ -2,10 +2,13 @@
 
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{
-    AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, HistoryRequest,
-    HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
+    AmendRequest, AmendResponse, DescribeClusterRequest, DescribeClusterResponse, FinishUpgradeRequest,
+    FinishUpgradeResponse, GetProjectsRequest, GetProjectsResponse, HistoryRequest, HistoryResponse,
+    ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
 };
+use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;
+use tonic::codec::CompressionEncoding;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
@@ -83,16 +86,40 @@ impl Client {
         Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }
 
-    /// Changes the pins or the queue of an environment. An older node refuses it as `upgrade-needed`.
+    /// Describes the named projects, and what they hold of the cluster's bounds. An older node refuses it as
+    /// `upgrade-needed`.
+    pub fn get_projects(&self, mut message: GetProjectsRequest) -> Answer<'_, GetProjectsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().get_projects(request).await.map_err(|status| if_old(status, "shares"))
+        };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Changes the pins, the queue or a setting of an environment. An older node refuses it as `upgrade-needed`.
     pub fn amend(&self, mut message: AmendRequest) -> Answer<'_, AmendResponse> {
         Box::pin(async move {
             message.needs = message.needs.max(NEEDS);
             let id = request_id(&mut message.request_id);
             let send = |stubs: Stubs, request| async move {
-                stubs.admin_v2().amend(request).await.map_err(|status| if_old(status, "pins and queues"))
+                stubs
+                    .admin_v2()
+                    .amend(request)
+                    .await
+                    .map_err(|status| if_old(status, "pins, queues and large documents"))
             };
             self.caller.change(Effect::Change(&id), message, send).await
         })
+    }
+
+    /// The edges, and the keys and tokens that expire soon. An older node refuses it as `upgrade-needed`.
+    pub fn describe_cluster(&self) -> Answer<'_, DescribeClusterResponse> {
+        let mut message = DescribeClusterRequest::default();
+        message.needs = NEEDS;
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().describe_cluster(request).await.map_err(|status| if_old(status, "listing edges"))
+        };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }
 
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
@@ -118,6 +145,12 @@ async fn send_write(
 ) -> Result<Response<WriteResponse>, Status> {
     if is_dry_run(request.get_ref()) {
         request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
+    }
+    // A node reads 256 KB per round trip, so 25 MB would take 8 s across an ocean.
+    if matches!(&request.get_ref().what, Some(What::Document(document)) if document.content.len() > MAX_DOCUMENT_BYTES)
+    {
+        let sent = stubs.admin_v2().send_compressed(CompressionEncoding::Zstd).write(request).await;
+        return sent.map_err(|status| if_old(status, "documents above 4,190,000 bytes"));
     }
     let old = OldNode::new(stubs.clone(), request.metadata());
     let message = request.get_ref().clone();

@@ -7,20 +7,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_model::credential::Role;
-use meridian_model::{KeyHash, KeyId, Name, RequestId};
+use meridian_model::credential::{Role, Scope};
+use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, RequestId};
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
+use super::bodies::MessageBytes;
 use super::change;
+use super::pace::{Call, UnderWay};
 use super::permission::{AdminRequest, Permission};
 use super::{Admin, Shared};
 use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
+use crate::shares::{Group, Place, Places};
 use crate::writes::{Author, Sender};
 
 /// Applies without `grpc-timeout`, and covers several elections.
@@ -36,6 +39,8 @@ pub(crate) struct Caller {
     origin: Option<SocketAddr>,
     deadline: Instant,
     pub(crate) shared: Arc<Shared>,
+    /// `None` for a call without a project, and for an open stream.
+    under_way: Option<Arc<UnderWay>>,
 }
 
 impl Admin {
@@ -45,20 +50,58 @@ impl Admin {
         // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
-        let caller = Caller {
+        let mut caller = Caller {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
             deadline: Instant::now() + timeout(&metadata)?,
             shared: self.shared.clone(),
+            under_way: None,
         };
         caller.check_token()?;
         caller.must(asked.permission()).await?;
-        telemetry::set_project(&extensions, asked.permission().project().as_ref()).await;
+        let project = asked.permission().project();
+        telemetry::set_project(&extensions, project.as_ref()).await;
+        caller.keep_pace(project, extensions.get().map_or(0, |MessageBytes(bytes)| *bytes)).await?;
         Ok((caller, asked))
     }
 }
 
 impl Caller {
+    /// A request that names no project counts in the first one of its token.
+    async fn keep_pace(&mut self, project: Option<Name>, bytes: usize) -> Result<(), Status> {
+        let Some(project) = project.or_else(|| self.operator.token().projects.first().cloned()) else {
+            return Ok(());
+        };
+        // A cluster admin must be able to stop a flood.
+        let is_exempt = self.operator.may(Role::Admin, None);
+        let call = Call { project: project.clone(), token: self.operator.id(), bytes, is_exempt };
+        let under_way = self.shared.pace.enter(call, self.time_left()).await.ok_or_else(|| {
+            status::busy(format!(
+                "project {project} sends more than its share of calls while other projects work: send fewer at once"
+            ))
+        })?;
+        self.under_way = Some(Arc::new(under_way));
+        Ok(())
+    }
+
+    /// Takes a place for a stream, which from then on does not count as a call under way. `noun` is plural.
+    pub(crate) fn open_stream(
+        &mut self,
+        places: &Places,
+        reason: &'static str,
+        noun: &str,
+    ) -> Result<Place, Status> {
+        self.under_way = None;
+        places.take(&self.operator.token().projects).map_err(|full| {
+            let of = match full {
+                Group::Project(project) => format!(" of project {project}"),
+                Group::AllProjects | Group::Node => String::new(),
+            };
+            let text = format!("this node has too many open {noun}{of}: close one, or use another node");
+            status::because(Code::ResourceExhausted, reason, text)
+        })
+    }
+
     /// The caller's address for the audit log, or an empty string.
     pub(super) fn origin(&self) -> String {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
@@ -76,9 +119,24 @@ impl Caller {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Whether the caller may read the project.
+    /// Whether the caller may read all of the project.
     pub(crate) fn sees(&self, project: &Name) -> bool {
         self.operator.may(Role::Reader, Some(project))
+    }
+
+    /// Whether the caller may read the project, or some of its environments.
+    pub(crate) fn sees_within(&self, project: &Name) -> bool {
+        self.operator.token().may_within(Role::Reader, project)
+    }
+
+    pub(crate) fn sees_environment(&self, at: &EnvironmentRef) -> bool {
+        self.operator.token().may_in(Role::Reader, at)
+    }
+
+    /// As [`Caller::sees_environment`]. A text that is not a name stands for all of the project.
+    pub(crate) fn sees_named(&self, project: &Name, environment: &str) -> bool {
+        let named = |environment| EnvironmentRef { project: project.clone(), environment };
+        self.sees(project) || environment.parse().is_ok_and(|name| self.sees_environment(&named(name)))
     }
 
     pub(crate) fn handle(&self) -> &Handle {
@@ -112,10 +170,21 @@ impl Caller {
             Permission::Cluster(role) => self.has(role, None),
             Permission::Project(role, project) => self.has(role, Some(&lookup::name("project", project)?)),
             Permission::Somewhere(role) => self.has_somewhere(role),
-            Permission::Projects(role, []) => self.has(role, None),
-            Permission::Projects(role, projects) => projects
-                .iter()
-                .try_for_each(|project| self.has(role, Some(&lookup::name("project", project)?))),
+            Permission::Within(role, project) => {
+                let project = lookup::name("project", project)?;
+                let is_within = self.operator.token().may_within(role, &project);
+                if is_within { Ok(()) } else { self.has(role, Some(&project)) }
+            }
+            Permission::Environment(role, project, environment) => self.has_in(role, project, environment),
+            Permission::Override { command, project, environment } => {
+                self.has_in(Role::Publisher, project, environment)?;
+                self.operator.must_override(command).map_err(|lack| self.refused(&lack))
+            }
+            Permission::Scopes(role, []) => self.has(role, None),
+            Permission::Scopes(role, scopes) => scopes.iter().try_for_each(|scope| {
+                let (project, environment) = scope.split_once('/').unwrap_or((scope, ""));
+                self.has_in(role, project, environment)
+            }),
             Permission::OfCredential(role, id) => self.has_with_owner(role, lookup::id(id)?).await,
             Permission::OfOperator(role, id) => {
                 let id = self.own_or(id)?;
@@ -133,26 +202,28 @@ impl Caller {
         if id.is_empty() { Ok(self.operator.id()) } else { lookup::id(id) }
     }
 
-    /// Checks the role in the projects that own a key or token.
+    /// Checks the role in the scopes of a key or token.
     ///
     /// A missing object passes, because the request may be the retry of its removal, which the log
     /// recognizes. A read barrier first proves that it is missing. Otherwise a new leader could let the
     /// caller remove an object of another project.
     async fn has_with_owner(&self, role: Role, id: KeyId) -> Result<(), Status> {
         let owner = |view: &View| match view.directory.rows_with(id).known_key(id) {
-            Some(key) => Some(vec![key.environment.project.clone()]),
-            None => Some(view.directory.rows_with(id).known_operator(id)?.projects.clone()),
+            Some(key) => Some(vec![Scope::Environment(key.environment.clone())]),
+            None => Some(view.directory.rows_with(id).known_operator(id)?.scopes()),
         };
-        let has = |projects: &[Name]| match projects {
+        let sees = |scope: &Scope| self.operator.token().may_in_scope(Role::Reader, scope);
+        let has = |scopes: &[Scope]| match scopes {
             [] => self.has(role, None),
-            projects if !projects.iter().all(|project| self.sees(project)) => Err(self.of_other_project()),
-            projects => projects.iter().try_for_each(|project| self.has(role, Some(project))),
+            // A token has the same role in all of its scopes.
+            scopes if scopes.iter().all(sees) => self.has_somewhere(role),
+            _ => Err(self.of_other_project()),
         };
         if self.operator.of_whole_cluster() {
             return self.has(role, None);
         }
-        if let Some(projects) = owner(&self.handle().catalog().view()) {
-            return has(&projects);
+        if let Some(scopes) = owner(&self.handle().catalog().view()) {
+            return has(&scopes);
         }
         self.has_somewhere(role)?;
         self.check_leader()?;
@@ -160,16 +231,25 @@ impl Caller {
         let barrier = Box::pin(self.handle().barrier(self.time_left()));
         barrier.await.map_err(|error| status::barrier(&error))?;
         match owner(&self.handle().catalog().view()) {
-            Some(projects) => has(&projects),
+            Some(scopes) => has(&scopes),
             None => Ok(()),
         }
+    }
+
+    /// A text that is not a name takes the role in all of the project. The handler then refuses it.
+    fn has_in(&self, role: Role, project: &str, environment: &str) -> Result<(), Status> {
+        let project = lookup::name("project", project)?;
+        let Ok(environment) = environment.parse() else { return self.has(role, Some(&project)) };
+        self.operator
+            .must_in(role, &EnvironmentRef { project, environment })
+            .map_err(|lack| self.refused(&lack))
     }
 
     /// Does not name the project, because the caller gave only an id.
     fn of_other_project(&self) -> Status {
         self.shared.access.auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
         Status::permission_denied(format!(
-            "this id belongs to a project that {} may not read: ask an admin of the whole cluster",
+            "this id belongs to a project or an environment that {} may not read: ask an admin of the whole cluster",
             self.operator
         ))
     }

@@ -8,10 +8,14 @@ use super::Admin;
 use super::caller::Caller;
 use crate::grpc::status;
 
+mod cluster;
 mod deletions;
 mod environments;
 mod history;
 mod in_use;
+pub(super) mod issuers;
+mod projects;
+pub(super) mod tokens;
 mod wire;
 mod write;
 
@@ -32,22 +36,30 @@ macro_rules! calls {
 calls! {
     write(WriteRequest) -> WriteResponse;
     history(HistoryRequest) -> HistoryResponse;
+    get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
+    describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
     set_policy(SetPolicyRequest) -> SetPolicyResponse;
     describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
     pass_check(PassCheckRequest) -> PassCheckResponse;
     issue_key(IssueKeyRequest) -> IssueKeyResponse;
     list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
+    issue_token(IssueTokenRequest) -> IssueTokenResponse;
+    describe_operators(DescribeOperatorsRequest) -> DescribeOperatorsResponse;
     delete(DeleteRequest) -> DeleteResponse;
     undelete(UndeleteRequest) -> UndeleteResponse;
     purge(PurgeRequest) -> PurgeResponse;
     list_deleted(ListDeletedRequest) -> ListDeletedResponse;
+    set_issuer(SetIssuerRequest) -> SetIssuerResponse;
+    set_issuer_rule(SetIssuerRuleRequest) -> SetIssuerRuleResponse;
+    list_issuers(ListIssuersRequest) -> ListIssuersResponse;
+    sign_out(SignOutRequest) -> SignOutResponse;
 }
 
-fn check_revision(needs: u32) -> Result<(), Status> {
+pub(super) fn check_revision(needs: u32) -> Result<(), Status> {
     if needs <= REVISION {
         return Ok(());
     }

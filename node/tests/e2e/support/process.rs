@@ -91,6 +91,11 @@ impl Process {
         eventually(text, SOON, || self.said.lock().unwrap().contains(text).then_some(()));
     }
 
+    /// The lines of stderr so far.
+    pub(crate) fn said(&self) -> String {
+        self.said.lock().unwrap().clone()
+    }
+
     pub(crate) fn close_stdin(&mut self) {
         self.stdin = None;
     }
@@ -125,13 +130,16 @@ impl Drop for Process {
     }
 }
 
-/// The program under test, without inherited `MERIDIAN_*` variables.
+/// The program under test, without inherited `MERIDIAN_*` variables and without the user's contexts. Benchmarks name an
+/// optimized build.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+    let program = std::env::var_os("BINARY_UNDER_TEST");
+    let mut command = Command::new(program.unwrap_or(env!("CARGO_BIN_EXE_meridian").into()));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
     {
         command.env_remove(name);
     }
+    command.env("XDG_CONFIG_HOME", "/dev/null");
     command
 }
 

@@ -6,7 +6,7 @@ use std::fmt::{self, Write as _};
 
 use meridian_proto::documents::ItemKey;
 
-use crate::bounds::MAX_DOCUMENT_BYTES;
+use crate::bounds::max_derived_bytes;
 use crate::formats::json::{Kind, Node};
 
 /// Longer runs of whitespace are not copied, because they would multiply with the number of new lines.
@@ -174,7 +174,7 @@ impl<'a> Layout<'a> {
 
     /// Replaces the whitespace between the tokens of `json`.
     pub(crate) fn write(self, json: &str) -> String {
-        let most_bytes = (MAX_GROWTH * json.len() + MAX_INDENT_BYTES).min(MAX_DOCUMENT_BYTES);
+        let most_bytes = (MAX_GROWTH * json.len() + MAX_INDENT_BYTES).min(max_derived_bytes(json.len()));
         let is_indented = !self.line_end.is_empty();
         let (mut result, mut depth, mut previous) = (String::with_capacity(json.len()), self.depth, ' ');
         let mut chars = json.chars();

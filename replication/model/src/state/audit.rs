@@ -7,17 +7,18 @@ use super::expiry::Credential;
 use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Amendment, Command, Mutation};
-use crate::credential::{KeyKind, Operator, Role, SdkKey, Targets};
+use crate::credential::{Grant, KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
 use crate::rollout::{Pace, Policy, Signal, Step};
-use crate::row::RowKey;
-use crate::wire;
 
 /// The actor of an expiry.
 const CLOCK: &str = "clock";
+
+/// Leaves room for the subject in the record of a sign-in.
+const RULES_BYTES: usize = 64;
 
 impl Changes {
     /// Adds a record for a consequence of the command.
@@ -83,19 +84,16 @@ impl State {
             Outcome::Published { version, .. } => Some(*version),
             Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Refused(_) => record.before_version,
         };
-        let outcome = match outcome {
-            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Published { .. } => DONE.to_owned(),
-            Outcome::Refused(refusal) => refusal.to_string(),
+        let Outcome::Refused(refusal) = outcome else {
+            return self
+                .append_record(&Record { after_version, outcome: DONE.to_owned(), ..record }, changes);
         };
-        let before = self.directory.audit.head;
-        let (sequence, link) = self.directory.audit.append(Record { after_version, outcome, ..record });
-        self.write_row(RowKey::Audit(sequence), None, Some(wire::audit_row(&link)), changes);
-        if let Some((oldest, link)) = self.directory.audit.overflow() {
-            self.write_row(RowKey::Audit(oldest), Some(wire::audit_row(&link)), None, changes);
+        let record = Record { after_version, outcome: refusal.to_string(), ..record };
+        if self.directory.has_shares() {
+            self.record_refusal(record, changes);
+        } else {
+            self.append_record(&record, changes);
         }
-        let old = (before != audit::Head::default()).then(|| wire::audit_head_row(before));
-        let new = wire::audit_head_row(self.directory.audit.head);
-        self.write_row(RowKey::AuditHead, old, Some(new), changes);
     }
 
     /// The action, subject and detail of a mutation.
@@ -138,13 +136,20 @@ impl State {
                 self.about_key(action::ROTATE_KEY, *id, &joined([&detail, &validity(*valid_for_ms)]))
             }
             Mutation::RevokeKey { id } => self.about_key(action::REVOKE_KEY, *id, ""),
-            Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
-                let who = operator_detail(*role, prefix, name, projects);
-                plain(
-                    action::CREATE_OPERATOR,
-                    hash.id().to_string(),
-                    joined([&validity(*valid_for_ms), &who]),
-                )
+            Mutation::CreateOperator {
+                hash,
+                prefix,
+                name,
+                role,
+                projects,
+                narrowing,
+                valid_for_ms,
+                ends_by_ms,
+            } => {
+                let who = operator_detail(*role, prefix, name, projects, narrowing);
+                let renewal = if ends_by_ms.is_some() { "not renewable" } else { "" };
+                let detail = joined([&validity(*valid_for_ms), renewal, &who]);
+                self.about_token(action::CREATE_OPERATOR, hash.id(), projects, detail)
             }
             Mutation::RotateOperator { id, hash, overlap_ms, valid_for_ms, .. } => {
                 let detail = format!("replaced by token {} after {overlap_ms} ms", hash.id());
@@ -155,6 +160,38 @@ impl State {
                 )
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
+            Mutation::SetIssuer { name, issuer: Some(issuer) } => {
+                let whom = if issuer.people.is_some() { "people" } else { "pipelines" };
+                let consoles = issuer.people.as_ref().map(|it| it.consoles.join(", ")).unwrap_or_default();
+                let validity = validity(Some(issuer.valid_for_ms));
+                let detail = joined([whom, &validity, &issuer.url, &issuer.audience, &consoles]);
+                plain(action::SET_ISSUER, name.to_string(), detail)
+            }
+            Mutation::SetIssuer { name, issuer: None } => plain(action::REMOVE_ISSUER, name.to_string(), ""),
+            Mutation::SetIssuerRule { issuer, name, rule: Some(rule) } => {
+                let conditions = Vec::from_iter(rule.conditions.iter().map(ToString::to_string)).join(", ");
+                let Grant { role, projects, narrowing } = &rule.grant;
+                let scopes =
+                    Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string)).join(", ");
+                let scopes = if scopes.is_empty() { "everything" } else { &scopes };
+                let policy_only = if narrowing.is_policy_only { "policy-only " } else { "" };
+                let detail = format!("{policy_only}{role} of {scopes}");
+                plain(action::SET_ISSUER_RULE, format!("{issuer}/{name}"), joined([&conditions, &detail]))
+            }
+            Mutation::SetIssuerRule { issuer, name, rule: None } => {
+                plain(action::REMOVE_ISSUER_RULE, format!("{issuer}/{name}"), "")
+            }
+            Mutation::SignIn(sign_in) => {
+                let role = sign_in.grant().map_or("", |grant| grant.role.as_str());
+                let rules = Vec::from_iter(sign_in.rules.keys().map(Name::as_str)).join(", ");
+                let detail = joined([
+                    &validity(Some(sign_in.issuer.valid_for_ms)),
+                    &format!("{role} by {}: {}", sign_in.issuer_name, audit::truncate(rules, RULES_BYTES)),
+                    &format!("subject {}", sign_in.subject),
+                ]);
+                plain(action::SIGN_IN, sign_in.hash.id().to_string(), detail)
+            }
+            Mutation::SignOut { id } => self.about_operator(action::SIGN_OUT, *id, ""),
             Mutation::ChangeIdList { list, change } => {
                 at(action::CHANGE_ID_LIST, &list.environment, joined([list.name.as_str(), &change.message]))
             }
@@ -232,6 +269,9 @@ impl State {
                     }
                     Amendment::RemoveQueued(names) => (action::REMOVE_QUEUED, selection(names)),
                     Amendment::ResumeQueue => (action::RESUME_QUEUE, String::new()),
+                    Amendment::SetLargeDocuments(is_on) => {
+                        (action::SET_LARGE_DOCUMENTS, if *is_on { "on" } else { "off" }.to_owned())
+                    }
                 };
                 at(action, environment, joined([reason, &what]))
             }
@@ -306,11 +346,24 @@ impl State {
 
     fn about_operator(&self, action: &str, id: KeyId, detail: &str) -> Record {
         match self.directory.rows_with(id).known_operator(id) {
-            Some(Operator { name, role, prefix, projects, .. }) => {
-                let who = operator_detail(*role, prefix, name, projects);
-                plain(action, id.to_string(), joined([detail, &who]))
+            Some(Operator { name, role, prefix, projects, narrowing, .. }) => {
+                let who = operator_detail(*role, prefix, name, projects, narrowing);
+                self.about_token(action, id, projects, joined([detail, &who]))
             }
             None => plain(action, id.to_string(), detail),
+        }
+    }
+
+    /// From state version 4 on, the record of a token for one project is that project's, so that its admins see it. A
+    /// token for several counts in the share of the first, whose operators can make such records at will.
+    fn about_token(&self, action: &str, id: KeyId, projects: &[Name], detail: String) -> Record {
+        let record = plain(action, id.to_string(), detail);
+        let first = projects.iter().min().filter(|_| self.directory.has_shares());
+        let first = first.map(Name::to_string).unwrap_or_default();
+        if projects.len() == 1 {
+            Record { project: first, ..record }
+        } else {
+            Record { charged_to: first, ..record }
         }
     }
 }
@@ -342,16 +395,17 @@ fn key_detail(
     joined([&format!("{prefix}… of {environment}"), kind, validity, &bound, label])
 }
 
-fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> String {
+fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narrowing: &Narrowing) -> String {
     const NAME_BYTES: usize = 64;
     let scope = match projects.len() {
         0 => "everywhere".to_owned(),
         1 => "in 1 project".to_owned(),
         count => format!("in {count} projects"),
     };
-    let projects: Vec<&str> = projects.iter().map(Name::as_str).collect();
+    let scopes = Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string));
+    let policy_only = if narrowing.is_policy_only { "policy-only" } else { "" };
     let name = audit::truncate(name.to_owned(), NAME_BYTES);
-    joined([&format!("{role} {scope}"), &format!("{name} ({prefix}…)"), &projects.join(", ")])
+    joined([&format!("{role} {scope}"), policy_only, &format!("{name} ({prefix}…)"), &scopes.join(", ")])
 }
 
 fn policy_detail(policy: &Policy) -> String {

@@ -10,7 +10,7 @@ use crate::credential::{ExpiredCredential, Operator, SdkKey};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
-use crate::row::RowKey;
+use crate::share::Shared;
 
 /// The new credential of a rotation.
 pub(super) struct Successor {
@@ -66,7 +66,7 @@ impl State {
         if ends_at_ms.is_some() {
             within(owner.key_count as usize, bounds::MAX_KEYS_PER_ENVIRONMENT, "keys in one environment")?;
             if quota.is_some() {
-                self.require_quota_capacity()?;
+                self.require_quota_capacity(&old)?;
             }
         }
         let new = SdkKey {
@@ -122,8 +122,12 @@ impl State {
         for project in &operator.projects {
             self.directory.find_project(project)?;
         }
+        // One deleted environment of a rule must not keep its people out of the others.
+        for at in operator.narrowing.environments.iter().filter(|_| operator.signed_in.is_none()) {
+            self.directory.find_environment(at)?;
+        }
         self.refuse_taken(&operator.hash)?;
-        within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+        self.make_room_for(&operator, changes)?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -138,11 +142,12 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
+            self.make_room_for(&old, changes)?;
         }
+        let kept_end_ms = old.expires_at_ms.filter(|_| old.keeps_end);
         let new = Operator {
             hash: successor.hash,
-            expires_at_ms: successor.expires_at_ms(),
+            expires_at_ms: successor.expires_at_ms().into_iter().chain(kept_end_ms).min(),
             prefix: successor.prefix,
             created_at_ms: successor.time_ms,
             first_token: (self.directory.state_version() >= 4).then(|| old.first_token.unwrap_or(id)),
@@ -172,22 +177,35 @@ impl State {
             return Ok(Outcome::Done);
         }
         let operator = self.require_operator(id)?;
-        self.drop_operator(&operator, changes);
-        self.touch_readable(&[operator], changes);
+        self.revoke_operators(&[operator], changes);
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn revoke_operators(&mut self, operators: &[Arc<Operator>], changes: &mut Changes) {
+        for operator in operators {
+            self.drop_operator(operator, changes);
+        }
+        self.touch_readable(operators, changes);
+        self.drop_queued_of(operators, changes);
+    }
+
+    /// Tokens from sign-ins have bounds of their own, so that they cannot keep an administrator from making a token.
+    fn make_room_for(&mut self, operator: &Operator, changes: &mut Changes) -> Result<(), Refusal> {
+        if operator.signed_in.is_some() {
+            return self.make_room_for_sign_in(operator, changes);
+        }
+        self.directory.must_have_room(Shared::Tokens, &operator.projects, 1)
     }
 
     /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,
     /// because a thousand tokens may expire together and each may cover every environment.
     pub(super) fn touch_readable(&self, gone: &[Arc<Operator>], changes: &mut Changes) {
-        if gone.is_empty() {
-            return;
+        if gone.iter().any(|operator| operator.projects.is_empty()) {
+            return changes.touched.extend(self.directory.environments().map(|(at, _)| at.clone()));
         }
-        let everything = gone.iter().any(|operator| operator.projects.is_empty());
         let projects: BTreeSet<&Name> = gone.iter().flat_map(|operator| &operator.projects).collect();
-        let environments = self.directory.environments().map(|(at, _)| at);
-        let readable = environments.filter(|at| everything || projects.contains(&at.project));
-        changes.touched.extend(readable.cloned());
+        let readable = projects.into_iter().flat_map(|project| self.directory.environments_of(project));
+        changes.touched.extend(readable.map(|(at, _)| at.clone()));
     }
 
     /// Keys and tokens share one id space, so that a secret identifies exactly one credential.
@@ -207,7 +225,7 @@ impl State {
         known.ok_or_else(|| Refusal::UnknownKey(id.to_string()))
     }
 
-    fn require_operator(&self, id: KeyId) -> Result<Arc<Operator>, Refusal> {
+    pub(super) fn require_operator(&self, id: KeyId) -> Result<Arc<Operator>, Refusal> {
         let known = self.directory.operators.range(id.hashes()).next().map(|(_, operator)| operator.clone());
         known.ok_or_else(|| Refusal::UnknownOperator(id.to_string()))
     }
@@ -235,14 +253,12 @@ impl State {
         let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));
-        self.edit_row(RowKey::Operator(hash), changes, |directory| {
-            directory.operators.insert_mut(hash, Arc::new(operator));
-        });
+        self.edit_row(operator.row_key(), changes, |directory| directory.insert_operator(operator));
     }
 
     /// The caller must also call [`State::touch_readable`].
     pub(super) fn drop_operator(&mut self, operator: &Operator, changes: &mut Changes) {
         self.expiring.remove(operator.expires_at_ms, Credential::Operator(operator.hash));
-        self.remove_row(RowKey::Operator(operator.hash), changes);
+        self.remove_row(operator.row_key(), changes);
     }
 }

@@ -85,6 +85,12 @@ impl Directory {
             let count = 1 + environments.count() as u64;
             return Err(Refusal::ProjectInUse { environment: first.to_string(), count });
         }
+        // The rule would give its role in the next project of this name.
+        if let Some(((issuer, rule), _)) =
+            self.issuer_rules().find(|(_, rule)| rule.grant.projects.contains(project))
+        {
+            return Err(Refusal::ProjectInRule { issuer: issuer.to_string(), rule: rule.to_string() });
+        }
         let expired = self.expired(None).filter_map(|credential| match credential {
             ExpiredCredential::Operator(token) => Some(token),
             ExpiredCredential::Key(..) => None,
@@ -127,8 +133,10 @@ impl Directory {
             deleted_credentials: _,
             purged: _,
             purged_floor: _,
+            issuers: _,
             fleet: _,
             audit: _,
+            usage: _,
         } = self;
         let at = owner.at();
         let is_only_project = |names: &[Name]| at.is_none() && names == std::slice::from_ref(&owner.project);
@@ -143,7 +151,7 @@ impl Directory {
             let tokens = operators.values().filter(|token| is_only_project(&token.projects));
             rows.extend(projects.get(project).map(|_| RowKey::Project(project.clone())));
             rows.extend(quota(QuotaTarget::Project(project.clone())));
-            rows.extend(tokens.map(|token| RowKey::Operator(token.hash)));
+            rows.extend(tokens.map(|token| token.row_key()));
             return rows;
         };
         rows.extend(environments.get(at).map(|_| RowKey::Environment(at.clone())));
@@ -167,11 +175,6 @@ impl Directory {
     /// These rows, and then those of each deleted owner.
     pub(crate) fn with_deleted(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.deleted.values().map(|deleted| &deleted.rows))
-    }
-
-    /// Counts against a bound. Deleted rows count, so that an undelete always has room.
-    pub(super) fn held(&self, count: impl Fn(&Self) -> usize) -> usize {
-        self.with_deleted().map(count).sum()
     }
 
     /// The keys of the rows of deleted owners and purged names, in order.

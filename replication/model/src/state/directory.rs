@@ -8,7 +8,9 @@ use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
 use super::Deleted;
+use super::issuers::Issuers;
 use super::keys::Keys;
+use super::usage::Usage;
 use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
 use crate::deletion::{Owner, Purged};
@@ -56,8 +58,11 @@ pub struct Directory {
     pub(crate) purged: RedBlackTreeMapSync<EnvironmentRef, Purged>,
     /// Stands for all names that `purged` had no room for.
     pub(crate) purged_floor: Option<Purged>,
+    pub(crate) issuers: Issuers,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
+    /// Derived, not stored. Empty on an edge.
+    pub(crate) usage: Usage,
 }
 
 impl Directory {
@@ -117,7 +122,7 @@ impl Directory {
 
     /// The environments of one project, by name.
     pub fn environments_of(&self, project: &Name) -> impl Iterator<Item = (&EnvironmentRef, &Environment)> {
-        let first = EnvironmentRef { project: project.clone(), environment: Name::first() };
+        let first = EnvironmentRef::first_of(project);
         let from_there = self.environments.range(first..).map(|(at, environment)| (at, environment.as_ref()));
         from_there.take_while(move |(at, _)| at.project == *project)
     }
@@ -208,6 +213,16 @@ impl Directory {
 
     pub fn key_by_id(&self, id: KeyId) -> Option<&SdkKey> {
         self.keys.range(id.hashes()).next().map(|(_, key)| key.as_ref())
+    }
+
+    /// The tokens of one of the two kinds of row, by hash.
+    pub(crate) fn operators_of_kind(&self, is_narrow: bool) -> impl Iterator<Item = &Operator> {
+        self.operators().filter(move |token| token.narrowing.is_empty() != is_narrow)
+    }
+
+    /// A revoked token can come back as the other kind, and the removal of its old row must not remove it.
+    pub(crate) fn operator_in_row(&self, key: &crate::row::RowKey, hash: &KeyHash) -> Option<&Operator> {
+        self.operator(hash).filter(|token| token.row_key() == *key)
     }
 
     /// All operators stored in the cluster, by hash.

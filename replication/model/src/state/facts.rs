@@ -11,6 +11,9 @@ use crate::rollout::RolloutState;
 impl State {
     /// Whether the leader has checked a write against a state that has changed in a way that matters.
     pub(super) fn is_stale(&self, command: &Command) -> bool {
+        if let Mutation::SignIn(sign_in) = &command.mutation {
+            return !self.directory.still_admits(sign_in);
+        }
         let Some(at) = command.mutation.written_environment() else { return false };
         let directory = &self.directory;
         // The pins of lists stop only sources, whose checksum notices a change.
@@ -102,7 +105,7 @@ impl State {
         by: &By,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
-        self.require_environment(at)?;
+        let mut environment = self.require_environment(at)?;
         match amendment {
             Amendment::Facts => {}
             Amendment::RemovePins(names) => self.remove_pins(at, &names, changes)?,
@@ -110,6 +113,10 @@ impl State {
             Amendment::Enqueue(change) => self.enqueue(at, *change, by.time_ms, changes)?,
             Amendment::RemoveQueued(names) => self.remove_queued(at, &names, by, changes)?,
             Amendment::ResumeQueue => self.pause_queue(at, false, changes),
+            Amendment::SetLargeDocuments(is_on) => {
+                environment.takes_large_documents = is_on;
+                self.put_environment(at.clone(), environment, changes);
+            }
         }
         Ok(Outcome::Done)
     }

@@ -8,6 +8,8 @@ use meridian_proto::raft as pb;
 use prost::Message as _;
 
 use super::facts::{changed_from_proto, changed_to_proto, optional_array, optional_bytes, origin};
+use super::grants::{narrowing_from_proto, narrowing_to_proto};
+use super::issuers::{signed_in_from_proto, signed_in_to_proto};
 use super::outcomes::{outcome_from_proto, outcome_to_proto};
 use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
@@ -21,7 +23,7 @@ use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
-use crate::state::Remembered;
+use crate::state::{Remembered, Repeats};
 
 pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64, ticks: u64) -> Vec<u8> {
     pb::ClockRow { time_ms, expiry_held_until_ms, ticks }.encode_to_vec()
@@ -78,6 +80,7 @@ pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {
         key_count: environment.key_count,
         version_floor: environment.version_floor,
         staged: environment.staged.map(staged_to_proto),
+        large_documents: environment.takes_large_documents,
     }
     .encode_to_vec()
 }
@@ -96,6 +99,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
         key_count: row.key_count,
         version_floor: row.version_floor,
         staged: row.staged.map(staged_from_proto).transpose()?,
+        takes_large_documents: row.large_documents,
     })
 }
 
@@ -174,9 +178,12 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
         prefix: operator.prefix.clone(),
         role: role_to_proto(operator.role).into(),
         projects: operator.projects.iter().map(Name::to_string).collect(),
+        narrowing: narrowing_to_proto(&operator.narrowing),
         created_at_ms: operator.created_at_ms,
         expires_at_ms: operator.expires_at_ms,
         first_token: optional_bytes(operator.first_token.map(|id| id.0)),
+        keeps_end: operator.keeps_end,
+        signed_in: operator.signed_in.as_deref().map(signed_in_to_proto),
     }
     .encode_to_vec()
 }
@@ -187,7 +194,10 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         hash,
         role: role_from_proto(row.role())?,
         projects: names(&row.projects)?,
+        narrowing: narrowing_from_proto(row.narrowing, &row.projects)?,
         first_token: optional_array(&row.first_token, "first_token")?.map(KeyId),
+        keeps_end: row.keeps_end,
+        signed_in: row.signed_in.map(signed_in_from_proto).transpose()?.map(Arc::new),
         name: row.name,
         prefix: row.prefix,
         created_at_ms: row.created_at_ms,
@@ -272,6 +282,7 @@ pub(crate) fn request_row(request: &Remembered) -> Vec<u8> {
         request_id: Bytes::copy_from_slice(&request.id.0),
         fingerprint: Bytes::copy_from_slice(&request.fingerprint),
         outcome: Some(pb::Outcome { result: Some(outcome_to_proto(&request.outcome)) }),
+        project: request.project.as_ref().map(Name::to_string).unwrap_or_default(),
     }
     .encode_to_vec()
 }
@@ -283,7 +294,18 @@ pub(crate) fn read_request_row(row: &[u8]) -> Result<Remembered, DecodeError> {
         id: RequestId(array(&row.request_id, "request_id")?),
         fingerprint: array(&row.fingerprint, "fingerprint")?,
         outcome: outcome_from_proto(outcome)?,
+        project: (!row.project.is_empty()).then(|| row.project.parse()).transpose()?,
     })
+}
+
+pub(crate) fn repeats_row(repeats: &Repeats) -> Vec<u8> {
+    let Repeats { ref first, count, last_time_ms } = *repeats;
+    pb::RepeatsRow { first: encode_record(first).into(), count, last_time_ms }.encode_to_vec()
+}
+
+pub(crate) fn read_repeats_row(row: &[u8]) -> Result<Repeats, DecodeError> {
+    let pb::RepeatsRow { first, count, last_time_ms } = pb::RepeatsRow::decode(row)?;
+    Ok(Repeats { first: decode_record(&first)?, count, last_time_ms })
 }
 
 pub fn audit_row(link: &Link) -> Vec<u8> {
@@ -328,6 +350,8 @@ pub(crate) fn encode_record(record: &Record) -> Vec<u8> {
         outcome: record.outcome,
         detail: record.detail,
         request_id: request_id_to_proto(record.request_id),
+        charged_to: record.charged_to,
+        seal: optional_bytes(record.seal),
     }
     .encode_to_vec()
 }
@@ -347,6 +371,8 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
         after_version: record.after_version,
         outcome: record.outcome,
         detail: record.detail,
+        charged_to: record.charged_to,
+        seal: optional_array(&record.seal, "seal")?,
     })
 }
 

@@ -46,6 +46,16 @@ impl Overrides {
         self.over.extend(over);
     }
 
+    /// The first flag that overrides something.
+    pub(super) fn flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--accept", !self.accepted.is_empty()),
+            ("--again", self.again),
+            ("--over", !self.over.is_empty()),
+        ];
+        flags.into_iter().find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
     pub(super) fn has(&self, accept: Accept) -> bool {
         self.accepted.iter().any(|name| name == accept.as_str())
     }
@@ -68,7 +78,8 @@ impl Overrides {
     pub(super) fn unused_over(&self, ids: &[String]) -> Vec<String> {
         let is_unused = |given: &&str| !ids.iter().any(|id| names(given, id));
         let values = self.over.iter().map(String::as_str).filter(is_unused);
-        values.flat_map(|value| value.split(',')).filter(is_unused).map(str::to_owned).collect()
+        let names = values.flat_map(|value| value.split(',')).filter(|name| !name.is_empty());
+        names.filter(is_unused).map(str::to_owned).collect()
     }
 
     /// The flags that accept all of `needs`, unless they are given.

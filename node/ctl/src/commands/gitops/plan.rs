@@ -93,7 +93,7 @@ pub(super) async fn make_plan(
     message: String,
     overrides: Overrides,
 ) -> Result<(Plan, Ledger), CommandError> {
-    let state = ClusterState::of(client).await?;
+    let state = ClusterState::of(client, &directory.projects).await?;
     let mut plan = Plan { cluster_id: state.cluster_id.clone(), message, overrides, ..Plan::default() };
     let mut invalid = Ledger::default();
     let mut refuse = |item, error: CommandError| {
@@ -139,7 +139,9 @@ pub(super) async fn make_plan(
     }
     plan.left_out = left_out;
     plan.projects = projects;
-    plan.without_file = WithoutFile::all(&state, &plan, &environments, &chosen);
+    let unpublished =
+        plan.changes.iter().filter(|it| it.expect_version == 0).map(|it| (&it.project, &it.digest));
+    plan.without_file = WithoutFile::all(&state, &plan.projects, unpublished, &environments, &chosen);
     plan.reserved = prune::reserved(client, &state, &plan).await?;
     let new_names = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state));
     plan.creates = new_names.filter(|name| !plan.reserved.contains_key(name)).collect();
@@ -177,7 +179,7 @@ impl Plan {
         names.filter(|name| !state.environments.contains_key(name)).collect()
     }
 
-    /// Drops the projects that are not the token's, so that each team's pipeline can apply its part of one plan.
+    /// Drops the projects and environments that are not the token's, so that each team's pipeline can apply its part of one plan.
     pub(super) fn keep_projects_of(&mut self, token: &Token) -> Result<(), CommandError> {
         let mut named = self.changed_projects();
         named.extend(self.projects.iter().cloned());
@@ -190,6 +192,15 @@ impl Plan {
         self.agreements.retain(|it| !others.contains(&it.project));
         self.without_file.retain(|it| !others.contains(&it.project));
         self.left_out.skipped_projects.extend(others);
+        let skipped = &mut self.left_out.skipped_in_projects;
+        let mut keeps = |project: &str, name: &str| token.keeps(format!("{project}/{name}"), skipped);
+        self.changes.retain(|it| keeps(&it.project, &it.environment));
+        self.lists.retain(|it| keeps(&it.name().project, &it.name().environment));
+        self.limits.retain(|it| keeps(&it.project, super::directory::PROJECT_FILE));
+        self.rollouts.policy_choices.retain(|it| keeps(&it.project, &it.environment));
+        self.on_its_way.retain(|it| keeps(&it.project, &it.environment));
+        self.agreements.retain(|it| keeps(&it.project, &it.environment));
+        self.without_file.retain(|it| keeps(&it.project, &it.environment));
         Ok(())
     }
 

@@ -21,7 +21,7 @@ const MAX_NAMED: usize = 20;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct WithoutFile {
     pub(super) project: String,
-    environment: String,
+    pub(super) environment: String,
     /// The newest version when the plan was made.
     version: u64,
     prune: Prune,
@@ -38,22 +38,26 @@ enum Prune {
     KeepsUnapplied,
     /// `project.toml` chooses its policy, so each later `apply` would be refused.
     KeepsChosen,
+    /// Its file may have been renamed, and then lacks what was changed by hand, such as a kill switch.
+    KeepsPinned,
 }
 
 impl WithoutFile {
-    /// `with_file` and `chosen` have names such as `shop/live`. The plan has its projects and its changes.
-    pub(super) fn all(
-        state: &ClusterState,
-        plan: &Plan,
+    /// `with_file` and `chosen` have names such as `shop/live`. `unpublished` has the project and the digest of
+    /// each file whose environment has no version yet.
+    pub(super) fn all<'a>(
+        state: &'a ClusterState,
+        projects: &'a BTreeSet<String>,
+        unpublished: impl Iterator<Item = (&'a String, &'a String)>,
         with_file: &BTreeSet<String>,
         chosen: &BTreeSet<String>,
     ) -> Vec<Self> {
         let mut new_documents = BTreeMap::<_, usize>::new();
-        for change in plan.changes.iter().filter(|change| change.expect_version == 0) {
-            *new_documents.entry((&change.project, &change.digest)).or_default() += 1;
+        for document in unpublished {
+            *new_documents.entry(document).or_default() += 1;
         }
         let mut all = Vec::new();
-        for project in &plan.projects {
+        for project in projects {
             let prefix = format!("{project}/");
             let first = all.len();
             let mut applied = 0;
@@ -65,6 +69,7 @@ impl WithoutFile {
                     _ if with_file.contains(name) => continue,
                     false => Prune::KeepsUnapplied,
                     true if chosen.contains(name) => Prune::KeepsChosen,
+                    true if state.has_pins(name) => Prune::KeepsPinned,
                     true => Prune::Deletes,
                 };
                 if prune == Prune::Deletes {
@@ -109,6 +114,11 @@ impl WithoutFile {
             Prune::KeepsChosen => {
                 "`apply --prune` deletes it once project.toml no longer names it".to_owned()
             }
+            Prune::KeepsPinned => format!(
+                "it has pins, which a renamed file does not keep: put the changes of `meridian pin list {0}` into that file; \
+                 `apply --prune` deletes it after `meridian pin remove {0} --all --reason TEXT`",
+                self.name()
+            ),
         };
         format!("{} has no file: {advice}", self.name())
     }

@@ -1,0 +1,1 @@
+//! Evaluates flags for one user, as the SDKs of each format do.

@@ -177,6 +177,9 @@ pub mod rule {
         QUEUE_DROPPED = "queue/dropped";
         ROLLOUT_NO_POLICY = "rollout/no-policy";
         ROLLOUT_SCHEDULE = "rollout/schedule";
+        RULES_COUNTRY = "rules/country";
+        RULES_IGNORED = "rules/ignored";
+        RULES_UNUSED_DEFAULT = "rules/unused-default";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
         STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";

@@ -9,6 +9,7 @@
 //! | [`formats`] | validation rules, one file per document format |
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
+//! | [`rules`] | the rules of flags in one model for all formats, and their sentences |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
 //! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
@@ -46,6 +47,7 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
+pub mod rules;
 pub mod share;
 pub mod snapshot;
 pub mod state;

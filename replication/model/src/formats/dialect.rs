@@ -5,6 +5,7 @@ use super::json::{Members, Node};
 use crate::objects::payload::Selection;
 use crate::objects::scan::Scan;
 use crate::objects::{Index, Object, Reference, TooManyObjects, Type};
+use crate::rules::grammar::Grammar;
 
 pub(crate) struct Dialect {
     /// As in "this is a flagd flag set".
@@ -39,6 +40,8 @@ pub(crate) struct Dialect {
     pub(crate) target_hint: &'static str,
     /// Writes the selected part of a document.
     pub(crate) payload: fn(&Selection<'_>, Node<'_>) -> String,
+    /// Reads and writes the model of rules. `None` if objects have no rules.
+    pub(crate) rules: Option<&'static Grammar>,
 }
 
 /// Tells a misspelt or misplaced top-level member from one that is the author's own.

@@ -8,6 +8,7 @@ mod evaluators;
 mod expression;
 mod logic;
 mod objects;
+mod rules;
 mod target;
 
 use std::borrow::Cow;
@@ -48,6 +49,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     may_name_targets: |document| document.contains("flagSetId"),
     target_hint: "name it in `metadata.flagSetId`",
     payload: objects::payload,
+    rules: Some(&rules::GRAMMAR),
 };
 
 const FLAGS: &str = "flags";

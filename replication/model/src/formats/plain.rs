@@ -27,6 +27,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     target_hint: "plain JSON has no targets",
     // `rest` stays out too, because that may be the whole document.
     payload: |_, _| "{}".to_owned(),
+    rules: None,
 };
 
 fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {

@@ -10,6 +10,7 @@ mod payload;
 mod portability;
 mod project;
 mod references;
+mod rules;
 
 use super::dialect::{Dialect, SharedConditions, TopLevel};
 use super::json::{Kind, Members, Node, find};
@@ -47,6 +48,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     may_name_targets: payload::may_name_targets,
     target_hint: "name it in `targetAppIDs`",
     payload: payload::payload,
+    rules: Some(&rules::GRAMMAR),
 };
 
 /// The members of a project that applications evaluate.
@@ -90,11 +92,11 @@ static PROJECT: [Field; 23] = [
     optional("session_replay_info", Shape::Record(&SESSION_REPLAY)),
 ];
 
-static GATE: [Field; 19] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
-static CONFIG: [Field; 19] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
+static GATE: [Field; 20] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
+static CONFIG: [Field; 20] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
 
 /// A gate, dynamic config, experiment or layer.
-const fn spec(value: Shape, rules: Shape) -> [Field; 19] {
+const fn spec(value: Shape, rules: Shape) -> [Field; 20] {
     [
         required("type", STRING),
         required("salt", STRING),
@@ -104,6 +106,7 @@ const fn spec(value: Shape, rules: Shape) -> [Field; 19] {
         required("idType", STRING),
         required("entity", STRING),
         optional("checksum", STRING),
+        optional("description", ANY),
         optional("explicitParameters", STRINGS),
         optional("fieldsUsed", STRINGS),
         optional("forwardAllExposures", BOOL),

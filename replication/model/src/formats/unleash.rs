@@ -4,6 +4,7 @@
 //! Node SDK throw into the application. Both are errors. A mistake that costs only one strategy is a warning.
 
 mod objects;
+mod rules;
 mod strategies;
 
 use std::borrow::Cow;
@@ -40,6 +41,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     may_name_targets: |document| document.contains("\"project\""),
     target_hint: "name it in a feature's `project`",
     payload: objects::payload,
+    rules: Some(&rules::GRAMMAR),
 };
 
 /// The top-level members that describe one download. They change with each change of any project.

@@ -47,6 +47,7 @@ pub fn check(
         refuse_dangling(&new.newly_dangling(old).chain(&leftovers).collect::<Vec<_>>())?;
         let scope = Scope::new(old, &new, &written);
         warnings = validate(&|path| scope.has(path))?;
+        warnings.extend(crate::rules::warnings(old, &new, &written, &warnings));
         warnings.extend(lookalikes(old, &new, &written));
     }
     warnings.extend(opens(old, &new, changes));

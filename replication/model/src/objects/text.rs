@@ -1,7 +1,7 @@
 //! Edits JSON as text. What an edit does not name keeps its bytes, and no number is rounded.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write as _};
 
 use meridian_proto::documents::ItemKey;
@@ -34,7 +34,7 @@ impl fmt::Display for Shown<'_> {
 }
 
 /// JSON with sorted keys, uniform escapes and no whitespace. Equal values have the same one.
-pub(super) fn canonical(json: &str) -> String {
+pub(crate) fn canonical(json: &str) -> String {
     canonical_at(Node::of(json), 0)
 }
 
@@ -208,7 +208,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Sets entries of a container, or drops those with `None`. New ones go to its end, in their order.
-    pub(super) fn set(
+    pub(crate) fn set(
         self,
         container: Node<'_>,
         item_key: Option<ItemKey>,
@@ -247,12 +247,19 @@ impl<'a> Layout<'a> {
                 values.extend(others.into_keys().map(|key| (key, None)));
                 self.set(old, None, &values)
             }
-            Kind::Array
-                if let (was, is) = (old.items(), new.items())
-                    && was.len() == is.len() =>
-            {
-                let pairs = was.into_iter().zip(is);
-                splice(old.text(), pairs.map(|(old, new)| (old, self.inner().overwrite(Some(old), new))))
+            Kind::Array => {
+                let (was, is) = (old.items(), new.items());
+                // An item that only moves keeps its bytes.
+                let stored: HashSet<_> = was.iter().map(|item| item.text()).collect();
+                let moved = |item: Node<'_>| stored.get(item.text()).map(|text| (*text).to_owned());
+                if was.len() == is.len() {
+                    let item =
+                        |old, new| moved(new).unwrap_or_else(|| self.inner().overwrite(Some(old), new));
+                    return splice(old.text(), was.iter().zip(is).map(|(old, new)| (*old, item(*old, new))));
+                }
+                let written = self.write(new.text());
+                let places = Node::of(&written).items().into_iter().zip(is);
+                splice(&written, places.filter_map(|(place, item)| Some((place, moved(item)?))))
             }
             Kind::String if old.string() == new.string() => old.text().to_owned(),
             _ => self.write(new.text()),

@@ -8,6 +8,7 @@ use super::project::{CONDITIONS, Project};
 use crate::formats::json::{Kind, Node, find};
 use crate::formats::path::{Path, Quoted};
 use crate::formats::{Findings, rule};
+use crate::rules::countries;
 
 /// The types that compare a field of the user or of the environment.
 const WITH_FIELD: [&str; 4] = ["environment_field", "ip_based", "ua_based", "user_field"];
@@ -48,10 +49,32 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
                 findings.warning(rule::STATSIG_MISSING_KEY, &path.key(key), text);
             }
         }
+        let unit = member("idType").and_then(Node::string).unwrap_or_default();
+        let ignored = match &*of_type {
+            // A list of values has its own warning below.
+            "public" if member("targetValue").is_some_and(|target| !target.is_empty()) => None,
+            "pass_gate" | "fail_gate" if ["none", "neq"].contains(&&*operator) => Some("operator"),
+            "public" | "pass_gate" | "fail_gate" | "current_time" | "user_bucket" => Some("field"),
+            "unit_id" if !field.eq_ignore_ascii_case(&unit) => Some("field"),
+            _ => None,
+        };
+        if let Some(key) = ignored.filter(|key| member(key).is_some_and(|value| !value.is_empty())) {
+            let text =
+                format_args!("the type {of_type} ignores \"{key}\": remove it, or choose another type");
+            findings.warning(rule::RULES_IGNORED, &path.key(key), text);
+        }
         // Statsig's exports have `null` for an empty list, and an unused operator beside a gate.
         let (Some(target), path) = (member("targetValue"), path.key("targetValue")) else { continue };
         if compares {
             check_target(&operator, target, &path, findings);
+        }
+        if of_type == "ip_based" && field == countries::ATTRIBUTE && WITH_SET.contains(&&*operator) {
+            // These operators ignore the case.
+            let is_wrong = |name: &Cow<'_, str>| countries::problem(&name.to_uppercase()).is_some();
+            let wrong = target.items().into_iter().filter_map(Node::string).find(is_wrong);
+            if let Some(problem) = wrong.and_then(|name| countries::problem(&name)) {
+                findings.warning(rule::RULES_COUNTRY, &path, format_args!("{problem}"));
+            }
         }
         if of_type == "user_bucket"
             && WITH_SET.contains(&&*operator)

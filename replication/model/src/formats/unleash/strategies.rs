@@ -76,6 +76,12 @@ fn check_parameters(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Find
         }
         return;
     };
+    let share = parameters.member("rollout").and_then(Node::string);
+    if name == "default" && share.is_some_and(|share| share != "100") {
+        let text =
+            format_args!("the strategy default ignores \"rollout\": name the strategy flexibleRollout");
+        findings.warning(rule::RULES_IGNORED, &path.key("rollout"), text);
+    }
     let (Parameter::Percentage(key) | Parameter::List(key)) = parameter else { return };
     let is_percentage = |text: &str| text.parse::<u8>().is_ok_and(|number| number <= 100);
     match parameters.member(key).map(Node::string) {
@@ -103,6 +109,19 @@ pub(super) fn check_constraints(owner: &Members<'_>, path: &Path<'_>, findings: 
             }
         }
         let Some(operator) = find(&constraint, "operator").and_then(Node::string) else { continue };
+        let is_filled =
+            |key| given(&constraint, key).is_some_and(|value| !value.is_empty() && !value.is_false());
+        let ignored = match &*operator {
+            "IN" | "NOT_IN" if is_filled("caseInsensitive") => "caseInsensitive",
+            list if OPERATORS_WITH_VALUES.contains(&list) => "value",
+            single if OPERATORS_WITH_VALUE.contains(&single) => "values",
+            _ => "",
+        };
+        if is_filled(ignored) {
+            let text =
+                format_args!("{operator} ignores \"{ignored}\": remove it, or choose another operator");
+            findings.warning(rule::RULES_IGNORED, &path.key(ignored), text);
+        }
         if OPERATORS_WITH_VALUES.contains(&&*operator) {
             if given(&constraint, "values").is_none() {
                 let text = format_args!("required for {operator}, because the Node SDK throws without it");

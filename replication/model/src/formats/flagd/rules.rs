@@ -1,0 +1,318 @@
+//! Flags and evaluators in the model of rules. A flag's rules are one `if` chain, and a share is a `fractional`.
+//! An evaluator is a segment, whose rules are the alternatives of an `or`.
+
+mod conditions;
+
+use std::borrow::Cow;
+
+use crate::formats::json::{self, Node};
+use crate::objects::text::quoted;
+use crate::objects::{Index, Type};
+use crate::rules::grammar::{Grammar, Pair, Source, Writing, as_in, compact, is_version, list, set, text};
+use crate::rules::{Abilities, Flag, Kind, Part, Rule, State, Test, ValueType, Variant};
+use conditions::{operation, variable};
+
+pub(super) static GRAMMAR: Grammar = Grammar {
+    abilities: Abilities {
+        value_types: &[ValueType::Boolean, ValueType::Text, ValueType::Number, ValueType::Json],
+        operators: &conditions::OPERATORS,
+        attributes: &[USER_ID, "email", "country", "locale", "version"],
+        share_step: 0.01,
+        negates_segments: true,
+        describes_segments: false,
+        splits: true,
+        names_variants: true,
+        sets_otherwise: true,
+        falls_through: false,
+        rest: "Users outside of a rule's share get what everybody else gets. Later rules are not tried for them.",
+        max_targets: Some(1),
+        max_segment_rules: None,
+    },
+    read,
+    id: |_, name, kind, _| if kind == Kind::Segment { Type::Evaluator } else { Type::Flag }.id(name),
+    blank,
+    write,
+    renumber: |_, object, _| object.text().to_owned(),
+    adopt,
+    segment,
+    fits: |_, text| is_version(text, 1..=3),
+    segment_needs_condition: true,
+    missing_is_zero: true,
+};
+
+const USER_ID: &str = "targetingKey";
+
+/// The variant of a stop, and the targeting behind it.
+fn stop(targeting: Node<'_>) -> Option<(Cow<'_, str>, Option<Node<'_>>)> {
+    match operation(targeting)? {
+        (name, arguments) if name == "if" && arguments.len() <= 3 && arguments.first()?.text() == "true" => {
+            Some((arguments.get(1)?.string()?, arguments.get(2).copied()))
+        }
+        _ => None,
+    }
+}
+
+/// The targeting without its stop.
+fn unstopped(targeting: Option<Node<'_>>) -> Option<Node<'_>> {
+    let targeting = targeting.and_then(stop).map_or(targeting, |(_, old)| old);
+    targeting.filter(|it| it.kind() != json::Kind::Null && !it.is_empty())
+}
+
+/// The targeting behind the stop of the stored flag, if that has one.
+fn stopped_as(stored: Node<'_>, targeting: Option<String>) -> Option<String> {
+    let Some((variant, _)) = stored.member("targeting").and_then(stop) else { return targeting };
+    Some(format!(r#"{{"if":{}}}"#, list(["true".to_owned(), quoted(&variant)].into_iter().chain(targeting))))
+}
+
+fn segment(index: &Index, id: &str) -> Option<(Kind, String)> {
+    let evaluator = index.get(id).filter(|object| object.of_type == Type::Evaluator)?;
+    Some((Kind::Segment, evaluator.name().to_owned()))
+}
+
+fn blank(flag: &Flag, _: &str) -> String {
+    let (variants, default) = match (flag.kind, flag.value_type) {
+        (Kind::Segment, _) => return "{}".to_owned(),
+        (_, ValueType::Boolean) => (r#"{"on":true,"off":false}"#, "off"),
+        (_, ValueType::Text) => (r#"{"default":""}"#, "default"),
+        (_, ValueType::Number) => (r#"{"default":0}"#, "default"),
+        (_, ValueType::Json) => (r#"{"default":{}}"#, "default"),
+    };
+    format!(r#"{{"state":"ENABLED","variants":{variants},"defaultVariant":"{default}"}}"#)
+}
+
+/// A rule as it is stored.
+struct Link<'a> {
+    /// `None` at the end of the chain.
+    test: Option<Node<'a>>,
+    result: Node<'a>,
+}
+
+/// The rules of a flag, and the variant that ends their chain.
+fn chain<'a>(targeting: Option<Node<'a>>, flag: &Flag) -> (Vec<Link<'a>>, Option<String>) {
+    let mut links = Vec::new();
+    let mut next = targeting;
+    while let Some((_, arguments)) = next.and_then(operation).filter(|(name, _)| name == "if") {
+        let (pairs, last) = arguments.as_chunks();
+        links.extend(pairs.iter().map(|[test, result]| Link { test: Some(*test), result: *result }));
+        next = last.first().copied().filter(|last| last.kind() != json::Kind::Null);
+    }
+    let Some(last) = next else { return (links, None) };
+    let end = variant(last, flag);
+    // A comparison gives the variants "true" and "false", or the default if it cannot compare.
+    let compares = flag.facts.default == "false"
+        && flag.value("true").is_some()
+        && conditions::read(last).iter().all(|condition| matches!(condition.test, Test::Attribute { .. }));
+    if compares {
+        links.push(Link { test: Some(last), result: Node::of("\"true\"") });
+    } else if end.is_none() {
+        links.push(Link { test: None, result: last });
+    }
+    (links, end)
+}
+
+/// The variant that a literal names. Providers look up a boolean by its text.
+fn variant(literal: Node<'_>, flag: &Flag) -> Option<String> {
+    let name = if literal.kind() == json::Kind::Bool { literal.text().into() } else { literal.string()? };
+    flag.value(&name).map(|_| name.into_owned())
+}
+
+fn read(source: &Source<'_>) -> Option<Flag> {
+    if source.of_type == Type::Evaluator {
+        let rules = conditions::alternatives(source.node).into_iter().map(|test| Rule {
+            conditions: conditions::read(test),
+            source: test.text().to_owned(),
+            ..Rule::default()
+        });
+        return Some(Flag { rules: rules.collect(), ..Flag::boolean(Kind::Segment, source.name) });
+    }
+    let variants = source.member("variants")?.members();
+    let value_type = match variants.first()?.1.kind() {
+        json::Kind::Bool => ValueType::Boolean,
+        json::Kind::String => ValueType::Text,
+        json::Kind::Number => ValueType::Number,
+        json::Kind::Null | json::Kind::Array | json::Kind::Object => ValueType::Json,
+    };
+    let variants =
+        variants.into_iter().map(|(name, it)| Variant { name: name.into(), value: compact(it.text()) });
+    let described = source.member("metadata").and_then(|metadata| metadata.member("description"));
+    let mut flag = Flag {
+        name: source.name.to_owned(),
+        description: text(described.or(source.member("description"))),
+        value_type,
+        variants: variants.collect(),
+        ..Flag::default()
+    };
+    let targeting = source.member("targeting");
+    if text(source.member("state")) == "DISABLED" {
+        flag.state = State::Off;
+    } else if let Some((variant, _)) = targeting.and_then(stop) {
+        flag.state = State::Stopped;
+        flag.facts.while_inactive = Some(variant.into_owned());
+    }
+    let default = source.member("defaultVariant").and_then(|name| variant(name, &flag));
+    flag.facts.default = default.clone().unwrap_or_default();
+    let (links, end) = chain(unstopped(targeting), &flag);
+    flag.facts.hides_default = end.is_some() && end != default;
+    flag.otherwise = end.or(default);
+    flag.rules = links.iter().map(|link| read_rule(link, &flag)).collect();
+    flag.facts.hides_default |=
+        flag.rules.iter().any(|rule| rule.conditions.is_empty() && rule.custom.is_none());
+    Some(flag)
+}
+
+fn read_rule(link: &Link<'_>, flag: &Flag) -> Rule {
+    let conditions = link.test.map(conditions::read).unwrap_or_default();
+    let rule = Rule { conditions, source: link.result.text().to_owned(), ..Rule::default() };
+    if let Some(gives) = variant(link.result, flag) {
+        return Rule { gives, ..rule };
+    }
+    let Some(mut parts) = parts(link.result, flag) else {
+        return Rule { custom: Some(compact(link.result.text())), ..rule };
+    };
+    if parts.len() > 1 && parts.last().map(|part| &part.gives) == flag.otherwise.as_ref() {
+        parts.pop();
+    }
+    let Part { share, gives } = parts.remove(0);
+    let hashed = hashed(link.result);
+    let by = hashed.map(|value| {
+        // The usual form joins the flag's key and one attribute.
+        let joined =
+            operation(value).filter(|(name, _)| name == "cat").map_or(vec![value], |(_, parts)| parts);
+        let names: Vec<_> =
+            joined.into_iter().filter_map(variable).filter(|it| it != "$flagd.flagKey").collect();
+        if let [name] = &names[..] { name.clone() } else { "an expression".to_owned() }
+    });
+    Rule { share, gives, also: parts, by: by.filter(|name| name != USER_ID), ..rule }
+}
+
+/// The expression whose value a `fractional` hashes.
+fn hashed(result: Node<'_>) -> Option<Node<'_>> {
+    let (_, arguments) = operation(result).filter(|(name, _)| name == "fractional")?;
+    arguments.first().copied().filter(|first| first.kind() == json::Kind::Object)
+}
+
+/// The buckets of a `fractional`, in hundredths of a percent. `None` if that would hide one.
+fn parts(result: Node<'_>, flag: &Flag) -> Option<Vec<Part>> {
+    let (_, arguments) = operation(result).filter(|(name, _)| name == "fractional")?;
+    let bucket = |bucket: &Node<'_>| match bucket.items()[..] {
+        [name] => Some((variant(name, flag)?, 1)),
+        [name, weight] => Some((variant(name, flag)?, u64::from(weight.text().parse::<u32>().ok()?))),
+        _ => None,
+    };
+    let buckets = arguments.iter().skip(usize::from(hashed(result).is_some())).map(bucket);
+    let buckets: Vec<_> = buckets.collect::<Option<_>>()?;
+    let total: u64 = buckets.iter().map(|(_, weight)| weight).sum();
+    if !(1..=i32::MAX as u64).contains(&total) {
+        return None;
+    }
+    // The borders are rounded, and not the shares, so that these add up to 100.
+    let border = |weight: u64| (weight * 10_000 + total / 2) / total;
+    let mut below = 0;
+    let parts = buckets.into_iter().map(|(gives, weight)| {
+        let hundredths = border(below + weight) - border(below);
+        below += weight;
+        (hundredths > 0 || weight == 0).then_some(Part { share: hundredths as f64 / 100.0, gives })
+    });
+    parts.collect()
+}
+
+fn write(writing: &Writing<'_>) -> String {
+    let (old, new, stored) = (writing.old, writing.new, writing.node);
+    if old.kind == Kind::Segment {
+        return conditions::write_alternatives(&writing.rules);
+    }
+    let mut members = Vec::new();
+    if new.variants != old.variants {
+        let variants: Vec<_> =
+            new.variants.iter().map(|it| format!("{}:{}", quoted(&it.name), it.value)).collect();
+        members.push(("variants", Some(format!("{{{}}}", variants.join(",")))));
+    }
+    let targeting = write_chain(writing);
+    // Without its end, a chain leaves the other users to the default.
+    if new.otherwise != old.otherwise || new.value(&old.facts.default).is_none() || targeting.is_none() {
+        members.push(("defaultVariant", Some(new.otherwise.as_deref().map_or("null".to_owned(), quoted))));
+    }
+    let stored_targeting = stored.member("targeting");
+    if targeting.as_deref() != unstopped(stored_targeting).map(Node::text) {
+        members.push(("targeting", stopped_as(stored, targeting)));
+    }
+    let metadata = stored.member("metadata");
+    let mut notes = Vec::from_iter(writing.target("flagSetId"));
+    let has_own = stored.member("description").is_some();
+    if !has_own || metadata.is_some_and(|metadata| metadata.member("description").is_some()) {
+        notes.extend(writing.description());
+    }
+    members.extend(writing.description().filter(|_| has_own));
+    if !notes.is_empty() {
+        members
+            .push(("metadata", Some(set(metadata.map_or("{}", Node::text), notes)).filter(|it| it != "{}")));
+    }
+    set(stored.text(), members)
+}
+
+fn write_chain(writing: &Writing<'_>) -> Option<String> {
+    let (old, new) = (writing.old, writing.new);
+    let stored = unstopped(writing.node.member("targeting"));
+    let is_kept = |(position, pair): (usize, &Pair<'_>)| {
+        pair.old_position == Some(position) && pair.keeps_conditions() && pair.keeps_result()
+    };
+    let (links, end) = chain(stored, old);
+    if new.otherwise == old.otherwise
+        && writing.rules.len() == old.rules.len()
+        && writing.rules.iter().enumerate().all(is_kept)
+    {
+        return stored.map(|stored| stored.text().to_owned());
+    }
+    let mut arguments = Vec::new();
+    for (position, pair) in writing.rules.iter().enumerate() {
+        let link = pair.old_position.map(|position| &links[position]);
+        let keeps_rest = new.otherwise == old.otherwise || pair.new.rest() == 0.0;
+        let result = match link {
+            Some(link) if pair.keeps_result() && keeps_rest => link.result.text().to_owned(),
+            _ => write_result(pair.new, link.and_then(|link| hashed(link.result)), new.otherwise.as_deref()),
+        };
+        let is_end = position + 1 == writing.rules.len() && pair.new.conditions.is_empty();
+        if !is_end || !result.starts_with('{') {
+            let stored = link.and_then(|link| link.test).filter(|_| pair.keeps_conditions());
+            arguments.push(stored.map_or_else(|| conditions::write(pair), |test| test.text().to_owned()));
+        }
+        arguments.push(result);
+    }
+    if arguments.len() < 2 {
+        return arguments.pop();
+    } else if arguments.len().is_multiple_of(2) && end.is_some() {
+        arguments.extend(new.otherwise.as_deref().map(quoted));
+    }
+    Some(format!(r#"{{"if":{}}}"#, list(arguments)))
+}
+
+fn write_result(rule: &Rule, hashed: Option<Node<'_>>, otherwise: Option<&str>) -> String {
+    if let Some(custom) = &rule.custom {
+        return custom.clone();
+    } else if rule.share == 100.0 && rule.also.is_empty() {
+        return quoted(&rule.gives);
+    }
+    // The rule's own part comes first, so that its users keep it when it grows.
+    let mut parts = rule.parts();
+    parts.extend(
+        otherwise.filter(|_| rule.rest() > 0.0).map(|it| Part { share: rule.rest(), gives: it.into() }),
+    );
+    let scale = if parts.iter().all(|part| part.share.fract() == 0.0) { 1.0 } else { 100.0 };
+    let buckets =
+        parts.iter().map(|part| format!("[{},{}]", quoted(&part.gives), (part.share * scale).round() as u32));
+    format!(r#"{{"fractional":{}}}"#, list(hashed.map(|it| it.text().to_owned()).into_iter().chain(buckets)))
+}
+
+fn adopt(of_type: Type, copy: Node<'_>, stored: Node<'_>, _: &[Option<usize>]) -> String {
+    if of_type == Type::Evaluator {
+        return copy.text().to_owned();
+    }
+    let targeting = unstopped(copy.member("targeting")).map(|it| it.text().to_owned());
+    let [metadata, stored_metadata] =
+        [copy, stored].map(|it| it.member("metadata").unwrap_or(Node::of("{}")));
+    let metadata = set(metadata.text(), as_in(stored_metadata, &["flagSetId"]));
+    let mut members = as_in(stored, &["state", "key"]);
+    members.push(("targeting", stopped_as(stored, targeting)));
+    members.push(("metadata", Some(metadata).filter(|it| !Node::of(it).is_empty())));
+    set(copy.text(), members)
+}

@@ -1,0 +1,257 @@
+//! Gates, configs and layers in the model of rules. A segment is a gate with `entity: "segment"`.
+//!
+//! The first rule whose conditions hold decides, and users outside of its share get the default value.
+
+mod conditions;
+
+use std::collections::HashMap;
+
+use crate::formats::json::{self, Node, find};
+use crate::objects::text::{canonical, quoted};
+use crate::objects::{Connection, Id, Index, Type};
+use crate::rules::grammar::{
+    Grammar, OFF, ON, Pair, Source, Writing, as_in, compact, detail, is_version, items, list, list_of_texts,
+    salt, set, text,
+};
+use crate::rules::words::word;
+use crate::rules::{Abilities, Flag, Kind, Rule, State, Test, ValueType, Variant};
+
+pub(super) static GRAMMAR: Grammar = Grammar {
+    abilities: Abilities {
+        value_types: &[ValueType::Boolean, ValueType::Json],
+        operators: &conditions::OPERATORS,
+        attributes: &[
+            USER_ID,
+            "email",
+            "country",
+            "locale",
+            "appVersion",
+            "ip",
+            "os_name",
+            "os_version",
+            "browser_name",
+            "browser_version",
+            "environment.tier",
+        ],
+        share_step: 0.01,
+        negates_segments: true,
+        describes_segments: true,
+        splits: false,
+        names_variants: false,
+        sets_otherwise: true,
+        falls_through: false,
+        rest: "Users outside of a rule's share get what everybody else gets. Later rules are not tried for them.",
+        max_targets: None,
+        max_segment_rules: None,
+    },
+    read,
+    id,
+    blank,
+    write,
+    renumber: |_, object, _| object.text().to_owned(),
+    adopt,
+    segment,
+    fits: |_, text| is_version(text, 1..=4),
+    segment_needs_condition: false,
+    missing_is_zero: false,
+};
+
+const USER_ID: &str = "userID";
+const SEGMENT_PREFIX: &str = "segment:";
+
+fn id(_: &Index, name: &str, kind: Kind, value_type: ValueType) -> Id {
+    match (kind, value_type) {
+        (Kind::Segment, _) => Type::Gate.id(&format!("{SEGMENT_PREFIX}{name}")),
+        (Kind::Flag, ValueType::Boolean) => Type::Gate.id(name),
+        (Kind::Flag, _) => Type::Config.id(name),
+    }
+}
+
+fn segment(index: &Index, id: &str) -> Option<(Kind, String)> {
+    let gate = index.get(id).filter(|object| object.of_type == Type::Gate)?;
+    let (kind, name) = kind_and_name(&gate.kind, gate.name());
+    Some((kind, name.to_owned()))
+}
+
+fn kind_and_name<'a>(entity: &str, key: &'a str) -> (Kind, &'a str) {
+    match entity {
+        "segment" => (Kind::Segment, key.strip_prefix(SEGMENT_PREFIX).unwrap_or(key)),
+        _ => (Kind::Flag, key),
+    }
+}
+
+fn blank(flag: &Flag, salt: &str) -> String {
+    let (of_type, entity, value) = match (flag.kind, flag.value_type) {
+        (Kind::Segment, _) => ("feature_gate", "segment", "false"),
+        (Kind::Flag, ValueType::Boolean) => ("feature_gate", "feature_gate", "false"),
+        (Kind::Flag, _) => ("dynamic_config", "dynamic_config", "{}"),
+    };
+    format!(
+        r#"{{"type":"{of_type}","entity":"{entity}","salt":"{salt}","enabled":true,"defaultValue":{value},"rules":[],"idType":"{USER_ID}"}}"#
+    )
+}
+
+fn read(source: &Source<'_>) -> Option<Flag> {
+    // Such a layer merges the values of several rules.
+    let merges = source.member("useNewLayerEval").is_some_and(|it| it.text() == "true");
+    if merges || !matches!(source.of_type, Type::Gate | Type::Config | Type::Layer) {
+        return None;
+    }
+    let entity = text(source.member("entity"));
+    let (kind, name) = kind_and_name(&entity, source.name);
+    let mut reader = Reader {
+        index: source.index,
+        flag: Flag::boolean(kind, name),
+        names: HashMap::new(),
+        shared_bytes: source.shared_bytes,
+    };
+    if source.of_type != Type::Gate {
+        reader.flag.value_type = ValueType::Json;
+        reader.flag.variants.clear();
+    }
+    let default = source.member("defaultValue")?;
+    let otherwise = reader.variant(default, "default")?;
+    let stored = items(source.member("rules"));
+    let rules: Vec<_> = stored.iter().map(|rule| reader.rule(*rule)).collect();
+    let mut flag = reader.flag;
+    flag.description = text(source.member("description"));
+    flag.state =
+        if source.member("enabled").is_some_and(Node::is_false) { State::Off } else { State::Active };
+    flag.otherwise = Some(otherwise.clone());
+    flag.facts.while_inactive = Some(otherwise);
+    flag.facts.default = canonical(default.text());
+    flag.facts.hides_default = flag.state == State::Active
+        && rules.iter().all(|rule| rule.custom.is_none() && rule.share == 100.0)
+        && rules.iter().any(|rule| rule.conditions.is_empty());
+    flag.facts.detail = ["entity", "idType", "isActive", "explicitParameters"]
+        .map(|key| detail(source.member(key)))
+        .join(",");
+    flag.rules = rules;
+    if entity == "experiment" {
+        let groups = stored
+            .iter()
+            .filter(|rule| rule.member("isExperimentGroup").is_some_and(|it| it.text() == "true"));
+        flag.facts.headline = Some(groups.count())
+            .filter(|count| *count > 1)
+            .map(|count| format!("an experiment with {count} groups"));
+    }
+    // SDKs apply an override before they look at the switch.
+    let references = source.index.references_from(&source.of_type.id(source.name));
+    if let Some(other) = references.iter().find(|reference| reference.connection == Connection::ReplacedBy) {
+        flag.facts.caveat = ", unless an override applies".to_owned();
+        flag.notes.push(format!("An override gives some users {} instead.", word(&other.to)));
+    }
+    Some(flag)
+}
+
+struct Reader<'a> {
+    index: &'a Index,
+    flag: Flag,
+    /// The names of a config's values, by their canonical JSON.
+    names: HashMap<String, String>,
+    shared_bytes: usize,
+}
+
+impl Reader<'_> {
+    /// The name of a value. A config's values get made-up names, because the format has none.
+    fn variant(&mut self, value: Node<'_>, preferred: &str) -> Option<String> {
+        if self.flag.value_type == ValueType::Boolean {
+            return Some(if value.text().parse().ok()? { ON } else { OFF }.to_owned());
+        } else if value.kind() != json::Kind::Object {
+            return None;
+        }
+        let variants = &mut self.flag.variants;
+        let name = self.names.entry(canonical(value.text())).or_insert_with(|| {
+            let name =
+                if variants.is_empty() { preferred.to_owned() } else { format!("value-{}", variants.len()) };
+            variants.push(Variant { name: name.clone(), value: compact(value.text()) });
+            name
+        });
+        Some(name.clone())
+    }
+
+    fn rule(&mut self, node: Node<'_>) -> Rule {
+        let members = node.members();
+        let member = |key| find(&members, key).filter(|value| value.kind() != json::Kind::Null);
+        let places = items(member("conditions")).into_iter();
+        let conditions: Vec<_> =
+            places.filter_map(|place| conditions::read(self.index, place, &mut self.shared_bytes)).collect();
+        // A disabled spec is served with its holdouts (ADR 0006).
+        let applies_while_off = conditions.iter().any(|condition| {
+            matches!(&condition.test, Test::Segment { segment, negated: false }
+                if self.index.get(segment).is_some_and(|gate| &*gate.kind == "holdout"))
+        });
+        let unit = text(member("idType"));
+        let rule = Rule {
+            id: text(member("id")),
+            conditions,
+            by: (!unit.is_empty() && !unit.eq_ignore_ascii_case(USER_ID)).then_some(unit),
+            source: node.text().to_owned(),
+            detail: detail(member("groupName")),
+            applies_while_off,
+            ..Rule::default()
+        };
+        let share = member("passPercentage").and_then(Node::number).filter(|it| (0.0..=100.0).contains(it));
+        let value = member("returnValue").filter(|_| share.is_some() && member("configDelegate").is_none());
+        match (share, value.and_then(|value| self.variant(value, ""))) {
+            (Some(share), Some(gives)) => Rule { share, gives, ..rule },
+            _ => Rule { custom: Some(compact(&set(node.text(), [("conditions", None)]))), ..rule },
+        }
+    }
+}
+
+fn write(writing: &Writing<'_>) -> String {
+    let (old, new) = (writing.old, writing.new);
+    let rules = writing.rules.iter().enumerate().map(|(position, pair)| write_rule(writing, pair, position));
+    let default = new.otherwise.as_deref().and_then(|name| new.value(name)).map(str::to_owned);
+    let targets = (!new.targets.is_empty()).then(|| list_of_texts(&new.targets));
+    let mut members = vec![("rules", Some(list(rules))), ("defaultValue", default)];
+    members.extend(writing.description());
+    members.extend((new.targets != old.targets).then_some(("targetAppIDs", targets)));
+    // Statsig derives these from the rules, so they would be stale.
+    members.extend([("checksum", None), ("fieldsUsed", None)]);
+    set(writing.node.text(), members)
+}
+
+fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>, position: usize) -> String {
+    let rule = pair.new;
+    let unit = writing.node.member("idType").and_then(Node::string).unwrap_or(USER_ID.into());
+    let base = match (&rule.custom, pair.old) {
+        (Some(custom), _) if !pair.keeps_result() => custom.clone(),
+        (_, Some(old)) => old.source.clone(),
+        (_, None) => {
+            // The stored text counts, so that a seed that is used again gives another id.
+            let id = salt(writing.seed, writing.node.text(), &position.to_string());
+            format!(r#"{{"name":"{id}","id":"{id}","salt":"{id}","idType":{}}}"#, quoted(&unit))
+        }
+    };
+    let mut members = Vec::new();
+    if rule.custom.is_none() {
+        let was_custom = pair.old.is_some_and(|old| old.custom.is_some());
+        if was_custom || pair.old.is_none_or(|old| old.share != rule.share) {
+            members.push(("passPercentage", Some(rule.share.to_string())));
+        }
+        members.extend(was_custom.then_some(("configDelegate", None)));
+        members.push(("returnValue", writing.new.value(&rule.gives).map(str::to_owned)));
+    }
+    match pair.old.filter(|_| pair.keeps_conditions()) {
+        Some(old) => members.extend(as_in(Node::of(&old.source), &["conditions"])),
+        None => members.push(("conditions", Some(conditions::write(pair, &unit)))),
+    }
+    set(&base, members)
+}
+
+fn adopt(_: Type, copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>]) -> String {
+    let stored_rules = items(stored.member("rules"));
+    let rules = items(copy.member("rules")).into_iter().zip(pairs).map(|(rule, pair)| {
+        let Some(old) = pair.and_then(|position| stored_rules.get(position)) else {
+            return rule.text().to_owned();
+        };
+        let mut members = as_in(*old, &["name", "id", "salt"]);
+        members.push(("conditions", Some(conditions::adopt(rule, *old))));
+        set(rule.text(), members)
+    });
+    let mut members = as_in(stored, &["salt", "enabled", "targetAppIDs", "version"]);
+    members.extend([("rules", Some(list(rules))), ("checksum", None)]);
+    set(copy.text(), members)
+}

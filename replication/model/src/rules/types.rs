@@ -1,0 +1,294 @@
+//! The model of rules. Its JSON is what the console edits. Only reading fills the fields that are marked as derived.
+
+use serde::{Deserialize, Serialize};
+
+use super::Operator;
+
+pub(crate) const ON: &str = "on";
+pub(crate) const OFF: &str = "off";
+
+/// A flag or a segment.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Flag {
+    /// The id of the object.
+    pub id: String,
+    pub kind: Kind,
+    pub name: String,
+    pub description: String,
+    pub value_type: ValueType,
+    pub variants: Vec<Variant>,
+    /// The applications that read it.
+    pub targets: Vec<String>,
+    pub rules: Vec<Rule>,
+    /// The variant of all other users. `None` stands for the default in the application's code.
+    pub otherwise: Option<String>,
+    /// Derived.
+    pub state: State,
+    /// Derived: which users get what, in a few words.
+    pub summary: String,
+    /// Derived. `None` unless the result is on or off.
+    pub reach: Option<Reach>,
+    /// Derived.
+    pub otherwise_sentence: String,
+    /// Derived: what counts besides the rules.
+    pub notes: Vec<String>,
+    #[serde(skip)]
+    pub facts: Facts,
+}
+
+/// What a format's reader tells the words, the check and the comparison.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Facts {
+    /// The variant of all users while the flag is not active. `None` for the default in the code.
+    pub(crate) while_inactive: Option<String>,
+    /// Stands for the rules in a short summary.
+    pub(crate) headline: Option<String>,
+    /// Ends the summary, because it counts before the rules.
+    pub(crate) caveat: String,
+    /// Whether the caveat keeps all users out.
+    pub(crate) is_blocked: bool,
+    /// The stored default, and whether the rules leave no user for it.
+    pub(crate) default: String,
+    pub(crate) hides_default: bool,
+    /// Canonical JSON of the members that change results, and that the model lacks.
+    pub(crate) detail: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    #[default]
+    Flag,
+    /// A group of users that rules name. Its members get `on`.
+    Segment,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ValueType {
+    #[default]
+    Boolean,
+    Text,
+    Number,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    #[default]
+    Active,
+    /// Its switch is off.
+    Off,
+    /// Its switch is on, and a stop stands before its rules.
+    Stopped,
+}
+
+/// The users for which a flag is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reach {
+    Nobody,
+    Some,
+    Everybody,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Variant {
+    pub name: String,
+    /// JSON as text, because a browser would round long numbers.
+    pub value: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rule {
+    /// Finds the stored rule. Empty for a new one.
+    pub id: String,
+    /// All must hold.
+    pub conditions: Vec<Condition>,
+    /// In percent of the users that meet the conditions.
+    pub share: f64,
+    /// The name of a variant.
+    pub gives: String,
+    /// The further parts of a split.
+    pub also: Vec<Part>,
+    /// The format's JSON, which stands instead of `share`, `gives` and `also`.
+    pub custom: Option<String>,
+    /// Derived: what selects the share, unless that is the user's id.
+    pub by: Option<String>,
+    /// Derived.
+    pub sentence: String,
+    /// Derived: the stored JSON.
+    #[serde(skip)]
+    pub source: String,
+    /// Derived: canonical JSON of the members that change results, and that the model lacks.
+    #[serde(skip)]
+    pub detail: String,
+    /// Derived.
+    #[serde(skip)]
+    pub applies_while_off: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Part {
+    pub share: f64,
+    pub gives: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    #[serde(flatten)]
+    pub test: Test,
+    /// Derived.
+    #[serde(default)]
+    pub sentence: String,
+    /// Derived: the stored JSON.
+    #[serde(skip)]
+    pub source: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Test {
+    Attribute {
+        #[serde(default)]
+        attribute: String,
+        operator: Operator,
+        #[serde(default)]
+        values: Vec<String>,
+        /// `None` for the format's usual way.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        case: Option<Case>,
+    },
+    Segment {
+        /// The id of the object.
+        #[serde(default)]
+        segment: String,
+        #[serde(default)]
+        negated: bool,
+    },
+    Custom {
+        json: String,
+    },
+}
+
+/// How texts are compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Case {
+    Exact,
+    Ignored,
+}
+
+impl Kind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Flag => "flag",
+            Self::Segment => "segment",
+        }
+    }
+}
+
+impl Reach {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Nobody => "nobody",
+            Self::Some => "some",
+            Self::Everybody => "everybody",
+        }
+    }
+}
+
+impl Flag {
+    /// The JSON of a variant.
+    pub fn value(&self, variant: &str) -> Option<&str> {
+        self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value)
+    }
+
+    /// Whether it has a custom rule or condition.
+    pub fn is_custom(&self) -> bool {
+        let is_custom = |condition: &Condition| matches!(condition.test, Test::Custom { .. });
+        self.rules.iter().any(|rule| rule.custom.is_some() || rule.conditions.iter().any(is_custom))
+    }
+
+    /// One that is on or off, and off for the users that no rule selects.
+    pub(crate) fn boolean(kind: Kind, name: &str) -> Self {
+        let variant = |name: &str, value: bool| Variant { name: name.to_owned(), value: value.to_string() };
+        Self {
+            kind,
+            name: name.to_owned(),
+            variants: vec![variant(ON, true), variant(OFF, false)],
+            otherwise: Some(OFF.to_owned()),
+            facts: Facts { while_inactive: Some(OFF.to_owned()), ..Facts::default() },
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_unchanged(&self, old: &Self) -> bool {
+        let is_same = |(new, old): (&Rule, &Rule)| {
+            new.id == old.id && new.has_conditions_of(old) && new.has_result_of(old)
+        };
+        (&self.description, &self.targets, &self.otherwise)
+            == (&old.description, &old.targets, &old.otherwise)
+            && (self.value_type, &self.variants) == (old.value_type, &old.variants)
+            && self.rules.len() == old.rules.len()
+            && self.rules.iter().zip(&old.rules).all(is_same)
+    }
+}
+
+impl Default for Rule {
+    fn default() -> Self {
+        Self {
+            id: String::new(),
+            conditions: Vec::new(),
+            share: 100.0,
+            gives: ON.to_owned(),
+            also: Vec::new(),
+            custom: None,
+            by: None,
+            sentence: String::new(),
+            source: String::new(),
+            detail: String::new(),
+            applies_while_off: false,
+        }
+    }
+}
+
+impl Rule {
+    /// Its own part, and those of `also`.
+    pub(crate) fn parts(&self) -> Vec<Part> {
+        let first = Part { share: self.share, gives: self.gives.clone() };
+        [first].into_iter().chain(self.also.iter().cloned()).collect()
+    }
+
+    /// The share of the users that no part has. It is negative if the parts exceed 100 %.
+    pub(crate) fn rest(&self) -> f64 {
+        let taken = self.share + self.also.iter().map(|part| part.share).sum::<f64>();
+        // Rounded, because 100 - 99.9 is not 0.1 in binary. Adding zero turns -0 into 0.
+        ((100.0 - taken) * 1e6).round() / 1e6 + 0.0
+    }
+
+    pub(crate) fn has_conditions_of(&self, other: &Self) -> bool {
+        self.conditions.iter().map(|it| &it.test).eq(other.conditions.iter().map(|it| &it.test))
+    }
+
+    pub(crate) fn has_result_of(&self, other: &Self) -> bool {
+        self.custom == other.custom && (self.custom.is_some() || self.parts() == other.parts())
+    }
+}
+
+impl Test {
+    pub fn attribute(attribute: &str, operator: Operator, values: Vec<String>) -> Self {
+        Self::Attribute { attribute: attribute.to_owned(), operator, values, case: None }
+    }
+}
+
+impl From<Test> for Condition {
+    fn from(test: Test) -> Self {
+        Self { test, sentence: String::new(), source: String::new() }
+    }
+}

@@ -1,0 +1,10 @@
+//! The model of rules: its words, its refusals, copies, and the round trip through each format.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod copies;
+mod findings;
+mod fixture;
+mod projects;
+mod properties;
+mod words;
+mod writing;

@@ -187,7 +187,7 @@ async fn kept_answer_equals_fresh_one_and_is_remade_only_if_affected() {
             let new = changed(old, &random.change(old));
             releases.push((new.clone(), affected(old, &new)));
         }
-        let types = Type::of_format(random.format).iter().chain([&Type::Target]);
+        let types = random.format.types().iter().chain([&Type::Target]);
         let ids = types.flat_map(|of_type| NAMES.map(|name| of_type.id(name).to_string()));
         for id in ids.chain(NAMES.map(str::to_owned)).chain([REST.to_owned()]) {
             ask_each(&cache, GetObjectsRequest { ids: vec![id.clone()], ..Default::default() }, &releases)

@@ -1,10 +1,12 @@
 """Measures polls over HTTP/1.1 from one node, beside nginx, which serves the same Statsig project from a precompressed file.
 
 The servers take turns under wrk, and the median of the rounds' ratios counts. Needs nginx, openssl and wrk.
+`meridian-baseline` must be in the directory of `meridian`.
 """
 
 import argparse
 import gzip
+import http.client
 import json
 import os
 import random
@@ -15,14 +17,15 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.parse
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from nodes import HIGH_LIMITS, Node, cluster, free_ports, key, until
+from nodes import HIGH_LIMITS, Node, cluster, free_ports, key, next_line, running, spawn, until
 from results import Figures, Results, in_turns, main, ratios
 
 PROJECT = "polled"
@@ -141,6 +144,21 @@ def nginx(directory: Path, body: bytes, scheme: str) -> Iterator[Load]:
 
 
 @contextmanager
+def bare_hyper(binary: str, directory: Path, like: Load) -> Iterator[Load]:
+    """Repeats the node's response to the same request, and does nothing else."""
+    url = urllib.parse.urlsplit(like.url)
+    target = url._replace(scheme="", netloc="").geturl()
+    with closing(http.client.HTTPConnection(url.netloc)) as connection:
+        connection.request("GET", target, headers=like.headers)
+        response = connection.getresponse()
+        (directory / "body").write_bytes(response.read())
+    headers = [f"{name}: {value}" for name, value in response.getheaders() if name not in ("date", "content-length")]
+    baseline = Path(binary).with_name("meridian-baseline")
+    with running(spawn(baseline, "repeat", response.status, directory / "body", *headers)) as process:
+        yield Load([process.pid], f"http://{next_line(process)}{target}", like.headers)
+
+
+@contextmanager
 def polled_node(args: argparse.Namespace, directory: Path, scheme: str) -> Iterator[Node]:
     with cluster(args.binary, SETTINGS, size=1) as node:
         node.run("project", "create", PROJECT)
@@ -171,11 +189,17 @@ def certified_directory() -> Iterator[Path]:
 def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
     def compare(what: str, ours: Load, theirs: Load, min_rate: float, max_cpu: float) -> None:
         loads = {"Meridian": ours, "nginx": theirs}
-        seen = in_turns(args.rounds, {name: partial(load.measure, args.seconds) for name, load in loads.items()})
+        with ExitStack() as stack:
+            if scheme == "http":
+                loads["hyper"] = stack.enter_context(bare_hyper(args.binary, directory, ours))
+            seen = in_turns(args.rounds, {name: partial(load.measure, args.seconds) for name, load in loads.items()})
         results.row(f"{what}: rate beside nginx", ratios(seen["Meridian", "rate"], seen["nginx", "rate"]), "x", at_least=min_rate)
         cpu = ratios(seen["Meridian", "cpu"], seen["nginx", "cpu"])
         results.row(f"{what}: processor time beside nginx", cpu, "x", at_most=max_cpu)
         results.row(f"{what}: processor time", seen["Meridian", "cpu"], "us")
+        if "hyper" in loads:
+            for figure, title in ("rate", "rate"), ("cpu", "processor time"):
+                results.row(f"{what}: bare hyper's {title} beside nginx", ratios(seen["hyper", figure], seen["nginx", figure]), "x")
 
     with certified_directory() as directory, polled_node(args, directory, scheme) as node:
         base = f"{scheme}://127.0.0.1:{node.http}"

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`commands`] | command-line tools: `dev`, `init`, `bench`, `doctor` and others |
 //! | [`server`] | startup and shutdown of members, edges and agents |
-//! | [`protocols`] | Statsig and flagd, and how to add a document format |
+//! | [`protocols`] | the protocols of foreign SDKs |
 //! | [`http`] | HTTP routes for configs, events, health and metrics |
 //! | [`console`] | the feed of the console, and the admin calls of its HTTP routes |
 //! | [`grpc`] | the native API, the admin API and the services for edges and agents |
@@ -27,6 +27,7 @@
 //! | `counters` | keeps events, service levels and last uses across restarts |
 //! | [`config`] | settings |
 //! | [`tls`] | certificates and key files |
+//! | `when_woken` | polls a future only after it has woken its task |
 
 #![forbid(unsafe_code)]
 
@@ -54,6 +55,7 @@ pub mod server;
 mod shares;
 pub mod tls;
 mod uptake;
+mod when_woken;
 pub mod writes;
 
 fn millis(duration: std::time::Duration) -> u64 {

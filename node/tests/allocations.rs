@@ -14,7 +14,6 @@ use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
 use meridian::grpc::{self, Backend, Metrics, Services};
 use meridian::http;
-use meridian::http::caching::Caching;
 use meridian::http::heads::Heads;
 use meridian::listener::{Handler, Origin};
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
@@ -150,7 +149,7 @@ async fn an_unchanged_poll_waits_for_nothing_and_allocates_little() {
     node.publish(Format::Json, "{}").await;
     let context = http::Context {
         access: node.access.clone(),
-        heads: Heads::new(Caching::new(&Default::default())),
+        heads: Heads::new(&Default::default()),
         metrics: http::Metrics::register(&mut Registry::default(), true),
         is_tls: false,
     };

@@ -3,11 +3,13 @@
 use clap::Parser;
 
 mod bare;
+mod polls;
 mod writes;
 
 #[derive(Parser)]
 enum Command {
     Serve(bare::Args),
+    Repeat(polls::Args),
     Write(writes::Args),
 }
 
@@ -15,6 +17,7 @@ enum Command {
 async fn main() -> anyhow::Result<()> {
     match Command::parse() {
         Command::Serve(args) => bare::run(args).await,
+        Command::Repeat(args) => polls::run(args).await,
         Command::Write(args) => writes::run(args).await,
     }
 }

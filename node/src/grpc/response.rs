@@ -27,6 +27,7 @@ use super::methods::Method;
 use super::status;
 use crate::admission::BytePermit;
 use crate::reads::watch::Attachment;
+use crate::when_woken::WhenWoken;
 
 /// The part of a message that all its receivers share: pre-encoded fields, and a last field of type `bytes`
 /// or `string`. The message itself leaves both unset.
@@ -252,7 +253,7 @@ pub struct ResponseBody {
     /// `None` after the end, and for a call that admission refused.
     recorder: Option<CallRecorder>,
     /// Created lazily, because only streams wait.
-    stopping: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    stopping: Option<WhenWoken<Pin<Box<WaitForCancellationFutureOwned>>>>,
 }
 
 impl ResponseBody {
@@ -280,8 +281,9 @@ impl Body for ResponseBody {
             // A body waits only between messages, so this truncates none.
             Poll::Pending => {
                 let token = &active.calls.stopping;
-                let stopping = stopping.get_or_insert_with(|| Box::pin(token.clone().cancelled_owned()));
-                ready!(stopping.as_mut().poll(context));
+                let stopping =
+                    stopping.get_or_insert_with(|| WhenWoken::new(Box::pin(token.clone().cancelled_owned())));
+                ready!(Pin::new(stopping).poll(context));
                 let mut trailers = HeaderMap::new();
                 let ended = status::stopping().add_header(&mut trailers);
                 Some(ended.map(|()| Frame::trailers(trailers)))

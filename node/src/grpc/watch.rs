@@ -27,7 +27,8 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     let headers = stamp_headers(&stamp, &visible);
     let watch = Watch::new(access.clone(), reader, from, open, consistency, feed)
         .tracked(from, ClientId::from_headers(caller.headers));
-    let messages = futures::stream::try_unfold(watch, |mut watch| async {
+    // Boxed, because each message moves it.
+    let messages = futures::stream::try_unfold(Box::new(watch), |mut watch| async {
         let Update { message, document: tail, permit } = watch.next().await?;
         Ok(Some((GrpcFrame::new(&message, tail, permit), watch)))
     });

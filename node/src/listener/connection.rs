@@ -30,8 +30,9 @@ use super::metrics::Reason;
 use super::proxy_protocol::{self, HeaderError};
 use super::request::{ConnectionState, handle};
 use super::socket::{CoalescingWriter, GuardedSocket, SocketGuard};
-use super::supervision::{WhenWoken, first_request_timeout, supervise};
+use super::supervision::{first_request_timeout, supervise};
 use super::{Handler, Options, Origin, Protocol, admit, canonical};
+use crate::when_woken::WhenWoken;
 
 /// Shared by all connections of a listener.
 pub(super) struct ConnectionContext<S> {
@@ -144,10 +145,14 @@ impl<S: Handler> ConnectionContext<S> {
         let mut supervision = WhenWoken::new(supervision);
         let (mut turns, mut waiting, mut is_last_round) =
             (Turns::default(), PendingStreams::new(state.clone()), false);
-        let mut work = |context: &mut Context<'_>| {
+        let mut work = |context: &mut Context<'_>, turn: &TurnWaker| {
             loop {
                 // Polled first, so that their output is sent in this turn.
                 waiting.poll(context);
+                // A send wakes this task. All else is polled below, so only the streams need another look.
+                if turn.take_wake() {
+                    waiting.poll(context);
+                }
                 match connection.as_mut().poll(context) {
                     Poll::Ready(Ok(ended)) => return Poll::Ready(Ok(ended)),
                     Poll::Ready(Err(TooSlowError)) => return Poll::Ready(Err(Some(Reason::TooSlow))),
@@ -159,7 +164,7 @@ impl<S: Handler> ConnectionContext<S> {
                 if let Poll::Ready(Err(error)) = stream.end_turn(context) {
                     return Poll::Ready(Ok(Err(error.into())));
                 }
-                if let Poll::Ready(reason) = supervision.poll(context) {
+                if let Poll::Ready(reason) = supervision.poll_unpin(context) {
                     return Poll::Ready(Err(reason));
                 }
                 if !state.is_closing() || mem::replace(&mut is_last_round, true) {
@@ -329,6 +334,13 @@ struct TurnWaker {
     task: Waker,
 }
 
+impl TurnWaker {
+    /// Whether the task was woken in this round. The caller then polls again what it has polled so far.
+    fn take_wake(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == WOKEN && self.state.swap(RUNNING, Ordering::AcqRel) == WOKEN
+    }
+}
+
 impl Wake for TurnWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
@@ -352,7 +364,7 @@ impl Turns {
     fn poll<T>(
         &mut self,
         context: &mut Context<'_>,
-        mut work: impl FnMut(&mut Context<'_>) -> Poll<T>,
+        mut work: impl FnMut(&mut Context<'_>, &TurnWaker) -> Poll<T>,
     ) -> Poll<T> {
         let (shared, waker) = self.0.get_or_insert_with(|| {
             let shared = Arc::new(TurnWaker { state: AtomicU8::new(ASLEEP), task: context.waker().clone() });
@@ -361,7 +373,7 @@ impl Turns {
         for _ in 0..MAX_ROUNDS {
             // A swap, so that this round sees the cause of each wake-up that it absorbs.
             shared.state.swap(RUNNING, Ordering::AcqRel);
-            if let Poll::Ready(output) = work(&mut Context::from_waker(waker)) {
+            if let Poll::Ready(output) = work(&mut Context::from_waker(waker), shared) {
                 return Poll::Ready(output);
             }
             let woken = shared.state.compare_exchange(RUNNING, ASLEEP, Ordering::AcqRel, Ordering::Acquire);

@@ -51,8 +51,8 @@ pub(super) fn handle<S: Handler>(
             Either::Right(future::lazy(|_| forbidden::<S>()))
         }
     };
-    async move {
-        let mut response = response.await;
+    // An async block would hold this future twice, and hyper copies it for each request.
+    response.map(move |mut response| {
         if !is_http2 && state.is_expired() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -61,7 +61,7 @@ pub(super) fn handle<S: Handler>(
             state,
             began: is_http2.then(Instant::now),
         }))
-    }
+    })
 }
 
 /// The connection stays open, because the proxy's other clients share it.

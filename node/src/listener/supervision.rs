@@ -3,10 +3,6 @@
 //! A request sets no timer and does not poll this code. One timer for the connection samples its counters.
 
 use std::future::pending;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -76,40 +72,5 @@ async fn close_idle_http1(options: &Options, state: &ConnectionState, slot: &Slo
         if idle >= options.idle_timeout || (idle >= options.header_timeout && slot.is_scarce()) {
             return state.close();
         }
-    }
-}
-
-/// Polls a future only after its own waker was used. All polls must come with the same waker.
-pub(super) struct WhenWoken<'a, F> {
-    future: Pin<&'a mut F>,
-    flag: Option<Arc<WakeFlag>>,
-}
-
-struct WakeFlag {
-    is_set: AtomicBool,
-    task: Waker,
-}
-
-impl Wake for WakeFlag {
-    fn wake(self: Arc<Self>) {
-        self.is_set.store(true, Ordering::Release);
-        self.task.wake_by_ref();
-    }
-}
-
-impl<'a, F: Future> WhenWoken<'a, F> {
-    pub(super) fn new(future: Pin<&'a mut F>) -> Self {
-        Self { future, flag: None }
-    }
-
-    pub(super) fn poll(&mut self, context: &Context<'_>) -> Poll<F::Output> {
-        let flag = self.flag.get_or_insert_with(|| {
-            Arc::new(WakeFlag { is_set: AtomicBool::new(true), task: context.waker().clone() })
-        });
-        // The load spares each request the cost of the swap.
-        if !flag.is_set.load(Ordering::Relaxed) || !flag.is_set.swap(false, Ordering::AcqRel) {
-            return Poll::Pending;
-        }
-        self.future.as_mut().poll(&mut Context::from_waker(&flag.clone().into()))
     }
 }

@@ -14,19 +14,21 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse};
 use meridian_model::Version;
 use meridian_replication::Cause;
 use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
-use crate::lifecycle::StreamDeadline;
+use crate::lifecycle::NotServingError;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::sight;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::uptake::{ClientId, TrackedStream};
+use crate::when_woken::WhenWoken;
 
 /// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
 const MIN_STALENESS_LIMIT: Duration = Duration::from_secs(1);
@@ -96,7 +98,7 @@ pub(crate) struct Update<F: Feed> {
 pub(crate) struct Watch<F> {
     access: Arc<Access>,
     changes: Subscription,
-    stream_deadline: StreamDeadline,
+    stream_deadline: WhenWoken<Fuse<BoxFuture<'static, NotServingError>>>,
     reader: Reader,
     feed: F,
     staleness: Option<StalenessCheck>,
@@ -153,9 +155,10 @@ impl<F: Feed> Watch<F> {
     ) -> Self {
         let last_sent = Instant::now();
         let expires_at = last_sent + access.admission.stream_age();
+        let mut stream_deadline = access.health.service().stream_deadline();
         Self {
             changes: access.replica.catalog().subscribe(&reader.environment, from),
-            stream_deadline: access.health.service().stream_deadline(),
+            stream_deadline: WhenWoken::new(async move { stream_deadline.due().await }.boxed().fuse()),
             staleness: consistency
                 .max_staleness
                 .map(|max_staleness| StalenessCheck { max_staleness, until: last_sent }),
@@ -199,7 +202,7 @@ impl<F: Feed> Watch<F> {
     async fn newest(&mut self) -> Result<Update<F>, F::Error> {
         // A stream that never waits must end too.
         if self.access.health.service().ready().is_err()
-            && let Some(away) = self.stream_deadline.due().now_or_never()
+            && let Some(away) = (&mut self.stream_deadline).now_or_never()
         {
             return Err(AccessError::NotServing(away).into());
         }
@@ -324,10 +327,10 @@ impl<F: Feed> Watch<F> {
                 self.timer.as_mut().reset(due);
             }
             tokio::select! {
-                // A push then skips the lock that all streams share in the serving state.
+                // A push then skips the timer.
                 biased;
                 cause = self.changes.changed() => return Ok(Event::Changed(cause)),
-                away = self.stream_deadline.due() => return Err(AccessError::NotServing(away)),
+                away = &mut self.stream_deadline => return Err(AccessError::NotServing(away)),
                 () = &mut self.timer => {}
             }
         }

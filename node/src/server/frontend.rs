@@ -14,7 +14,6 @@ use crate::config::{Config, IpFilter};
 use crate::console::Console;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
-use crate::http::caching::Caching;
 use crate::http::cors::Cors;
 use crate::http::heads::Heads;
 use crate::http::routes::Routes;
@@ -257,7 +256,7 @@ impl Frontend {
             access.intake.outbox.get_or_init(|| outbox);
         }
         let metrics = self.http_metrics.clone();
-        let heads = Heads::new(Caching::new(&config.http));
+        let heads = Heads::new(&config.http);
         let context =
             http::Context { access: access.clone(), heads, metrics, is_tls: self.tls.http().is_some() };
         let configs = Routes::new(context, protocols::http_routes())?;

@@ -127,28 +127,29 @@ fn unleash_bound_key_streams_its_project_from_node_and_agent() {
     let key = run(&cluster, "key create shop/flags --target web");
     let mut agent = cluster.agent(0, &cluster.endpoints(), &key);
     agent.start_ready();
-    let next = |lines: &mut dyn Iterator<Item = String>, name: &str, is_on: bool| {
+    let next = |lines: &mut dyn Iterator<Item = String>, name: &str| {
         let mut fields = lines.skip_while(|line| line == ":");
         assert_eq!(fields.next().unwrap(), format!("event: {name}"));
         let id = fields.next().unwrap()["id: ".len()..].to_owned();
         let data: Value = serde_json::from_str(&fields.next().unwrap()["data: ".len()..]).unwrap();
         let features = data["events"][0]["features"].as_array().unwrap();
-        assert_eq!(
-            (features.len(), &features[0]["name"], &features[0]["enabled"]),
-            (1, &json!("web"), &json!(is_on))
-        );
-        id
+        assert_eq!((features.len(), &features[0]["name"]), (1, &json!("web")));
+        (id, features[0]["enabled"] == true)
     };
     let mut streams = [&cluster.nodes[0], &agent].map(|node| stream(node, &key, ""));
-    let ids = streams.each_mut().map(|lines| next(lines, "unleash-connected", true));
-    let mut resumed = stream(&agent, &key, &ids[0]);
+    let [(id, is_on), (_, is_on_at_agent)] = streams.each_mut().map(|lines| next(lines, "unleash-connected"));
+    assert!(is_on && is_on_at_agent);
+    let mut resumed = stream(&agent, &key, &id);
     assert_eq!(resumed.next().unwrap(), ":");
     let tag = poll(&cluster.nodes[0], "", &key, "").tag;
     run(&cluster, "flag disable shop/flags app");
     assert_eq!(poll(&cluster.nodes[0], "", &key, &tag).status, 304, "another project has changed");
     run(&cluster, "flag disable shop/flags web");
-    for lines in streams.iter_mut().chain([&mut resumed]) {
-        next(lines, "unleash-updated", false);
+    let [of_node, of_agent] = &mut streams;
+    assert!(!next(of_node, "unleash-updated").1);
+    // An agent passes on each version, also one that leaves its payload as it is.
+    for lines in [of_agent, &mut resumed] {
+        assert!((0..2).any(|_| !next(lines, "unleash-updated").1));
     }
 }
 

@@ -25,7 +25,7 @@ async fn polls(rounds: usize) -> usize {
     let polls = AtomicUsize::new(0);
     let task = poll_fn(|context| {
         polls.fetch_add(1, Ordering::Relaxed);
-        turns.poll(context, |context| {
+        turns.poll(context, |context, _| {
             if left == 0 {
                 return Poll::Ready(());
             }
@@ -51,7 +51,7 @@ async fn sleeping_task_is_woken() {
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
     let task = tokio::spawn(async move {
         let mut turns = Turns::default();
-        poll_fn(|context| turns.poll(context, |context| receiver.poll_unpin(context))).await
+        poll_fn(|context| turns.poll(context, |context, _| receiver.poll_unpin(context))).await
     });
     tokio::task::yield_now().await;
     sender.send(7).unwrap();

@@ -161,10 +161,10 @@ impl State {
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
             Mutation::SetIssuer { name, issuer: Some(issuer) } => {
-                let whom = if issuer.people.is_some() { "people" } else { "pipelines" };
+                let subjects = if issuer.people.is_some() { "people" } else { "pipelines" };
                 let consoles = issuer.people.as_ref().map(|it| it.consoles.join(", ")).unwrap_or_default();
                 let validity = validity(Some(issuer.valid_for_ms));
-                let detail = joined([whom, &validity, &issuer.url, &issuer.audience, &consoles]);
+                let detail = joined([subjects, &validity, &issuer.url, &issuer.audience, &consoles]);
                 plain(action::SET_ISSUER, name.to_string(), detail)
             }
             Mutation::SetIssuer { name, issuer: None } => plain(action::REMOVE_ISSUER, name.to_string(), ""),

@@ -4,6 +4,7 @@ Each write is one `meridian` command, timed from its start to its exit. Memory i
 """
 
 import argparse
+import base64
 import http.client
 import json
 import random
@@ -14,11 +15,11 @@ import time
 import uuid
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from nodes import HIGH_LIMITS, REGIONS, Node, cluster, key, lap, report, running, unserved
+from nodes import HIGH_LIMITS, REGIONS, CommandError, Node, cluster, key, lap, report, running, unserved
 from results import Results, main
 
 ENVIRONMENT = "large/live"
@@ -28,6 +29,7 @@ MAX_GROWTH = 12
 MAX_HERD_MB = (128 << 20) / 1e6 + 300
 POLLS_PER_S = 1_000
 QUIET_S = 5
+MAX_REFUSING_BYTES = 1 << 30
 
 
 class Project:
@@ -76,6 +78,7 @@ class Measured(NamedTuple):
     elections: int
     quiet_polls: Any
     busy_polls: Any
+    bystander_polls: Any
 
 
 def compact(value: object) -> str:
@@ -100,8 +103,8 @@ def switch_off(leader: Node, project: Project, numbers: Sequence[int]) -> list[f
 
 
 @contextmanager
-def prepared(binary: str) -> Iterator[Node]:
-    with cluster(binary, HIGH_LIMITS) as leader:
+def prepared(binary: str, launcher: Sequence[str] = ()) -> Iterator[Node]:
+    with cluster(binary, HIGH_LIMITS, launcher=launcher) as leader:
         leader.create(["other"])
         leader.run("project", "create", "large")
         leader.run("env", "create", ENVIRONMENT)
@@ -112,26 +115,29 @@ def prepared(binary: str) -> Iterator[Node]:
 
 def measure(args: argparse.Namespace, size_bytes: int) -> Measured:
     project, rounds = Project(size_bytes), args.rounds
-    with prepared(args.binary) as leader:
+    with prepared(args.binary) as leader, cluster(args.binary, HIGH_LIMITS, size=1) as bystander:
+        bystander.create(["other"])
         # Written first, so that this process is idle while the polls are timed.
         files = [project.write_next(leader.data_dir.with_name(f"{number}.statsig.json")) for number in range(rounds)]
         term = leader.term()
-        with running(leader.flood("other", rate=POLLS_PER_S, since=1, interactive=True)) as polls:
+        with ExitStack() as stack:
+            floods = (node.flood("other", rate=POLLS_PER_S, since=1, interactive=True) for node in (leader, bystander))
+            polls = [stack.enter_context(running(flood)) for flood in floods]
             time.sleep(1)
-            lap([polls])
+            lap(polls)
             time.sleep(QUIET_S)
-            [quiet] = lap([polls])
+            quiet, _ = lap(polls)
             before_mb = leader.memory_mb()
             publish_s = [publish(leader, file) for file in files]
             switch_s = switch_off(leader, project, range(rounds))
-            [busy] = lap([polls])
+            busy, beside = lap(polls)
         leader.run("rollout", "policy", "set", "default", "--stages", REGIONS[0], "--bake", "1h", "--guard", "watch")
         publish(leader, project.write_next(files[0]))
         rollout_switch_s = switch_off(leader, project, range(rounds, 2 * rounds))
         [rollout] = leader.run("rollout", "status", ENVIRONMENT)["rollouts"]
         assert rollout["state"] == "baking", f"the switches did not meet a running rollout: {rollout}"
         added_mb = leader.memory_mb("VmHWM") - before_mb
-        return Measured(publish_s, switch_s, rollout_switch_s, added_mb, leader.term() - term, quiet, busy)
+        return Measured(publish_s, switch_s, rollout_switch_s, added_mb, leader.term() - term, quiet, busy, beside)
 
 
 def writes(args: argparse.Namespace, results: Results) -> None:
@@ -154,6 +160,9 @@ def writes(args: argparse.Namespace, results: Results) -> None:
     results.row("unchanged polls of another project: p99 in a quiet cluster", quiet_ms, "ms")
     results.row(f"the same during consecutive writes of {name}", busy_ms, "ms")
     results.row("growth of that p99", busy_ms / quiet_ms, "x", at_most=2, excuse=excuse)
+    # A node of another cluster shows what the shared cores alone do to a poll.
+    bystander_ms = large.bystander_polls["served"]["p99_ms"]
+    results.row("that p99 beside the p99 of an unrelated node at the same time", busy_ms / bystander_ms, "x", at_most=2)
     results.row("polls that were not served", unserved(large.busy_polls), at_most=0)
 
 
@@ -182,9 +191,32 @@ def herd(args: argparse.Namespace, results: Results) -> None:
         results.row(f"{what}: peak memory", leader.memory_mb("VmHWM"), "MB", at_most=MAX_HERD_MB)
 
 
+def refusals(args: argparse.Namespace, results: Results) -> None:
+    noise = base64.b64encode(random.Random(1).randbytes(args.document_bytes * 2 // 3)).decode()
+    doubling = {f"e{n}": {"and": [{"$ref": f"e{n + 1}"}] * 2} for n in range(40)} | {"e40": {"==": [1, 1]}}
+    flag = {"state": "ENABLED", "variants": {"true": True}, "defaultVariant": "true", "targeting": {"$ref": "e0"}}
+    documents = {
+        "is too long": ("json", compact({"text": " " * 2 * args.document_bytes})),
+        "does not compress": ("json", compact({"text": noise})),
+        "expands by its references": ("flagd", compact({"flags": {"a": flag}, "$evaluators": doubling})),
+    }
+    with prepared(args.binary, ["prlimit", f"--data={MAX_REFUSING_BYTES}"]) as leader:
+        file = leader.data_dir.with_name("bad.json")
+        for fault, (of_format, text) in documents.items():
+            file.write_text(text)
+            began = time.monotonic()
+            try:
+                timed(leader, "publish", ENVIRONMENT, file, "--format", of_format)
+            except CommandError:
+                results.row(f"refusal of a document that {fault}", time.monotonic() - began, "s", at_most=1)
+            else:
+                raise AssertionError(f"the cluster took a document that {fault}")
+        results.row("refusals: peak memory", leader.memory_mb("VmHWM"), "MB")
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--document-bytes", type=int, default=25_000_000, help="the small project has a tenth")
     parser.add_argument("--rounds", type=int, default=5, help="writes of each kind")
     parser.add_argument("--clients", type=int, default=500)
-    sys.exit(main(parser, {"writes": writes, "herd": herd}, enforce=False))
+    sys.exit(main(parser, {"writes": writes, "herd": herd, "refusals": refusals}, enforce=False))

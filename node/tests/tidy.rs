@@ -36,6 +36,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 /// The source without comments and without its inline test module.
 fn code(source: &str) -> String {
     let source = source.split("\nmod tests {").next().unwrap();
+    let source = source.split("\npub(super) mod tests {").next().unwrap();
     source.lines().flat_map(|line| [line.split("//").next().unwrap(), "\n"]).collect()
 }
 

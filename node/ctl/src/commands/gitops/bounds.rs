@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::cluster::ClusterState;
 use super::id_lists;
 use super::plan::Plan;
+use super::token::project_of;
 use crate::error::CommandError;
 
 const MAX_PROJECTS: usize = 20_000;
@@ -115,10 +116,6 @@ impl Shared {
         names.for_each(|name| *by_project.entry(project_of(name)).or_default() += 1);
         self.sums(state, seen, by_project.values().sum(), &by_project)
     }
-}
-
-fn project_of(environment: &str) -> &str {
-    environment.split('/').next().unwrap_or_default()
 }
 
 fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {

@@ -98,6 +98,6 @@ impl Token {
     }
 }
 
-fn project_of(scope: &str) -> &str {
+pub(super) fn project_of(scope: &str) -> &str {
     scope.split_once('/').map_or(scope, |(project, _)| project)
 }

@@ -41,7 +41,7 @@ impl MinThroughput {
 
     /// Slices a body for a [watched](Self::watch) sender.
     pub fn pace<B>(self, body: B) -> Paced<B> {
-        Paced { body, rest: Bytes::new(), minimum: self }
+        Paced { body, rest: Bytes::new(), slice_bytes: SLICE_BYTES, minimum: self }
     }
 
     /// The time that `bytes` take at the minimum rate.
@@ -159,7 +159,16 @@ pub struct Paced<B> {
     body: B,
     /// The unsent part of the last frame.
     rest: Bytes,
+    slice_bytes: usize,
     minimum: MinThroughput,
+}
+
+impl<B> Paced<B> {
+    /// Larger slices save system calls, and show a slow client later.
+    pub fn in_slices_of(mut self, bytes: usize) -> Self {
+        self.slice_bytes = bytes;
+        self
+    }
 }
 
 /// HTTP/1 drops a body after its last slice without another poll. The pause until the next response on the
@@ -195,7 +204,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
                 None => return Poll::Ready(None),
             }
         }
-        let bytes = self.rest.len().min(SLICE_BYTES);
+        let bytes = self.rest.len().min(self.slice_bytes);
         PACE.set(Pace { handed_bytes: bytes, ..pace });
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(bytes)))))
     }

@@ -31,6 +31,9 @@ use super::{Handler, Options, Origin, RequestBody};
 use crate::lifecycle::ServingState;
 use crate::tls::ServerTls;
 
+/// HTTP/1 writes each slice by a system call of its own. The socket's guard sees a slow client within a slice.
+const HTTP1_SLICE_BYTES: usize = 256 << 10;
+
 pub(super) fn handle<S: Handler>(
     state: Arc<ConnectionState>,
     service: &S,
@@ -56,10 +59,12 @@ pub(super) fn handle<S: Handler>(
         if !is_http2 && state.is_expired() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok(response.map(|body| ResponseBody {
-            body: state.floor.pace(body),
-            state,
-            began: is_http2.then(Instant::now),
+        Ok(response.map(|body| {
+            let body = state.floor.pace(body);
+            match is_http2 {
+                true => ResponseBody { body, state, began: Some(Instant::now()) },
+                false => ResponseBody { body: body.in_slices_of(HTTP1_SLICE_BYTES), state, began: None },
+            }
         }))
     })
 }

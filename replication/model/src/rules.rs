@@ -9,17 +9,18 @@ pub(crate) mod countries;
 pub(crate) mod grammar;
 mod operator;
 mod types;
+mod warnings;
 pub(crate) mod words;
 
 use bytes::Bytes;
 use serde::Serialize;
 
-pub(crate) use check::warnings;
 pub use check::{Problem, Refused};
 pub use copy::{Copied, adopt, alike, copy, counterpart};
 pub use grammar::Abilities;
 pub use operator::{Operator, Takes};
 pub use types::{Case, Condition, Flag, Kind, Part, Reach, Rule, State, Test, ValueType, Variant};
+pub(crate) use warnings::warnings;
 
 use crate::bounds::max_derived_bytes;
 use crate::document::Format;

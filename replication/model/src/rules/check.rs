@@ -1,4 +1,4 @@
-//! Refuses rules that cannot be written or cannot be meant, and warns about changes that miss their aim.
+//! Refuses rules that cannot be written or cannot be meant.
 //!
 //! Only what differs from the stored object is refused, so that an old mistake does not block another change.
 
@@ -7,15 +7,14 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::grammar::{Grammar, ON, Pair, Writing, compact};
-use super::{Flag, Kind, Operator, Rule, State, Takes, Test, ValueType, countries, stored};
+use super::grammar::{Grammar, OFF, ON, Pair, Writing, compact};
+use super::{Flag, Kind, Rule, State, Takes, Test, ValueType, countries};
 use crate::document::Format;
 use crate::formats::json::{self, Node};
 use crate::formats::path::Quoted;
-use crate::formats::{self, Finding, Severity, rule};
-use crate::objects::{Index, Shown, Type};
+use crate::objects::{Index, Shown};
 
-/// Further problems and warnings are left out, because an author mends a few and tries again.
+/// Further problems are left out, because an author mends a few and tries again.
 const MAX_PROBLEMS: usize = 20;
 
 const MAX_NAME_BYTES: usize = 200;
@@ -56,7 +55,7 @@ impl fmt::Display for Refused {
 
 /// Why a text is not JSON. `None` if it is.
 pub(super) fn not_json(text: &[u8]) -> Option<String> {
-    formats::check(Format::Json, text).errors().next().map(|finding| finding.message.clone())
+    crate::formats::check(Format::Json, text).errors().next().map(|finding| finding.message.clone())
 }
 
 /// The flag with its JSON as reading gives it, so that layout is not a change.
@@ -142,10 +141,20 @@ impl Check<'_> {
         }
     }
 
+    /// Whether it is a segment that is stored as mere conditions.
+    fn is_plain_segment(&self) -> bool {
+        self.old.kind == Kind::Segment && self.grammar.segment_needs_condition
+    }
+
     /// Whether each rule gives on, and all other users get off.
     fn is_only_on(&self) -> bool {
-        let is_plain_segment = self.old.kind == Kind::Segment && self.grammar.segment_needs_condition;
-        is_plain_segment || !self.grammar.abilities.sets_otherwise
+        self.is_plain_segment() || !self.grammar.abilities.sets_otherwise
+    }
+
+    /// Whether this default would turn the flag on despite its switch, in a format whose switch gives the default.
+    fn opens_stopped_flag(&self, otherwise: &str) -> bool {
+        let was_off = self.old.state == State::Off && self.old.facts.while_inactive.as_deref() == Some(OFF);
+        was_off && otherwise == ON
     }
 
     fn header(&mut self) {
@@ -172,7 +181,7 @@ impl Check<'_> {
                 self.refuse("targets", "the name of an application is empty");
             }
         }
-        if is_segment && self.grammar.segment_needs_condition && new.rules.is_empty() {
+        if self.is_plain_segment() && new.rules.is_empty() {
             self.refuse("rules", "a segment needs a rule in this format: add one");
         } else if is_segment && abilities.max_segment_rules.is_some_and(|most| new.rules.len() > most) {
             self.refuse("rules", "a segment has one rule in this format: make a second segment");
@@ -180,6 +189,12 @@ impl Check<'_> {
         match &new.otherwise {
             otherwise if self.is_only_on() && *otherwise != old.otherwise => {
                 self.refuse("otherwise", "all other users get off here: add a rule for them instead");
+            }
+            Some(variant) if self.opens_stopped_flag(variant) => {
+                self.refuse(
+                    "otherwise",
+                    "all users get this while the flag is stopped: switch the flag on first",
+                );
             }
             Some(variant) => self.gives(variant, "otherwise".to_owned()),
             None if abilities.names_variants => {}
@@ -236,8 +251,7 @@ impl Check<'_> {
 
     fn rule(&mut self, pair: &Pair<'_>, path: &str) {
         let rule = pair.new;
-        let is_plain_segment = self.old.kind == Kind::Segment && self.grammar.segment_needs_condition;
-        if is_plain_segment && rule.conditions.is_empty() && !pair.keeps_conditions() {
+        if self.is_plain_segment() && rule.conditions.is_empty() && !pair.keeps_conditions() {
             self.refuse(format!("{path}.conditions"), "add a condition, or the segment has all users");
         }
         for (position, condition) in rule.conditions.iter().enumerate() {
@@ -245,7 +259,7 @@ impl Check<'_> {
                 self.condition(pair, &condition.test, &format!("{path}.conditions[{position}]"));
             }
         }
-        if is_plain_segment && !rule.has_result_of(&Rule::default()) {
+        if self.is_plain_segment() && !rule.has_result_of(&Rule::default()) {
             return self.refuse(format!("{path}.share"), "a segment has all users that meet its conditions");
         }
         if let Some(custom) = &rule.custom {
@@ -268,6 +282,7 @@ impl Check<'_> {
                 self.gives(&part.gives, format!("{path}.gives"));
             }
             if pair.keeps_result() {
+                continue;
             } else if !(0.0..=100.0).contains(&part.share) {
                 self.refuse(format!("{path}.share"), "a share is from 0 to 100 %");
             } else if (steps - steps.round()).abs() > 1e-6 {
@@ -275,7 +290,9 @@ impl Check<'_> {
             }
         }
         if self.problems.len() > problems {
-        } else if !rule.also.is_empty() && !self.grammar.abilities.splits {
+            return;
+        }
+        if !rule.also.is_empty() && !self.grammar.abilities.splits {
             self.refuse(format!("{path}.also"), "a rule gives one variant in this format");
         } else if rule.rest() < 0.0 && !pair.keeps_result() {
             let text = format!("the shares add up to {} %: lower them to 100 %", 100.0 - rule.rest());
@@ -324,8 +341,8 @@ impl Check<'_> {
             (_, 1) => {}
             _ => return self.refuse(field("values"), "this comparison takes one value"),
         }
-        let known = countries_of(pair.old);
-        let takes_countries = is_about_countries(test);
+        let known = countries::named_in(pair.old);
+        let takes_countries = countries::listed(test).is_some();
         for (position, value) in values.iter().enumerate() {
             let is_number = || !value.contains(['e', 'E']) && Node::of(value).number().is_some();
             let problem = match operator.takes() {
@@ -369,49 +386,4 @@ impl Check<'_> {
         };
         self.refuse(format!("{path}.segment"), problem);
     }
-}
-
-fn is_about_countries(test: &Test) -> bool {
-    matches!(test, Test::Attribute { attribute, operator: Operator::IsOneOf | Operator::IsNoneOf, .. }
-        if attribute == countries::ATTRIBUTE)
-}
-
-fn countries_of<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> std::collections::BTreeSet<&'a str> {
-    let tests = rules.into_iter().flat_map(|rule| &rule.conditions).map(|condition| &condition.test);
-    let lists = tests.filter(|test| is_about_countries(test)).filter_map(|test| match test {
-        Test::Attribute { values, .. } => Some(values),
-        Test::Segment { .. } | Test::Custom { .. } => None,
-    });
-    lists.flatten().map(String::as_str).collect()
-}
-
-/// Warns of a changed default that no user gets, and of a new country that is not a code. `known` has the findings
-/// of the format's own check.
-pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Finding]) -> Vec<Finding> {
-    let knows_countries = known.iter().any(|finding| finding.rule == rule::RULES_COUNTRY);
-    let mut findings = Vec::new();
-    for id in written {
-        let Some(after) = stored(new, id).filter(|_| findings.len() < MAX_PROBLEMS) else { continue };
-        let before = stored(old, id);
-        let mut warn = |rule, text: &str| {
-            let path = Type::split(id).and_then(|(of_type, _)| of_type.map()).unwrap_or_default();
-            let message = format!("{}: {text}", Shown(id));
-            findings.push(Finding { path: format!("$.{path}"), rule, message, severity: Severity::Warning });
-        };
-        if let Some(before) = &before
-            && after.facts.hides_default
-            && after.facts.default != before.facts.default
-            && after.rules.iter().map(|rule| &rule.source).eq(before.rules.iter().map(|rule| &rule.source))
-        {
-            let text =
-                "the new default changes nothing, because the rules decide for all users: change the rules";
-            warn(rule::RULES_UNUSED_DEFAULT, text);
-        }
-        let stored_countries = countries_of(before.iter().flat_map(|flag| &flag.rules));
-        let added = &countries_of(&after.rules) - &stored_countries;
-        if let Some(problem) = added.into_iter().find_map(countries::problem).filter(|_| !knows_countries) {
-            warn(rule::RULES_COUNTRY, &problem);
-        }
-    }
-    findings
 }

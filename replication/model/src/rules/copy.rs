@@ -41,7 +41,13 @@ pub fn counterpart(from: &Index, to: &Index, id: &str) -> Option<Id> {
 /// Whether a copy of this object of `from` would leave its counterpart in `to` as it is.
 pub fn alike(from: &Index, to: &Index, id: &str) -> bool {
     let Some(other) = counterpart(from, to, id) else { return false };
-    let renumber = |id: &str| counterpart(from, to, id).unwrap_or_else(|| format!("{id}0000").into());
+    // A missing segment must not equal the one that has its number there.
+    let missing = |id: &str| Type::split(id).map_or(id.into(), |(of_type, _)| of_type.id("null"));
+    let renumber = |id: &str| match counterpart(from, to, id) {
+        Some(other) => other,
+        None if to.get(id).is_some() => missing(id),
+        None => id.into(),
+    };
     let has_numbers = from.references_from(id).iter().any(|reference| is_numbered(&reference.to));
     if !has_numbers && *other == *id && !from.differs(to, id) {
         return true;
@@ -141,7 +147,7 @@ fn export(from: &Index, id: &str, renumber: &dyn Fn(&str) -> Id) -> Option<Strin
 }
 
 /// For each copied rule, the position of the stored one whose salt it takes: that with its id, or else with its
-/// conditions, or else at its position. So users who have a feature keep it when its share grows.
+/// conditions, or else at its position. Users thus keep a feature when its share grows.
 fn pair_rules(copied: &[Rule], stored: &[Rule]) -> Vec<Option<usize>> {
     /// Bounds the search, which takes quadratic time. Later rules are paired by position.
     const MAX_SEARCHED: usize = 200;

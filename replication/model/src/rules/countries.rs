@@ -1,5 +1,8 @@
 //! The codes of countries.
 
+use std::collections::BTreeSet;
+
+use super::{Operator, Rule, Test};
 use crate::formats::path::Quoted;
 
 /// The attribute that takes them.
@@ -26,4 +29,15 @@ pub(crate) fn problem(text: &str) -> Option<String> {
         _ => "write its two letters of ISO 3166, such as DE for Germany".to_owned(),
     };
     Some(format!("{} is not the code of a country: {advice}", Quoted(text)))
+}
+
+/// The values of a condition that compares the country with a list.
+pub(super) fn listed(test: &Test) -> Option<&[String]> {
+    let Test::Attribute { attribute, operator, values, .. } = test else { return None };
+    (attribute == ATTRIBUTE && matches!(operator, Operator::IsOneOf | Operator::IsNoneOf)).then_some(values)
+}
+
+pub(super) fn named_in<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> BTreeSet<&'a str> {
+    let conditions = rules.into_iter().flat_map(|rule| &rule.conditions);
+    conditions.filter_map(|condition| listed(&condition.test)).flatten().map(String::as_str).collect()
 }

@@ -28,6 +28,8 @@ pub(crate) struct Grammar {
     pub(crate) adopt: fn(Type, Node<'_>, Node<'_>, &[Option<usize>]) -> String,
     /// What a condition may name: its kind and name. `None` for any other id.
     pub(crate) segment: fn(&Index, &str) -> Option<(Kind, String)>,
+    /// A line of JavaScript that reads the flag.
+    pub(crate) code: fn(&Flag) -> String,
     /// Whether SDKs read this text as a version or a time.
     pub(crate) fits: fn(Takes, &str) -> bool,
     /// Whether a segment cannot be stored without a condition.

@@ -33,6 +33,8 @@ pub struct Flag {
     pub otherwise_sentence: String,
     /// Derived: what counts besides the rules.
     pub notes: Vec<String>,
+    /// Derived: a line of JavaScript that reads the flag. Empty for a segment.
+    pub code: String,
     #[serde(skip)]
     pub facts: Facts,
 }

@@ -3,7 +3,7 @@
 //! A summary lists the rules in their order. `; else` joins them where the first rule that fits decides, and `; also`
 //! where users outside of a share go on to the next rule.
 
-use super::grammar::Grammar;
+use super::grammar::{Grammar, is_numbered};
 use super::{Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, countries};
 use crate::formats::json::Node;
 use crate::formats::path::Quoted;
@@ -11,8 +11,11 @@ use crate::objects::{Index, Shown};
 
 const CODE_DEFAULT: &str = "the default in the code";
 
-/// A longer value is called by the name of its variant.
+/// A longer value is cut, or called by the name of its variant.
 const MAX_VALUE_BYTES: usize = 40;
+
+/// A longer segment is called by its number, because each flag that uses it would read it for its name.
+const MAX_NAMED_SEGMENT_BYTES: usize = 128 << 10;
 
 /// Gives a flag that was just read its sentences.
 pub(super) fn fill(index: &Index, grammar: &Grammar, flag: &mut Flag) {
@@ -39,6 +42,9 @@ pub(super) fn fill(index: &Index, grammar: &Grammar, flag: &mut Flag) {
         (_, false) => format!("Everybody else gets {otherwise}."),
     };
     let state = words.state();
+    if flag.kind == Kind::Flag {
+        flag.code = (grammar.code)(flag);
+    }
     flag.notes.splice(0..0, state);
     *flag = Flag { rules, summary, reach, otherwise_sentence, ..std::mem::take(flag) };
 }
@@ -47,18 +53,17 @@ pub(super) struct Words<'a> {
     index: &'a Index,
     grammar: &'a Grammar,
     flag: &'a Flag,
-    /// Further rules, conditions and values are only counted.
-    most: usize,
-    headline: Option<&'a str>,
+    /// Whether the words must fit into a row of a list.
+    is_short: bool,
 }
 
 impl<'a> Words<'a> {
     pub(super) fn short(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, most: 3, headline: flag.facts.headline.as_deref() }
+        Self { index, grammar, flag, is_short: true }
     }
 
     pub(super) fn long(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, most: 20, headline: None }
+        Self { index, grammar, flag, is_short: false }
     }
 
     /// Which users get what, with the switch considered.
@@ -75,11 +80,12 @@ impl<'a> Words<'a> {
                 break;
             }
         }
-        let (mut text, mut reach) = match (self.headline.filter(|_| is_active), self.is_on(otherwise)) {
-            (Some(headline), _) => (headline.to_owned(), None),
-            (None, Some(is_on)) => self.who_is_on(&rules, is_on),
-            (None, None) => (self.who_gets_what(&rules, otherwise), None),
-        };
+        let (mut text, mut reach) =
+            match (facts.headline.as_deref().filter(|_| is_active && self.is_short), self.is_on(otherwise)) {
+                (Some(headline), _) => (headline.to_owned(), None),
+                (None, Some(is_on)) => self.who_is_on(&rules, is_on),
+                (None, None) => (self.who_gets_what(&rules, otherwise), None),
+            };
         if !is_active {
             text += if otherwise.is_some() { " (stopped)" } else { " (disabled)" };
         }
@@ -119,30 +125,34 @@ impl<'a> Words<'a> {
         let phrases = steps.iter().map(|(share, rule)| {
             let whom = rule.map(|rule| self.whom(rule)).unwrap_or_default();
             match share {
-                None if whom.is_empty() => "a custom rule".to_owned(),
-                None => format!("a custom rule for users{whom}"),
+                None => rule.map(|rule| custom(rule).to_owned() + &for_users(&whom)).unwrap_or_default(),
                 Some(0.0) => format!("nobody{whom}"),
                 Some(100.0) => format!("everybody{whom}"),
                 Some(share) => format!("{share} %{}{whom}", rule.map(by).unwrap_or_default()),
             }
         });
-        (self.join(phrases, if falls_through { "; also " } else { "; else " }, "rule"), Some(Reach::Some))
+        (self.join(phrases, if falls_through { "; also " } else { "; else " }, "rules"), Some(Reach::Some))
     }
 
     fn who_gets_what(&self, rules: &[&Rule], otherwise: Option<&str>) -> String {
+        // The last rules say nothing if they give what all other users get.
+        let is_idle = |rule: &Rule| {
+            rule.custom.is_none()
+                && rule.parts().iter().all(|part| part.share == 0.0 || Some(&*part.gives) == otherwise)
+        };
+        let rules = &rules[..rules.iter().rposition(|rule| !is_idle(rule)).map_or(0, |last| last + 1)];
         let phrases = rules.iter().map(|rule| {
             let whom = self.whom(rule);
-            let users = if whom.is_empty() { whom.clone() } else { format!(" for users{whom}") };
-            if rule.custom.is_some() {
-                return format!("a custom rule{users}");
-            } else if rule.share == 100.0 {
-                return format!("{}{users}", self.label(Some(&rule.gives)));
+            match &self.parts(rule, otherwise)[..] {
+                _ if rule.custom.is_some() => custom(rule).to_owned() + &for_users(&whom),
+                [(_, label)] => label.clone() + &for_users(&whom),
+                parts => {
+                    let parts = parts.iter().map(|(share, label)| format!("{label} for {share} %"));
+                    format!("{}{}{whom}", self.join(parts, ", ", "parts"), by(rule))
+                }
             }
-            let parts = self.parts(rule, otherwise).into_iter();
-            let parts = parts.map(|(share, label)| format!("{label} for {share} %"));
-            format!("{}{}{whom}", self.join(parts, ", ", "part"), by(rule))
         });
-        let mut text = self.join(phrases, "; else ", "rule");
+        let mut text = self.join(phrases, "; else ", "rules");
         if !rules.last().is_some_and(|rule| self.is_last(rule)) {
             text += if rules.is_empty() { "" } else { "; else " };
             text += &self.label(otherwise);
@@ -152,9 +162,9 @@ impl<'a> Words<'a> {
 
     fn rule(&self, rule: &Rule) -> String {
         let is_segment = self.flag.kind == Kind::Segment;
-        let clauses = self.join(rule.conditions.iter().map(|it| self.clause(it)), " and ", "condition");
+        let clauses = self.join(rule.conditions.iter().map(|it| self.clause(it)), " and ", "conditions");
         let result = if rule.custom.is_some() {
-            "a custom rule decides".to_owned()
+            format!("{} decides", custom(rule))
         } else if rule.share == 100.0 {
             let who = if clauses.is_empty() { "everybody" } else { "the user" };
             match &*self.label(Some(&rule.gives)) {
@@ -173,10 +183,10 @@ impl<'a> Words<'a> {
                     format!(", and the other {rest} % get {}", self.label(self.flag.otherwise.as_deref()))
                 }
             };
-            format!("{}{rest}{}", self.join(parts, ", ", "part"), by(rule))
+            format!("{}{rest}{}", self.join(parts, ", ", "parts"), by(rule))
         };
         if clauses.is_empty() {
-            // Each result begins with one of the words above, or with a digit.
+            // Each result begins with a word of ours, or with a digit.
             format!("{}{}.", result[..1].to_uppercase(), &result[1..])
         } else {
             format!("If {clauses}, {result}.")
@@ -230,7 +240,7 @@ impl<'a> Words<'a> {
             },
             Test::Custom { .. } => format!("if {}", self.clause(condition)),
         });
-        let text = self.join(phrases, " and ", "condition");
+        let text = self.join(phrases, " and ", "conditions");
         if text.is_empty() { text } else { format!(" {text}") }
     }
 
@@ -238,13 +248,14 @@ impl<'a> Words<'a> {
         match &condition.test {
             Test::Attribute { attribute, operator, values, case } => {
                 let verb = match operator {
-                    Operator::IsOneOf if !values.is_empty() => "is",
-                    Operator::IsNoneOf if !values.is_empty() => "is not",
+                    Operator::IsOneOf => "is",
+                    Operator::IsNoneOf => "is not",
+                    _ if attribute.ends_with("ersion") => operator.words().trim_end_matches(" version"),
                     _ => operator.words(),
                 };
                 let object = match operator.takes() {
                     Takes::Nothing => String::new(),
-                    _ if values.is_empty() => " the values of an empty list".to_owned(),
+                    _ if values.is_empty() => " a value of an empty list".to_owned(),
                     _ => format!(" {}", self.values(values, " or ")),
                 };
                 let remark = match case {
@@ -272,9 +283,13 @@ impl<'a> Words<'a> {
     }
 
     fn segment(&self, id: &str) -> (Kind, String) {
+        let key = || word(id.split_once('/').map_or(id, |(_, key)| key));
+        if is_numbered(id) && self.index.get(id).is_some_and(|it| it.span.len() > MAX_NAMED_SEGMENT_BYTES) {
+            return (Kind::Segment, key());
+        }
         match (self.grammar.segment)(self.index, id) {
             Some((kind, name)) => (kind, word(&name)),
-            None => (Kind::Segment, format!("{} (which does not exist)", Shown(id))),
+            None => (Kind::Segment, format!("{} (which does not exist)", key())),
         }
     }
 
@@ -288,29 +303,35 @@ impl<'a> Words<'a> {
         match (self.is_on(variant), self.flag.value_type) {
             (Some(is_on), _) => if is_on { "on" } else { "off" }.to_owned(),
             (None, ValueType::Text) if let Some(text) = Node::of(value).string() => Quoted(&text).to_string(),
-            _ if (1..=MAX_VALUE_BYTES).contains(&value.len())
-                && value.bytes().all(|it| (32..127).contains(&it)) =>
-            {
-                value.to_owned()
+            _ if self.grammar.abilities.names_variants && !(1..=MAX_VALUE_BYTES).contains(&value.len()) => {
+                format!("variant {}", word(name))
             }
-            _ => format!("variant {}", word(name)),
+            _ if self.is_short && value.len() > MAX_VALUE_BYTES => {
+                format!("{}…", Shown(&value[..value.floor_char_boundary(MAX_VALUE_BYTES)]))
+            }
+            _ => Shown(value).to_string(),
         }
     }
 
     /// As in `a, b or c`.
     fn values(&self, values: &[String], last: &str) -> String {
-        let mut shown: Vec<_> = values.iter().take(self.most).map(|value| word(value)).collect();
-        if values.len() > self.most {
-            shown.push(format!("{} more", values.len() - self.most));
-        }
+        let (named, others) = values.split_at(self.shown(values.len()));
+        let mut shown: Vec<_> = named.iter().map(|value| word(value)).collect();
+        shown.extend((!others.is_empty()).then(|| format!("{} more", others.len())));
         let end = shown.pop().unwrap_or_default();
         if shown.is_empty() { end } else { [shown.join(", "), end].join(last) }
     }
 
     fn join(&self, phrases: impl ExactSizeIterator<Item = String>, between: &str, noun: &str) -> String {
-        let more = phrases.len().saturating_sub(self.most);
-        let counted = (more > 0).then(|| format!("{more} more {noun}{}", if more > 1 { "s" } else { "" }));
-        phrases.take(self.most).chain(counted).collect::<Vec<_>>().join(between)
+        let shown = self.shown(phrases.len());
+        let counted = (shown < phrases.len()).then(|| format!("{} more {noun}", phrases.len() - shown));
+        phrases.take(shown).chain(counted).collect::<Vec<_>>().join(between)
+    }
+
+    /// How many of so many items are named. One more takes no more room than its count.
+    fn shown(&self, count: usize) -> usize {
+        let most = if self.is_short { 3 } else { 20 };
+        if count > most + 1 { most } else { count }
     }
 }
 
@@ -319,6 +340,16 @@ pub(crate) fn word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "@._-+:$/".contains(c);
     let is_short = (1..=MAX_VALUE_BYTES).contains(&text.len());
     if is_short && text.chars().all(is_plain) { text.to_owned() } else { Quoted(text).to_string() }
+}
+
+/// What decides in a custom rule. The reader may have words for it.
+fn custom(rule: &Rule) -> &str {
+    if rule.sentence.is_empty() { "a custom rule" } else { &rule.sentence }
+}
+
+/// The conditions as they follow a value.
+fn for_users(whom: &str) -> String {
+    if whom.is_empty() || whom.starts_with(" if ") { whom.to_owned() } else { format!(" for users{whom}") }
 }
 
 fn by(rule: &Rule) -> String {

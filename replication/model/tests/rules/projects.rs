@@ -75,8 +75,8 @@ fn added_rule_leaves_the_others(old: &Index, flag: &Flag) {
     assert_eq!(sentences(&read.rules[1..]), sentences(&flag.rules), "{}", flag.id);
 }
 
-/// Prints the time with `--nocapture`.
 #[test]
+#[ignore = "a measurement: run it with --nocapture in an optimised build"]
 fn list_of_5000_flags_has_all_summaries() {
     for format in FORMATS {
         let (one, staff) = staff(&Index::empty(format));

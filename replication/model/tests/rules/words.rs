@@ -28,6 +28,7 @@ fn same_rules_say_what_the_format_does_with_the_other_users() {
             flag.rules[1].sentence,
             format!("If country is DE, 10 % get on, and the other 90 % {rest}.")
         );
+        assert!(flag.code.contains("\"checkout\""), "{}", flag.code);
         assert_eq!(flag.otherwise_sentence, "Everybody else gets off.");
         assert_eq!(summary(&new, &staff), "everybody whose email ends with @shop.example");
     }
@@ -52,6 +53,11 @@ fn flagd_summary_tells_the_result_and_not_the_state() {
     let colors = json!({"r": "red", "g": "green", "off": "blue"});
     for (members, expected) in [
         (json!({}), "nobody"),
+        (json!({"variants": colors, "targeting": {"if": [german, "off"]}}), r#""blue""#),
+        (
+            json!({"targeting": {"if": [{"sem_ver": [{"var": "version"}, ">", "1.2.0"]}, "on"]}}),
+            "everybody whose version is above 1.2.0",
+        ),
         (json!({"defaultVariant": "on", "targeting": {}}), "everybody"),
         (json!({"defaultVariant": null}), "the default in the code"),
         (json!({"state": "DISABLED", "defaultVariant": "on"}), "the default in the code (disabled)"),

@@ -159,3 +159,10 @@ fn stored_mistake_does_not_block_another_change() {
     let new = edit(&old, "flag/f", |flag| flag.rules[0].share = 10.0);
     assert_eq!(summary(&new, "flag/f"), "10 % in Germany");
 }
+
+#[test]
+fn default_of_a_stopped_gate_cannot_turn_it_on() {
+    let old = statsig(json!({"enabled": false}));
+    let flag = Flag { otherwise: Some("on".into()), ..rules::read(&old, "gate/f").unwrap() };
+    assert_eq!(rules::write(&old, &flag, "").unwrap_err().problems[0].path, "otherwise");
+}

@@ -35,6 +35,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
     segment,
+    code,
     fits: |_, text| is_version(text, 1..=3),
     segment_needs_condition: true,
     missing_is_zero: true,
@@ -67,6 +68,16 @@ fn stopped_as(stored: Node<'_>, targeting: Option<String>) -> Option<String> {
 fn segment(index: &Index, id: &str) -> Option<(Kind, String)> {
     let evaluator = index.get(id).filter(|object| object.of_type == Type::Evaluator)?;
     Some((Kind::Segment, evaluator.name().to_owned()))
+}
+
+fn code(flag: &Flag) -> String {
+    let (of_type, default) = match flag.value_type {
+        ValueType::Boolean => ("Boolean", "false"),
+        ValueType::Text => ("String", "\"\""),
+        ValueType::Number => ("Number", "0"),
+        ValueType::Json => ("Object", "{}"),
+    };
+    format!("await client.get{of_type}Value({}, {default}, context)", quoted(&flag.name))
 }
 
 fn blank(flag: &Flag, _: &str) -> String {
@@ -273,7 +284,8 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
         };
         let is_end = position + 1 == writing.rules.len() && pair.new.conditions.is_empty();
         if !is_end || !result.starts_with('{') {
-            let stored = link.and_then(|link| link.test).filter(|_| pair.keeps_conditions());
+            let stored =
+                link.and_then(|link| link.test).filter(|it| pair.keeps_conditions() && it.text() != "true");
             arguments.push(stored.map_or_else(|| conditions::write(pair), |test| test.text().to_owned()));
         }
         arguments.push(result);

@@ -51,6 +51,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
     segment,
+    code,
     fits: |_, text| is_version(text, 1..=4),
     segment_needs_condition: false,
     missing_is_zero: false,
@@ -78,6 +79,16 @@ fn kind_and_name<'a>(entity: &str, key: &'a str) -> (Kind, &'a str) {
         "segment" => (Kind::Segment, key.strip_prefix(SEGMENT_PREFIX).unwrap_or(key)),
         _ => (Kind::Flag, key),
     }
+}
+
+fn code(flag: &Flag) -> String {
+    let method = match Type::split(&flag.id) {
+        Some((Type::Gate, _)) => "checkGate",
+        Some((Type::Layer, _)) => "getLayer",
+        _ if flag.facts.headline.is_some() => "getExperiment",
+        _ => "getDynamicConfig",
+    };
+    format!("statsig.{method}(user, {})", quoted(&flag.name))
 }
 
 fn blank(flag: &Flag, salt: &str) -> String {
@@ -110,7 +121,7 @@ fn read(source: &Source<'_>) -> Option<Flag> {
         reader.flag.variants.clear();
     }
     let default = source.member("defaultValue")?;
-    let otherwise = reader.variant(default, "default")?;
+    let otherwise = reader.variant(default)?;
     let stored = items(source.member("rules"));
     let rules: Vec<_> = stored.iter().map(|rule| reader.rule(*rule)).collect();
     let mut flag = reader.flag;
@@ -153,8 +164,9 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The name of a value. A config's values get made-up names, because the format has none.
-    fn variant(&mut self, value: Node<'_>, preferred: &str) -> Option<String> {
+    /// The name of a value. A config's values get made-up names, because the format has none. The default
+    /// comes first.
+    fn variant(&mut self, value: Node<'_>) -> Option<String> {
         if self.flag.value_type == ValueType::Boolean {
             return Some(if value.text().parse().ok()? { ON } else { OFF }.to_owned());
         } else if value.kind() != json::Kind::Object {
@@ -163,7 +175,7 @@ impl Reader<'_> {
         let variants = &mut self.flag.variants;
         let name = self.names.entry(canonical(value.text())).or_insert_with(|| {
             let name =
-                if variants.is_empty() { preferred.to_owned() } else { format!("value-{}", variants.len()) };
+                if variants.is_empty() { "default".to_owned() } else { format!("value-{}", variants.len()) };
             variants.push(Variant { name: name.clone(), value: compact(value.text()) });
             name
         });
@@ -182,18 +194,20 @@ impl Reader<'_> {
                 if self.index.get(segment).is_some_and(|gate| &*gate.kind == "holdout"))
         });
         let unit = text(member("idType"));
+        let delegate = member("configDelegate").and_then(Node::string);
         let rule = Rule {
             id: text(member("id")),
             conditions,
             by: (!unit.is_empty() && !unit.eq_ignore_ascii_case(USER_ID)).then_some(unit),
             source: node.text().to_owned(),
             detail: detail(member("groupName")),
+            sentence: delegate.map(|name| format!("experiment {}", word(&name))).unwrap_or_default(),
             applies_while_off,
             ..Rule::default()
         };
         let share = member("passPercentage").and_then(Node::number).filter(|it| (0.0..=100.0).contains(it));
         let value = member("returnValue").filter(|_| share.is_some() && member("configDelegate").is_none());
-        match (share, value.and_then(|value| self.variant(value, ""))) {
+        match (share, value.and_then(|value| self.variant(value))) {
             (Some(share), Some(gives)) => Rule { share, gives, ..rule },
             _ => Rule { custom: Some(compact(&set(node.text(), [("conditions", None)]))), ..rule },
         }

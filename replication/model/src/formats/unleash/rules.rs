@@ -1,5 +1,5 @@
-//! Features and segments in the model of rules. Each strategy is a rule, and a user whom any of them passes gets
-//! the feature.
+//! Features and segments in the model of rules. Each strategy is a rule, and a user gets the feature if any of them
+//! passes.
 
 mod constraints;
 
@@ -37,6 +37,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber,
     adopt,
     segment,
+    code: |flag| format!("unleash.isEnabled({}, context)", quoted(&flag.name)),
     fits: |takes, text| if takes == Takes::Time { is_time(text) } else { is_version(text, 3..=3) },
     segment_needs_condition: true,
     missing_is_zero: false,

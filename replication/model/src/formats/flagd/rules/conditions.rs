@@ -62,6 +62,7 @@ pub(super) fn alternatives(node: Node<'_>) -> Vec<Node<'_>> {
 
 pub(super) fn read(node: Node<'_>) -> Vec<Condition> {
     let parts = match operation(node) {
+        None if node.text() == "true" => Vec::new(),
         Some((name, _)) if name == "==" && compact(node.text()) == ALWAYS => Vec::new(),
         Some((name, arguments)) if name == "and" && !arguments.is_empty() => arguments,
         _ => vec![node],

@@ -50,6 +50,10 @@ fn test(constraint: Node<'_>) -> Option<Test> {
         Takes::Texts => texts(find(&members, "values")?)?,
         _ => vec![find(&members, "value")?.string()?.into_owned()],
     };
+    // No user meets a comparison with "v1.2.3".
+    if operator.takes() == Takes::Version && !values[0].starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
     let attribute = find(&members, "contextName")?.string()?.into_owned();
     let case = (is_set("caseInsensitive") && heeds_case(&word)).then_some(Case::Ignored);
     Some(Test::Attribute { attribute, operator, values, case })

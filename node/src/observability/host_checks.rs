@@ -121,7 +121,7 @@ fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
             _ if free < data.saturating_mul(2).saturating_add(LOW_FREE_BYTES) => Severity::Warning,
             _ => return None,
         };
-        let advice = "make room or a larger disk: a node that cannot write stops. Remove nothing in data_dir by hand but \
+        let advice = "make room or a larger disk: a node that cannot write only serves reads. Remove nothing in data_dir by hand but \
                       directories named damaged-…";
         Some(Subject::Disk.diagnosis(severity, room(node), advice))
     });

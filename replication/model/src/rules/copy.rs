@@ -181,7 +181,7 @@ fn meaning(flag: &Flag, renumber: &dyn Fn(&str) -> Id) -> String {
         Test::Attribute { .. } => test.clone(),
     };
     let rules = flag.rules.iter().map(|rule| {
-        let tests: Vec<_> = rule.conditions.iter().map(|condition| test(&condition.test)).collect();
+        let tests: Vec<_> = rule.conditions.iter().map(|it| (test(&it.test), it.holds_if_missing)).collect();
         (tests, rule.parts(), rule.custom.as_deref().map(canonical), &rule.by, &rule.detail)
     });
     let rules: Vec<_> = rules.collect();

@@ -34,8 +34,6 @@ pub(crate) struct Grammar {
     pub(crate) fits: fn(Takes, &str) -> bool,
     /// Whether a segment cannot be stored without a condition.
     pub(crate) segment_needs_condition: bool,
-    /// Whether a missing attribute is compared as the number 0.
-    pub(crate) missing_is_zero: bool,
 }
 
 pub(crate) type Renumbering<'a> = dyn Fn(&str) -> Id + 'a;

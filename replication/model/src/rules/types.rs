@@ -151,6 +151,9 @@ pub struct Condition {
     /// Derived: the stored JSON.
     #[serde(skip)]
     pub source: String,
+    /// Derived: whether a comparison of numbers also holds for a user without the attribute.
+    #[serde(skip)]
+    pub holds_if_missing: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -291,6 +294,6 @@ impl Test {
 
 impl From<Test> for Condition {
     fn from(test: Test) -> Self {
-        Self { test, sentence: String::new(), source: String::new() }
+        Self { test, sentence: String::new(), source: String::new(), holds_if_missing: false }
     }
 }

@@ -261,9 +261,7 @@ impl<'a> Words<'a> {
                 let remark = match case {
                     Some(Case::Exact) => " (in exactly this case)",
                     Some(Case::Ignored) => " (in any case)",
-                    None if self.grammar.missing_is_zero && holds_for_zero(*operator, values) => {
-                        " (or missing)"
-                    }
+                    None if condition.holds_if_missing => " (or missing)",
                     None => "",
                 };
                 format!("{} {verb}{object}{remark}", word(attribute))
@@ -354,15 +352,4 @@ fn for_users(whom: &str) -> String {
 
 fn by(rule: &Rule) -> String {
     rule.by.as_deref().map(|unit| format!(" (by {})", word(unit))).unwrap_or_default()
-}
-
-fn holds_for_zero(operator: Operator, values: &[String]) -> bool {
-    let Some(number) = values.first().and_then(|value| value.parse::<f64>().ok()) else { return false };
-    match operator {
-        Operator::Below => 0.0 < number,
-        Operator::AtMost => 0.0 <= number,
-        Operator::Above => 0.0 > number,
-        Operator::AtLeast => 0.0 >= number,
-        _ => false,
-    }
 }

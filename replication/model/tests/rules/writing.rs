@@ -166,3 +166,12 @@ fn default_of_a_stopped_gate_cannot_turn_it_on() {
     let flag = Flag { otherwise: Some("on".into()), ..rules::read(&old, "gate/f").unwrap() };
     assert_eq!(rules::write(&old, &flag, "").unwrap_err().problems[0].path, "otherwise");
 }
+
+#[test]
+fn flagd_comparison_of_numbers_leaves_out_users_without_the_attribute() {
+    let wanted = rules_of(json!([{"conditions": [attribute("age", "below", &["18"])]}]));
+    let new = edit(&flagd(json!({})), "flag/f", |flag| flag.rules = wanted);
+    let guarded = json!({"and": [{"!==": [{"var": "age"}, null]}, {"<": [{"var": "age"}, 18]}]});
+    assert_eq!(object(&new, "flag/f")["targeting"], json!({"if": [guarded, "on"]}));
+    assert_eq!(summary(&new, "flag/f"), "everybody whose age is below 18");
+}

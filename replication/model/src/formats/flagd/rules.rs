@@ -38,7 +38,6 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     code,
     fits: |_, text| is_version(text, 1..=3),
     segment_needs_condition: true,
-    missing_is_zero: true,
 };
 
 const USER_ID: &str = "targetingKey";

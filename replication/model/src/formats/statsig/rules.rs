@@ -54,7 +54,6 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     code,
     fits: |_, text| is_version(text, 1..=4),
     segment_needs_condition: false,
-    missing_is_zero: false,
 };
 
 const USER_ID: &str = "userID";

@@ -40,7 +40,6 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     code: |flag| format!("unleash.isEnabled({}, context)", quoted(&flag.name)),
     fits: |takes, text| if takes == Takes::Time { is_time(text) } else { is_version(text, 3..=3) },
     segment_needs_condition: true,
-    missing_is_zero: false,
 };
 
 const STRATEGIES: &str = "strategies";

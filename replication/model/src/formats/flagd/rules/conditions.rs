@@ -64,10 +64,35 @@ pub(super) fn read(node: Node<'_>) -> Vec<Condition> {
     let parts = match operation(node) {
         None if node.text() == "true" => Vec::new(),
         Some((name, _)) if name == "==" && compact(node.text()) == ALWAYS => Vec::new(),
-        Some((name, arguments)) if name == "and" && !arguments.is_empty() => arguments,
+        Some((name, arguments)) if name == "and" && !arguments.is_empty() && test(node).is_none() => {
+            arguments
+        }
         _ => vec![node],
     };
-    parts.into_iter().map(|part| condition(part.text(), test(part))).collect()
+    let read = |part: Node<'_>| {
+        let condition = condition(part.text(), test(part));
+        let is_guarded = || operation(part).is_some_and(|(name, _)| name == "and");
+        Condition { holds_if_missing: holds_for_zero(&condition.test) && !is_guarded(), ..condition }
+    };
+    parts.into_iter().map(read).collect()
+}
+
+/// Providers compare a missing attribute as 0, so `age < 18` alone holds for all users without an age.
+fn holds_for_zero(test: &Test) -> bool {
+    let Test::Attribute { operator, values, .. } = test else { return false };
+    let Some(number) = values.first().and_then(|value| value.parse::<f64>().ok()) else { return false };
+    match operator {
+        Operator::Below => 0.0 < number,
+        Operator::AtMost => 0.0 <= number,
+        Operator::Above => 0.0 > number,
+        Operator::AtLeast => 0.0 >= number,
+        _ => false,
+    }
+}
+
+/// The test that a user has an attribute.
+fn guard(attribute: &str) -> String {
+    format!(r#"{{"!==":[{{"var":{}}},null]}}"#, quoted(attribute))
 }
 
 fn test(node: Node<'_>) -> Option<Test> {
@@ -79,6 +104,10 @@ fn test(node: Node<'_>) -> Option<Test> {
         ("$ref", [name]) => {
             Some(Test::Segment { segment: Type::Evaluator.id(&name.string()?).to_string(), negated: false })
         }
+        ("and", [first, comparison]) if first.member("!==").is_some() => test(*comparison).filter(|test| {
+            holds_for_zero(test)
+                && matches!(test, Test::Attribute { attribute, .. } if compact(first.text()) == guard(attribute))
+        }),
         ("!", [inner]) => opposite(test(*inner)?),
         ("or", [first, others @ ..]) => {
             others.iter().try_fold(test(*first)?, |all, it| either(all, test(*it)?))
@@ -183,6 +212,7 @@ fn write_test(test: &Test) -> String {
     };
     let word = GRAMMAR.abilities.word(operator).unwrap_or_default();
     let (name, comparison) = word.split_once(' ').unwrap_or((word, ""));
+    let guard = holds_for_zero(test).then(|| guard(attribute));
     let attribute = format!(r#"{{"var":{}}}"#, quoted(attribute));
     let compare = |value: &str| format!(r#"{{"{name}":[{attribute},{value}]}}"#);
     let each =
@@ -193,7 +223,7 @@ fn write_test(test: &Test) -> String {
             each(&|part| format!(r#"{{"in":[{part},{attribute}]}}"#))
         }
         (_, Takes::Nothing) => compare(&(operator == Operator::IsTrue).to_string()),
-        (_, Takes::Number) => compare(&values.concat()),
+        (_, Takes::Number) => joined("and", guard.into_iter().chain([compare(&values.concat())]).collect()),
         (_, Takes::Version) => each(&|version| compare(&format!(r#""{comparison}",{version}"#))),
         (_, Takes::Texts | Takes::Text | Takes::Time) => each(&compare),
     };

@@ -12,7 +12,9 @@ use crate::{BuildError, Context, MAX_QUICK_RULE_BYTES, Weight, guarded};
 
 mod cbor;
 mod operators;
+mod part;
 mod rules;
+pub(crate) mod trial;
 
 use operators::Hashing;
 use rules::{Compiler, Rule};

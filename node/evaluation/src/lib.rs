@@ -7,6 +7,8 @@ use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub mod flagd;
+mod statsig;
+pub mod trial;
 pub mod unleash;
 
 /// The attributes of a user.

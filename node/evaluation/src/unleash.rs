@@ -11,6 +11,8 @@ use unleash_yggdrasil::{ClientFeatures, EngineState, ExtendedVariantDef};
 use crate::{BuildError, Context, MAX_QUICK_RULE_BYTES, Weight, guarded};
 
 mod bounds;
+mod probes;
+pub(crate) mod trial;
 
 pub struct Engine {
     state: EngineState,

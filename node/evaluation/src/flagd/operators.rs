@@ -34,8 +34,10 @@ enum Operator {
 }
 
 impl Hashing {
+    pub(super) const MEMBER: &str = "fractionalHash";
+
     pub(super) fn of(metadata: &Context) -> Self {
-        if metadata.get("fractionalHash").is_some_and(|it| it == "cbor") { Self::Cbor } else { Self::Text }
+        if metadata.get(Self::MEMBER).is_some_and(|it| it == "cbor") { Self::Cbor } else { Self::Text }
     }
 
     /// Both run the same compiled rules, because the library looks up these operators by name.

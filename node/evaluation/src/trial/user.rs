@@ -1,0 +1,104 @@
+//! The attributes that rules read, and a user whose typed texts have become the values that they expect.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::judge::short;
+use super::{Attribute, Kind, TrialError};
+use crate::Context;
+
+/// Each value of a rule is compared with an attribute, so their sizes multiply.
+const MAX_ATTRIBUTE_BYTES: usize = 1_000;
+
+/// Far more than a person types.
+const MAX_ATTRIBUTES: usize = 200;
+
+/// The kind is `None` while the rules only ask whether the attribute is there.
+#[derive(Default)]
+pub(crate) struct Attributes(BTreeMap<String, Option<Kind>>);
+
+pub(crate) struct User {
+    pub(crate) values: Context,
+    pub(super) unread: Vec<String>,
+}
+
+impl Attributes {
+    /// An attribute that rules take for different things stays a text.
+    pub(crate) fn add(&mut self, name: &str, kind: Option<Kind>) {
+        let known = self.0.entry(name.to_owned()).or_default();
+        *known = match (*known, kind) {
+            (Some(Kind::Id), _) | (_, Some(Kind::Id)) => Some(Kind::Id),
+            (Some(known), Some(kind)) if known != kind => Some(Kind::Text),
+            (known, kind) => known.or(kind),
+        };
+    }
+
+    /// Ids come first.
+    pub(super) fn list(&self) -> Vec<Attribute> {
+        let attribute = |(name, kind): (&String, &Option<Kind>)| Attribute {
+            name: name.clone(),
+            kind: kind.unwrap_or(Kind::Text),
+        };
+        let mut list = Vec::from_iter(self.0.iter().map(attribute));
+        list.sort_by_key(|attribute| attribute.kind != Kind::Id);
+        list
+    }
+}
+
+impl User {
+    pub(super) fn new(given: &Context, id_attribute: &str, read: &Attributes) -> Result<Self, TrialError> {
+        if given.len() > MAX_ATTRIBUTES {
+            return Err(TrialError::User(format!("give at most {MAX_ATTRIBUTES} attributes")));
+        }
+        let mut user = Self { values: Context::new(), unread: Vec::new() };
+        for (name, value) in given.iter().filter(|(_, value)| !value.is_null() && *value != "") {
+            let value_bytes = value.as_str().map_or_else(|| value.to_string().len(), str::len);
+            if name.len() + value_bytes > MAX_ATTRIBUTE_BYTES {
+                let name = short(name);
+                return Err(TrialError::User(format!("shorten {name} to {MAX_ATTRIBUTE_BYTES} bytes")));
+            }
+            let is_part_read = || {
+                let parts = format!("{name}.");
+                value.is_object() && read.0.keys().any(|read| read.starts_with(&parts))
+            };
+            let kind = read.0.get(name).copied();
+            if kind.is_none() && name != "id" && name != id_attribute && !is_part_read() {
+                user.unread.push(name.clone());
+            }
+            let kind = if name == id_attribute { Some(Kind::Id) } else { kind.unwrap_or(Some(Kind::Text)) };
+            user.values.insert(name.clone(), typed(value, kind));
+            if name == "id" {
+                user.values.entry(id_attribute).or_insert_with(|| typed(value, Some(Kind::Id)));
+            }
+        }
+        Ok(user)
+    }
+
+    /// `a.b` is also the member `b` of the attribute `a`.
+    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
+        let nested = || {
+            let (first, rest) = name.split_once('.')?;
+            rest.split('.').try_fold(self.values.get(first)?, |value, member| value.get(member))
+        };
+        self.values.get(name).or_else(nested).filter(|value| !value.is_null())
+    }
+
+    pub(crate) fn describe(&self, name: &str) -> String {
+        match self.get(name) {
+            Some(value) => format!("{} is {}", short(name), short(&value.to_string())),
+            None => format!("{} is not given", short(name)),
+        }
+    }
+}
+
+fn typed(value: &Value, kind: Option<Kind>) -> Value {
+    let read = match (value, kind) {
+        (Value::Number(number), Some(Kind::Id | Kind::Version)) => Some(number.to_string().into()),
+        (Value::String(text), Some(Kind::Number | Kind::Time)) => text.trim().parse().ok().map(Value::Number),
+        (Value::String(text), Some(Kind::Boolean) | None) => text.trim().parse().ok().map(Value::Bool),
+        (Value::String(text), Some(Kind::List)) => Some(text.split(',').map(str::trim).collect()),
+        _ => None,
+    };
+    read.unwrap_or_else(|| value.clone())
+}

@@ -1,0 +1,361 @@
+//! Tries a user on a feature or a segment.
+//!
+//! Yggdrasil does not tell which strategy passes, so a trial walks the strategies as the SDK for Node does, and asks
+//! Yggdrasil about each constraint. It cannot tell where the walk and Yggdrasil's own answer differ.
+
+use std::collections::BTreeMap;
+
+use meridian_model::objects::{Index, Object, Type};
+use serde_json::{Value, json};
+use unleash_yggdrasil::strategy_parsing::normalized_hash;
+
+use super::Engine;
+use super::probes::{Probe, Probes, items, text};
+use crate::BuildError;
+use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
+use crate::trial::user::{Attributes, User};
+use crate::trial::{Applies, Kind, Surroundings};
+
+pub(super) const USER_ID: &str = "userId";
+const SESSION_ID: &str = "sessionId";
+
+/// A feature with its parents and their segments. A segment is tried as a feature with only its constraints.
+pub(crate) struct Family {
+    subject: Feature,
+    parents: BTreeMap<String, Feature>,
+    segments: BTreeMap<i64, Segment>,
+    answers: Engine,
+    probes: Engine,
+}
+
+struct Feature {
+    published: Value,
+    /// Those of each strategy.
+    constraints: Vec<Vec<Probe>>,
+}
+
+struct Segment {
+    name: String,
+    constraints: Vec<Probe>,
+}
+
+/// One user's way through a family.
+struct Walk<'a> {
+    family: &'a Family,
+    user: &'a User,
+    context: super::User,
+    segments: BTreeMap<i64, Result<Fact, Unknown>>,
+}
+
+/// What a feature gives.
+struct Given {
+    answer: Answer,
+    is_on: bool,
+    variant: Result<Option<String>, Unknown>,
+}
+
+impl Family {
+    pub(crate) fn new(
+        index: &Index,
+        object: &Object,
+        attributes: &mut Attributes,
+    ) -> Result<Self, BuildError> {
+        let read = |object| serde_json::from_str::<Value>(index.source(object));
+        let find =
+            |of_type: Type, name: &str| index.get(&of_type.id(name)).filter(|it| it.of_type == of_type);
+        let mut subject = read(object)?;
+        if object.of_type == Type::Segment {
+            let strategy = json!({"name": "default", "constraints": subject["constraints"]});
+            subject = json!({"name": "", "enabled": true, "strategies": [strategy]});
+        }
+        let mut probes = Probes::new(attributes);
+        let subject = Feature::new(subject, &mut probes);
+        let mut parents = BTreeMap::new();
+        for name in items(&subject.published["dependencies"]).iter().map(|it| text(&it["feature"])) {
+            if let Some(parent) = find(Type::Feature, name).filter(|_| !parents.contains_key(name)) {
+                parents.insert(name.to_owned(), Feature::new(read(parent)?, &mut probes));
+            }
+        }
+        let features = Vec::from_iter(parents.values().chain([&subject]).map(|it| &it.published));
+        let strategies = features.iter().flat_map(|feature| items(&feature["strategies"]));
+        let mut segments = BTreeMap::new();
+        let mut published_segments = Vec::new();
+        for id in strategies.flat_map(|strategy| items(&strategy["segments"])).filter_map(Value::as_i64) {
+            if let Some(segment) =
+                find(Type::Segment, &id.to_string()).filter(|_| !segments.contains_key(&id))
+            {
+                let segment = read(segment)?;
+                let name = segment["name"].as_str().map_or_else(|| id.to_string(), short);
+                let constraints = items(&segment["constraints"]).iter().map(|it| probes.add(it)).collect();
+                segments.insert(id, Segment { name, constraints });
+                published_segments.push(segment);
+            }
+        }
+        let probes = probes.finish()?;
+        let document = json!({"version": 2, "features": features, "segments": published_segments});
+        let answers = Engine::new(&serde_json::to_vec(&document)?)?;
+        Ok(Self { subject, parents, segments, answers, probes })
+    }
+}
+
+impl Judge for Family {
+    fn id_attribute(&self) -> &'static str {
+        USER_ID
+    }
+
+    fn judge(
+        &self,
+        user: &User,
+        surroundings: &Surroundings<'_>,
+        verdicts: &mut Vec<Verdict>,
+    ) -> Result<Answer, Unknown> {
+        let mut context = user.values.clone();
+        context.entry("currentTime").or_insert_with(|| surroundings.now().into());
+        let mut walk =
+            Walk { family: self, user, context: super::User::new(context), segments: BTreeMap::new() };
+        let Given { mut answer, is_on, variant } = walk.feature(&self.subject, verdicts)?;
+        match variant {
+            Ok(variant) => answer.variant = variant,
+            Err(Unknown(because)) => {
+                answer.because += &format!("; its variant is unclear, because {because}")
+            }
+        }
+        Ok(answer.with(is_on))
+    }
+}
+
+impl Feature {
+    fn new(published: Value, probes: &mut Probes<'_>) -> Self {
+        let mut constraints = Vec::new();
+        for strategy in items(&published["strategies"]) {
+            let listed = |name: &str, operator: &str, parameter: &str| {
+                let values =
+                    Vec::from_iter(text(&strategy["parameters"][parameter]).split(',').map(str::trim));
+                json!({"contextName": name, "operator": operator, "values": values})
+            };
+            let own = match text(&strategy["name"]) {
+                "userWithId" => Some(listed(USER_ID, "IN", "userIds")),
+                "remoteAddress" => Some(listed("remoteAddress", "IN_CIDR", "IPs")),
+                _ => None,
+            };
+            constraints
+                .push(own.iter().chain(items(&strategy["constraints"])).map(|it| probes.add(it)).collect());
+            let is_part = |share: &Share<'_>| !["0", "100"].contains(&share.percent);
+            for name in Share::of(strategy).filter(is_part).iter().flat_map(|share| ids(share.stickiness)) {
+                probes.attributes.add(name, Some(Kind::Id));
+            }
+            read_by_variants(
+                &strategy["variants"],
+                text(&strategy["parameters"]["stickiness"]),
+                probes.attributes,
+            );
+        }
+        read_by_variants(
+            &published["variants"],
+            text(&published["variants"][0]["stickiness"]),
+            probes.attributes,
+        );
+        Self { published, constraints }
+    }
+}
+
+fn read_by_variants(variants: &Value, stickiness: &str, attributes: &mut Attributes) {
+    for variant in items(variants) {
+        ids(stickiness).into_iter().for_each(|name| attributes.add(name, Some(Kind::Id)));
+        items(&variant["overrides"])
+            .iter()
+            .for_each(|it| attributes.add(text(&it["contextName"]), Some(Kind::Text)));
+    }
+}
+
+impl Walk<'_> {
+    fn feature(&mut self, feature: &Feature, verdicts: &mut Vec<Verdict>) -> Result<Given, Unknown> {
+        let published = &feature.published;
+        let (answer, strategy) = self.passing_strategy(feature, verdicts)?;
+        let name = text(&published["name"]);
+        let is_on = strategy.is_some();
+        let toggle =
+            self.family.answers.evaluate(name, &self.context).filter(|toggle| toggle.enabled == is_on);
+        let toggle = toggle.ok_or_else(|| {
+            Unknown::disagreement(format_args!(
+                "about {}, as they do if it has an unknown operator, a missing segment or a parent without variants",
+                short(name)
+            ))
+        })?;
+        let agreed = strategy.map_or(Ok(()), |strategy| self.check_variants(published, strategy));
+        let variant = agreed.map(|()| toggle.variant.enabled.then_some(toggle.variant.name));
+        Ok(Given { answer, is_on, variant })
+    }
+
+    /// A feature without strategies passes all users, with null for a strategy.
+    fn passing_strategy<'f>(
+        &mut self,
+        feature: &'f Feature,
+        verdicts: &mut Vec<Verdict>,
+    ) -> Result<(Answer, Option<&'f Value>), Unknown> {
+        if feature.published["enabled"] != true {
+            return Ok((Answer::switched_off(), None));
+        }
+        if let Some(because) = self.unmet_dependency(&feature.published)? {
+            return Ok((Answer::because(because), None));
+        }
+        let strategies = items(&feature.published["strategies"]);
+        if strategies.is_empty() {
+            verdicts.push(Fact::all(&[]).verdict());
+            return Ok((Answer::by_last(verdicts), Some(&Value::Null)));
+        }
+        for (strategy, constraints) in strategies.iter().zip(&feature.constraints) {
+            if Verdict::add(verdicts, self.strategy(strategy, constraints))? == Applies::Yes {
+                return Ok((Answer::by_last(verdicts), Some(strategy)));
+            }
+        }
+        Ok((Answer::by_no_rule(), None))
+    }
+
+    fn unmet_dependency(&mut self, feature: &Value) -> Result<Option<String>, Unknown> {
+        let mut tried = BTreeMap::new();
+        for dependency in items(&feature["dependencies"]) {
+            let name = text(&dependency["feature"]);
+            let unmet = |how: &str| Ok(Some(format!("its parent {} {how}", short(name))));
+            let Some(parent) = self.family.parents.get(name) else { return unmet("does not exist") };
+            // This also ends the recursion.
+            if !items(&parent.published["dependencies"]).is_empty() {
+                return unmet("has a parent of its own, which SDKs do not allow");
+            }
+            if !tried.contains_key(name) {
+                tried.insert(name, self.feature(parent, &mut Vec::new())?);
+            }
+            let Given { is_on, variant, .. } = &tried[name];
+            if *is_on == (dependency["enabled"] == false) {
+                return unmet(if *is_on { "is on for this user" } else { "is off for this user" });
+            }
+            let wanted = items(&dependency["variants"]);
+            if *is_on && !wanted.is_empty() && !variant.clone()?.is_some_and(|it| wanted.contains(&it.into()))
+            {
+                return unmet("gives this user another variant");
+            }
+        }
+        Ok(None)
+    }
+
+    fn strategy(&mut self, strategy: &Value, constraints: &[Probe]) -> Result<Verdict, Unknown> {
+        let mut facts = Vec::from_iter(items(&strategy["segments"]).iter().map(|id| self.segment(id)));
+        facts.extend(constraints.iter().map(|probe| self.constraint(probe)));
+        let verdict = all(facts)?.verdict();
+        match (text(&strategy["name"]), Share::of(strategy)) {
+            _ if verdict.result == Applies::No => Ok(verdict),
+            (_, Some(share)) => self.share(&share, verdict),
+            ("default" | "userWithId" | "remoteAddress", _) => Ok(verdict),
+            (name, _) => Err(Unknown(format!("only the application can apply the strategy {}", short(name)))),
+        }
+    }
+
+    fn constraint(&self, probe: &Probe) -> Result<Fact, Unknown> {
+        probe.run(&self.family.probes, self.user, &self.context)
+    }
+
+    fn segment(&mut self, id: &Value) -> Result<Fact, Unknown> {
+        let Some((id, segment)) = id.as_i64().and_then(|id| self.family.segments.get_key_value(&id)) else {
+            return Ok(Fact { holds: false, because: format!("the segment {id} does not exist") });
+        };
+        if !self.segments.contains_key(id) {
+            let inside = all(segment.constraints.iter().map(|probe| self.constraint(probe)).collect());
+            let fact =
+                inside.map(|it| Fact::membership(it.holds, true, format_args!("segment {}", segment.name)));
+            self.segments.insert(*id, fact);
+        }
+        self.segments[id].clone()
+    }
+
+    fn share(&self, share: &Share<'_>, verdict: Verdict) -> Result<Verdict, Unknown> {
+        let percent = share.percent.parse::<u32>().ok().filter(|percent| *percent <= 100);
+        let percent = percent
+            .ok_or_else(|| Unknown::disagreement("about a share that is not a whole number up to 100"))?;
+        let may_be_random = ["", "default", "random"].contains(&share.stickiness);
+        let id = self.id(share.stickiness);
+        match percent {
+            0 => return Ok(verdict.empty_share()),
+            _ if id.is_none() && !may_be_random => {
+                return Ok(verdict.share(false, &self.user.describe(share.stickiness)));
+            }
+            100 => return Ok(verdict),
+            _ => {}
+        }
+        let id = hashable(share.stickiness, share.group, id)?;
+        let position =
+            normalized_hash(share.group, &id, 100, 0).map_err(|error| Unknown(error.to_string()))?;
+        Ok(verdict.at(position.into(), position <= percent))
+    }
+
+    /// Fails unless all SDKs choose the same variant for a user whom this strategy passes.
+    fn check_variants(&self, feature: &Value, strategy: &Value) -> Result<(), Unknown> {
+        let of_strategy = items(&strategy["variants"]);
+        let variants = if of_strategy.is_empty() { items(&feature["variants"]) } else { of_strategy };
+        let has_overrides = variants.iter().any(|variant| !items(&variant["overrides"]).is_empty());
+        let Some(first) = variants.first().filter(|_| variants.len() > 1) else { return Ok(()) };
+        let own = text(&first["stickiness"]);
+        if of_strategy.is_empty() {
+            return hashable(own, text(&feature["name"]), self.id(own)).map(drop);
+        }
+        let stickiness = text(&strategy["parameters"]["stickiness"]);
+        // Only the SDK for Node reads the stickiness and the overrides of a strategy's variant.
+        if has_overrides || (!own.is_empty() && self.id(own) != self.id(stickiness)) {
+            return Err(Unknown::disagreement("about variants with their own stickiness or overrides"));
+        }
+        hashable(stickiness, text(&strategy["parameters"]["groupId"]), self.id(stickiness)).map(drop)
+    }
+
+    fn id(&self, stickiness: &str) -> Option<String> {
+        let id = ids(stickiness).into_iter().find_map(|name| self.user.get(name))?;
+        Some(id.as_str().map_or_else(|| id.to_string(), str::to_owned))
+    }
+}
+
+struct Share<'a> {
+    percent: &'a str,
+    stickiness: &'a str,
+    group: &'a str,
+}
+
+impl<'a> Share<'a> {
+    fn of(strategy: &'a Value) -> Option<Self> {
+        let parameter = |name: &str| text(&strategy["parameters"][name]);
+        let (percent, stickiness) = match text(&strategy["name"]) {
+            "flexibleRollout" => ("rollout", parameter("stickiness")),
+            "gradualRolloutUserId" => ("percentage", USER_ID),
+            "gradualRolloutSessionId" => ("percentage", SESSION_ID),
+            "gradualRolloutRandom" => ("percentage", "random"),
+            _ => return None,
+        };
+        Some(Self { percent: parameter(percent), stickiness, group: parameter("groupId") })
+    }
+}
+
+/// The attributes of which SDKs hash the first that is given.
+fn ids(stickiness: &str) -> Vec<&str> {
+    match stickiness {
+        "" | "default" => vec![USER_ID, SESSION_ID],
+        "random" => Vec::new(),
+        name => vec![name],
+    }
+}
+
+/// The id, if all SDKs give it the same hash.
+fn hashable(stickiness: &str, group: &str, id: Option<String>) -> Result<String, Unknown> {
+    match (id, ids(stickiness).first()) {
+        (None, None) => Err(Unknown("SDKs choose at random".to_owned())),
+        (None, Some(name)) => Err(Unknown(format!("SDKs choose at random without {}", short(name)))),
+        _ if group.is_empty() => Err(Unknown::disagreement("about a strategy without a groupId")),
+        // The SDK for Node does not hash UTF-8.
+        (Some(id), _) if !id.is_ascii() || !group.is_ascii() => {
+            Err(Unknown::disagreement("about shares for ids and groups outside of ASCII"))
+        }
+        (Some(id), _) => Ok(id),
+    }
+}
+
+/// A condition that fails decides, even if others are unclear.
+fn all(facts: Vec<Result<Fact, Unknown>>) -> Result<Fact, Unknown> {
+    let known = Fact::all(&Vec::from_iter(facts.iter().flatten().cloned()));
+    facts.into_iter().find_map(Result::err).filter(|_| known.holds).map_or(Ok(known), Err)
+}

@@ -1,0 +1,287 @@
+//! What a trial says, and where it says that it cannot tell. `node/tests/sdk/words.py` compares it with real SDKs.
+
+#![allow(clippy::unwrap_used)]
+
+use meridian_evaluation::trial::{Applies, Kind, Outcome, Surroundings, Trial, TrialError, try_user};
+use meridian_model::Format;
+use meridian_model::objects::Index;
+use serde_json::{Map, Value, json};
+
+fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<Trial, TrialError> {
+    let index = Index::new(format, document.to_string().into()).unwrap();
+    // The entry is that of the id `ann`.
+    let id_list = |name: &str, entry: &str| (name == "testers").then_some(entry == "SZFeDX1L");
+    let surroundings = Surroundings { now_ms: 1_800_000_000_000, id_list: &id_list };
+    try_user(&index, id, user.as_object().unwrap(), &surroundings)
+}
+
+/// `expected` is what the user gets, or a part of the reason why a node cannot tell.
+#[track_caller]
+fn assert_gets(trial: &Trial, expected: &str) {
+    let is_unclear = trial.outcome == Outcome::CannotTell && expected.len() > "off".len();
+    assert!(
+        trial.gets == expected || is_unclear && trial.because.contains(expected),
+        "not {expected}: {trial}"
+    );
+}
+
+fn results(trial: &Trial) -> Vec<Applies> {
+    trial.rules.iter().map(|rule| rule.result).collect()
+}
+
+fn attributes(trial: &Trial) -> Vec<(&str, Kind)> {
+    trial.attributes.iter().map(|it| (&*it.name, it.kind)).collect()
+}
+
+fn rule(conditions: &[&str], share: f64) -> Value {
+    json!({"id": "r", "idType": "userID", "conditions": conditions, "passPercentage": share, "returnValue": true})
+}
+
+fn gate(rules: &[Value]) -> Value {
+    json!({"entity": "feature_gate", "enabled": true, "salt": "s", "defaultValue": false, "rules": rules})
+}
+
+fn condition(of_type: &str, field: &str, operator: &str, target: Value) -> Value {
+    json!({"type": of_type, "field": field, "operator": operator, "targetValue": target, "idType": "userID"})
+}
+
+fn passes(gate: &str) -> Value {
+    json!({"type": "pass_gate", "targetValue": gate})
+}
+
+fn shop() -> Value {
+    let mut staff = gate(&[rule(&["email"], 100.0)]);
+    staff["entity"] = "segment".into();
+    let checkout = gate(&[rule(&["staff"], 100.0), rule(&["germany"], 10.0), rule(&["adult"], 100.0)]);
+    json!({
+        "feature_gates": {"segment:staff": staff, "checkout": checkout},
+        "condition_map": {
+            "staff": passes("segment:staff"),
+            "email": condition("user_field", "email", "str_ends_with_any", json!(["@shop.example"])),
+            "germany": condition("ip_based", "country", "any", json!(["DE"])),
+            "adult": condition("user_field", "age", "gte", json!(18)),
+        },
+    })
+}
+
+#[test]
+fn trial_explains_each_rule_and_names_what_no_rule_reads() {
+    let user = json!({"id": "u-17", "country": "de", "email": "", "contry": "DE"});
+    let trial = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();
+    let expected = "\
+This user gets off, because this user is outside of the share of rule 2.
+  1  If the user is in segment staff, the user gets on.
+     no: the user is not in segment staff
+  2  If country is DE, 10 % get on, and the other 90 % get off.
+     outside of the share: country is \"de\"; this user is at 97.52 of 100
+  3  If age is at least 18, the user gets on.
+     not reached: an earlier rule decides
+No rule reads contry. The rules read userID, age, country, email.
+";
+    assert_eq!(trial.to_string(), expected);
+    assert_eq!((trial.value.as_ref(), trial.rule), (Some(&json!(false)), Some(2)));
+    assert_eq!(serde_json::from_value::<Trial>(json!(trial)).unwrap(), trial);
+}
+
+#[test]
+fn statsig_condition_tells_only_what_all_sdks_agree_on() {
+    let field = |operator, target| condition("user_field", "a", operator, target);
+    let list = |name| condition("unit_id", "", "in_segment_list", json!(name));
+    let country = |operator| condition("ip_based", "country", operator, json!(["DE"]));
+    let cases = [
+        (field("gte", json!(18)), json!({"a": "18"}), "on"),
+        (field("gte", json!(18)), json!({"a": "old"}), "SDKs disagree"),
+        (field("eq", json!(true)), json!({"a": "true"}), "on"),
+        (field("eq", json!("1")), json!({"a": 1}), "SDKs disagree"),
+        (field("none", json!(["x"])), json!({}), "on"),
+        (field("any_case_sensitive", json!(["a", "A"])), json!({"a": "a"}), "SDKs disagree"),
+        (field("version_gt", json!("1.9")), json!({"a": "1.10.0-beta"}), "on"),
+        (field("array_contains_all", json!(["x", "y"])), json!({"a": "y, x, z"}), "on"),
+        (field("before", json!(1_700_000_000_000_u64)), json!({"a": "1600000000"}), "on"),
+        (field("before", json!(1_700_000_000_000_u64)), json!({"a": "2020-01-01"}), "give milliseconds"),
+        (field("str_matches", json!("^(a+)+$")), json!({"a": "a".repeat(900) + "b"}), "off"),
+        (field("str_matches", json!("(?=a)")), json!({"a": "a"}), "has syntax"),
+        (field("str_matches", json!(r"(\w{500}){500}")), json!({"a": "a"}), "too costly"),
+        (field("sounds_like", json!("x")), json!({}), "the operator \"sounds_like\""),
+        (condition("moon_phase", "a", "any", json!([])), json!({}), "the condition moon_phase"),
+        (condition("current_time", "", "after", json!(1_700_000_000_000_u64)), json!({}), "on"),
+        (condition("ua_based", "os_name", "any", json!(["iOS"])), json!({"userAgent": "x"}), "give os_name"),
+        (country("any"), json!({"ip": "192.0.2.1"}), "give country"),
+        (country("any"), json!({}), "off"),
+        (country("none"), json!({}), "when country is not given"),
+        (list("testers"), json!({"id": "ann"}), "on"),
+        (list("testers"), json!({"id": "bo"}), "off"),
+        (list("gone"), json!({"id": "ann"}), "the ID list gone"),
+        (passes("gone"), json!({}), "off"),
+        (passes("g"), json!({}), "depends on itself"),
+    ];
+    for (condition, user, expected) in cases {
+        let document =
+            json!({"feature_gates": {"g": gate(&[rule(&["c"], 100.0)])}, "condition_map": {"c": condition}});
+        assert_gets(&attempt(Format::Statsig, &document, "gate/g", &user).unwrap(), expected);
+    }
+}
+
+#[test]
+fn statsig_gate_that_is_off_keeps_only_its_holdouts() {
+    let mut document = shop();
+    document["feature_gates"]["checkout"]["enabled"] = false.into();
+    let user = json!({"email": "ann@shop.example"});
+    let trial = attempt(Format::Statsig, &document, "gate/checkout", &user).unwrap();
+    assert_eq!((&*trial.gets, &*trial.because), ("off", "it is switched off"));
+    assert_eq!(results(&trial), [Applies::NotReached; 3]);
+    document["feature_gates"]["segment:staff"]["entity"] = "holdout".into();
+    assert_eq!(attempt(Format::Statsig, &document, "gate/checkout", &user).unwrap().rule, Some(1));
+}
+
+/// Each gate asks for the next one twice.
+#[test]
+fn statsig_chain_of_gates_is_bounded() {
+    for (length, expected) in [(200, "on"), (5_000, "too costly")] {
+        let mut gates = Map::from_iter([(length.to_string(), gate(&[rule(&[], 100.0)]))]);
+        let mut conditions = Map::new();
+        for number in 0..length {
+            let keys = ["a", "b"].map(|key| format!("{key}{number}"));
+            gates.insert(number.to_string(), gate(&[rule(&[&keys[0], &keys[1]], 100.0)]));
+            conditions.extend(keys.map(|key| (key, passes(&(number + 1).to_string()))));
+        }
+        let document = json!({"feature_gates": gates, "condition_map": conditions});
+        assert_gets(&attempt(Format::Statsig, &document, "gate/0", &json!({})).unwrap(), expected);
+    }
+}
+
+fn flag_set(targeting: Value) -> Value {
+    let variants = json!({"on": true, "off": false});
+    json!({
+        "flags": {"f": {"state": "ENABLED", "variants": variants, "defaultVariant": "off", "targeting": targeting}},
+        "$evaluators": {"staff": {"ends_with": [{"var": "email"}, "@shop.example"]}, "loop": {"$ref": "loop"}},
+    })
+}
+
+#[test]
+fn flagd_reads_typed_texts_and_follows_evaluators() {
+    let adult = json!({"and": [{"===": [{"var": "app.beta"}, true]}, {"in": [{"var": "age"}, [18, 19]]}]});
+    let mut document = flag_set(json!({"if": [{"$ref": "staff"}, "off", adult, "on"]}));
+    let user = json!({"app.beta": "true", "age": "18"});
+    let trial = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
+    assert_eq!((&*trial.gets, trial.rule), ("on", Some(2)));
+    assert_eq!(trial.rules[0].because, "the user is not in segment staff");
+    assert_eq!(trial.rules[1].because, "app.beta is true; age is 18");
+    assert_eq!(
+        attributes(&trial),
+        [("age", Kind::Number), ("app.beta", Kind::Boolean), ("email", Kind::Text)]
+    );
+    let staff = attempt(Format::Flagd, &document, "evaluator/staff", &json!({"email": "a@shop.example"}));
+    assert_gets(&staff.unwrap(), "on");
+
+    let targeting = &mut document["flags"]["f"]["targeting"];
+    *targeting = json!({"if": [true, "off", targeting]});
+    let trial = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
+    assert_eq!((&*trial.gets, &*trial.because), ("off", "it is stopped"));
+    document["flags"]["f"]["state"] = "DISABLED".into();
+    assert_eq!(attempt(Format::Flagd, &document, "flag/f", &user).unwrap().outcome, Outcome::CodeDefault);
+}
+
+#[test]
+fn flagd_share_is_unclear_only_where_the_two_hashes_differ() {
+    let open = flag_set(json!({"fractional": [["on", 50], ["off", 50]]}));
+    let mut unclear = 0;
+    for number in 0..40 {
+        let user = json!({"id": number});
+        let [text, cbor] = ["text", "cbor"].map(|hash| {
+            let mut document = open.clone();
+            document["metadata"] = json!({"fractionalHash": hash});
+            attempt(Format::Flagd, &document, "flag/f", &user).unwrap()
+        });
+        assert_eq!(results(&text), [if text.gets == "on" { Applies::Yes } else { Applies::OutsideShare }]);
+        unclear += usize::from(text.gets != cbor.gets);
+        let expected = if text.gets == cbor.gets { &text.gets } else { "metadata.fractionalHash" };
+        assert_gets(&attempt(Format::Flagd, &open, "flag/f", &user).unwrap(), expected);
+    }
+    assert!((10..30).contains(&unclear), "{unclear}");
+}
+
+#[test]
+fn flagd_targeting_that_is_unclear_or_costly_is_not_run() {
+    let nested = (0..40).fold(json!(true), |body, _| json!({"all": [[1, 2], body]}));
+    let cases = [
+        (json!({"some": [{"var": "a"}, {"==": [{"var": ""}, "y"]}]}), json!({"a": "x, y"}), "on"),
+        (nested, json!({}), "this use of \"all\""),
+        (json!({"$ref": "loop"}), json!({}), "unknown operator or evaluator"),
+        (json!({"sounds_like": []}), json!({}), "unknown operator or evaluator"),
+        (json!({">": [{"var": "a"}, 1]}), json!({"a": "old"}), "when a is \"old\""),
+        (json!({"fractional": [[true, 1], [false, 1]]}), json!({"id": "jörg"}), "outside of ASCII"),
+    ];
+    for (condition, user, expected) in cases {
+        let document = flag_set(json!({"if": [condition, "on", "off"]}));
+        assert_gets(&attempt(Format::Flagd, &document, "flag/f", &user).unwrap(), expected);
+    }
+}
+
+fn features(strategies: Value) -> Value {
+    let staff = json!({"contextName": "email", "operator": "STR_ENDS_WITH", "values": ["@shop.example"]});
+    json!({
+        "version": 2,
+        "features": [{"name": "f", "enabled": true, "strategies": strategies}, {"name": "parent", "enabled": false}],
+        "segments": [{"id": 7, "name": "staff", "constraints": [staff]}],
+    })
+}
+
+fn rollout(percent: &str, stickiness: &str) -> Value {
+    json!({"name": "flexibleRollout", "parameters": {"rollout": percent, "stickiness": stickiness, "groupId": "f"}})
+}
+
+#[test]
+fn unleash_passes_users_on_to_the_next_strategy() {
+    let staff = json!({"name": "default", "segments": [7]});
+    let mut document = features(json!([rollout("1", "default"), staff, {"name": "custom"}]));
+    let user = json!({"id": "ann", "email": "ann@shop.example"});
+    let trial = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
+    assert_eq!((&*trial.gets, trial.rule), ("on", Some(2)));
+    assert_eq!(results(&trial), [Applies::OutsideShare, Applies::Yes, Applies::NotReached]);
+    assert_eq!(attributes(&trial), [("sessionId", Kind::Id), ("userId", Kind::Id), ("email", Kind::Text)]);
+    assert_gets(&attempt(Format::Unleash, &document, "segment/7", &user).unwrap(), "on");
+
+    document["features"][0]["dependencies"] = json!([{"feature": "parent"}]);
+    let trial = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
+    assert_eq!((&*trial.gets, &*trial.because), ("off", "its parent parent is off for this user"));
+}
+
+#[test]
+fn unleash_strategy_tells_only_what_all_sdks_agree_on() {
+    let only = |name: &str, operator: &str, value: &str| {
+        let constraint =
+            json!({"contextName": name, "operator": operator, "value": value, "values": [value]});
+        json!({"name": "default", "constraints": [constraint]})
+    };
+    let cases = [
+        (json!([]), json!({}), "on"),
+        (json!([rollout("100", "random")]), json!({}), "on"),
+        (json!([rollout("50", "random")]), json!({"id": "ann"}), "at random"),
+        (json!([rollout("50", "default")]), json!({}), "at random without userId"),
+        (json!([rollout("100", "company")]), json!({"id": "ann"}), "off"),
+        (json!([rollout("50", "default")]), json!({"id": "jörg"}), "outside of ASCII"),
+        (json!([{"name": "applicationHostname"}]), json!({}), "only the application"),
+        (json!([only("currentTime", "DATE_AFTER", "2027-01-01T00:00:00Z")]), json!({}), "on"),
+        (json!([only("appName", "IN", "web")]), json!({}), "give appName"),
+        (json!([only("a", "IN", " x")]), json!({"a": "x"}), "not all SDKs"),
+        (json!([only("a", "SOUNDS_LIKE", "x")]), json!({}), "not all SDKs"),
+        (json!([only("a", "REGEX", "^(a+)+$")]), json!({"a": "a".repeat(900) + "b"}), "off"),
+        (json!([{"name": "default"}, {"name": "default", "segments": [8]}]), json!({}), "a missing segment"),
+    ];
+    for (strategies, user, expected) in cases {
+        assert_gets(&attempt(Format::Unleash, &features(strategies), "feature/f", &user).unwrap(), expected);
+    }
+}
+
+#[test]
+fn bad_input_names_its_cause_and_texts_stay_texts() {
+    let error = |format, id, user| attempt(format, &shop(), id, &user).unwrap_err().to_string();
+    assert_eq!(error(Format::Statsig, "gate/gone", json!({})), "gate/gone does not exist");
+    assert!(error(Format::Json, "entry/feature_gates", json!({})).contains("has no rules"));
+    let long = json!({"email": "a".repeat(1 << 20)});
+    assert_eq!(error(Format::Statsig, "gate/checkout", long), "shorten email to 1000 bytes");
+    let user = json!({"country": "\u{1b}[2J\u{9b}", "\u{1b}": 1});
+    let shown = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap().to_string();
+    assert!(!shown.contains(['\u{1b}', '\u{9b}']), "{shown}");
+}

@@ -1,7 +1,7 @@
 //! Feeds the open pages of the console.
 //!
 //! A page has the permissions of its operator. It costs each member two queries a second: one about the
-//! cluster, which all pages share, and one about its project. Running rollouts add a third. After a change,
+//! cluster, which all pages share, and one about its project. Running rollouts add two. After a change,
 //! pages poll faster until the other nodes have had time to apply it.
 
 use std::collections::BTreeMap;
@@ -75,7 +75,7 @@ struct Cluster {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
-    /// `cluster`, `projects`, `project` or `events`.
+    /// `cluster`, `projects`, `overview`, `project` or `events`.
     pub topic: &'static str,
     /// Has the form of `--output json` where a matching command exists.
     pub data: Value,
@@ -225,10 +225,12 @@ impl Page {
             Some(tokio::join!(self.caller.environments_json(name), tail.poll(Extra::Served)))
         };
         // Reuses the result of another page that polled just now.
-        let (cluster, in_project) = tokio::join!(self.console.poll(&self.caller, interval / 2), in_project);
+        let cluster = self.console.poll(&self.caller, interval / 2);
+        let (cluster, overview, in_project) = tokio::join!(cluster, self.caller.overview_json(), in_project);
         let mut messages = vec![
             Message { topic: "cluster", data: self.caller.cluster_json(&cluster) },
             Message { topic: "projects", data: self.caller.projects_json() },
+            Message { topic: "overview", data: overview },
         ];
         if let (Some((name, _)), Some((environments, poll))) = (&self.project, in_project) {
             messages.push(Message {

@@ -4,11 +4,15 @@
 //! does no work here.
 
 pub mod answers;
+pub(crate) mod compare;
 pub(crate) mod draft;
+pub(crate) mod listing;
 mod questions;
+pub(crate) mod words;
 
 use std::sync::Arc;
 
+use meridian_model::facts::ChangedIds;
 use meridian_model::objects::{Index, ObjectError, TooManyObjects};
 use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
@@ -24,7 +28,7 @@ use tokio::time::Instant;
 
 use crate::render::cache;
 
-/// For indexes, and as much for answers. Fits the indexes of ten documents of 4 MB.
+/// For indexes, and as much for each other cache. Fits the indexes of ten documents of 4 MB.
 const CAPACITY_BYTES: u64 = 64 << 20;
 
 /// For indexes, once the node has indexed a large document. Fits four of those, which a switch during a rollout needs.
@@ -89,6 +93,9 @@ type Indexed = Result<Arc<Index>, TooManyObjects>;
 struct Inner {
     indexes: Cache<(Format, Digest), Indexed, ByBytes>,
     answers: Cache<answers::Key, answers::Kept, ByBytes>,
+    rows: Cache<(Format, Digest), Arc<[listing::Row]>, ByBytes>,
+    /// All ids that differ between an old and a new document.
+    changes: Cache<(Format, Digest, Digest), Arc<ChangedIds>, ByBytes>,
     working: Arc<Semaphore>,
     waiting: Semaphore,
     /// By [`Query`] and [`Source`].
@@ -119,6 +126,8 @@ impl Objects {
         let options = options.build().expect("capacity, expected items and shards are all given");
         let inner = Inner {
             indexes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            rows: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            changes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
             answers: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
             working: Arc::new(Semaphore::new(MAX_WORKING)),
             waiting: Semaphore::new(MAX_WAITING),
@@ -206,6 +215,14 @@ impl Objects {
 
     pub(crate) fn set_cache_bytes(&self, cache: &'static str, bytes: u64) {
         self.0.cache_bytes.get_or_create(&[("cache", cache)]).set(bytes.cast_signed());
+    }
+
+    /// Runs blocking work on documents when it is its turn.
+    pub(crate) async fn work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        run(self.turn().await?, work).await
     }
 
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Error> {

@@ -36,10 +36,11 @@ pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule
 pub(crate) use error::{Conflict, WriteError};
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
+pub(crate) use objects::resolve as resolve_changes;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, Mode, NamedChange, Options, Pace, Sender, To, What, WhenBusy,
-    Write, reason, text,
+    Write, check_objects, old_versions, reason, text,
 };
 
 use self::validation::Lane;

@@ -1,15 +1,19 @@
 //! The JSON output of commands, for the console and the node's HTTP routes.
 
 use meridian_client::proto::admin::{
-    ChangeObjectsRequest, ChangeObjectsResponse, ClusterStatusResponse, Diagnosis, Finding,
-    GetServiceLevelsResponse, ListObjectsResponse, ListReferencesResponse, LiveEvent, Object, Rollout,
+    ClusterStatusResponse, Diagnosis, Finding, GetServiceLevelsResponse, ListReferencesResponse, LiveEvent,
+    Rollout,
 };
-use meridian_client::proto::admin_v2::RolloutAdditions;
+use meridian_client::proto::admin_v2::{
+    CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, RolloutAdditions, TryUserResponse,
+    WriteRequest, WriteResponse,
+};
+use meridian_client::proto::config;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::objects::{change, questions};
-use crate::commands::{doctor, events, rollout, slo, status};
+use crate::commands::objects::{Freshness, change, copy, list, questions, trial};
+use crate::commands::{doctor, events, history, rollout, slo, status};
 use crate::error::{FindingView, Kind};
 
 /// As `meridian status`.
@@ -33,18 +37,38 @@ pub fn rollout(rollout: Rollout, additions: Option<&RolloutAdditions>) -> Value 
 }
 
 /// As `meridian object list`.
-pub fn objects(answer: ListObjectsResponse) -> Value {
-    value(&questions::Objects::from(answer))
+pub fn objects(answer: DescribeObjectsResponse) -> Value {
+    value(&list::Objects::from(answer))
 }
 
-/// As `meridian object refs`, with the object.
-pub fn object(object: Option<Object>, references: ListReferencesResponse) -> Value {
-    value(&questions::References::new(object, references))
+/// As `meridian object refs`, with the object if `described` has it.
+pub fn object(references: ListReferencesResponse, described: DescribeObjectsResponse) -> Value {
+    value(&questions::References::new(references, Some(described)))
 }
 
 /// As `meridian object set`.
-pub fn object_change(request: &ChangeObjectsRequest, answer: ChangeObjectsResponse) -> Value {
+pub fn object_change(request: &WriteRequest, answer: WriteResponse) -> Value {
     value(&change::Answer::new(request, answer))
+}
+
+/// As an item of `meridian flag history`.
+pub fn history_entry(entry: HistoryEntry) -> Value {
+    value(&history::Entry::from(entry))
+}
+
+/// As `meridian flag copy` without an id.
+pub fn comparison(answer: CompareObjectsResponse) -> Value {
+    value(&copy::Comparison::from(answer))
+}
+
+/// As `meridian flag try`.
+pub fn trial(answer: TryUserResponse) -> Value {
+    value(&trial::Tried::from(answer))
+}
+
+/// As in `meridian flag list`.
+pub fn freshness(freshness: config::Freshness) -> Value {
+    value(&Freshness::from(freshness))
 }
 
 /// As a finding of a refused command.

@@ -1,9 +1,10 @@
 //! The JSON messages of the console, filtered by the operator's permissions.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_ctl::json;
-use meridian_model::{Name, QuotaTarget, Role};
+use meridian_model::{EnvironmentRef, Name, QuotaTarget, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin::{ListRolloutsRequest, Rollout, TailEventsResponse};
@@ -18,6 +19,9 @@ use crate::now_ms;
 
 /// Further projects are not listed, but open by name.
 const MAX_LISTED_PROJECTS: usize = 500;
+
+/// What changed last, as far as an operator reads it at a glance.
+const MAX_SHOWN_RELEASES: usize = 10;
 
 impl Caller {
     /// The first project by name that the caller may read.
@@ -62,6 +66,32 @@ impl Caller {
         environments.collect()
     }
 
+    /// The running rollouts and the newest releases of all environments that the caller may read.
+    pub(super) async fn overview_json(&self) -> Value {
+        let directory = &self.handle().catalog().view().directory;
+        let running = directory.running_rollouts().map(|(at, _)| at).filter(|at| self.sees_environment(at));
+        let described = self.running_rollouts(directory, running.cloned().collect()).await;
+        let rollouts = described.base.unwrap_or_default().environments.into_iter().filter_map(|listed| {
+            let at = EnvironmentRef::parse(&listed.project, &listed.environment).ok()?;
+            Some(json!({
+                "project": listed.project, "environment": listed.environment,
+                "may_publish": self.operator.token().may_in(Role::Publisher, &at),
+                "rollout": json::rollout(listed.rollout?, described.rollouts.get(&at.to_string())),
+            }))
+        });
+        let seen = directory.environments().filter(|(at, _)| self.sees_environment(at));
+        let mut newest =
+            Vec::from_iter(seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))));
+        newest.sort_by_key(|(_, release)| Reverse(release.time_ms));
+        let releases = newest.iter().take(MAX_SHOWN_RELEASES).map(|(at, release)| {
+            json!({
+                "project": at.project.as_str(), "environment": at.environment.as_str(), "version": release.version,
+                "author": release.author, "message": release.message, "time_ms": release.time_ms,
+            })
+        });
+        json!({ "rollouts": Value::from_iter(rollouts), "releases": Value::from_iter(releases) })
+    }
+
     /// Adds the version of each environment that a node serves.
     pub(super) fn project_json(
         &self,
@@ -85,6 +115,7 @@ impl Caller {
         let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         json!({
             "now_ms": now_ms(),
+            "freshness": json::freshness(self.freshness()),
             "status": json::status(status.clone()),
             "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
             "refused": self.rejections_json(&cluster.refused),

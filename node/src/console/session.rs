@@ -2,12 +2,15 @@
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_client::{Client, Secret};
-use meridian_model::pin::names;
-use meridian_model::{EnvironmentRef, Role};
+use meridian_model::{Format, Role, rules};
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
-use meridian_proto::admin_v2::SignOutRequest;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
+use meridian_proto::admin_v2::{
+    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
+    HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest, TryUserResponse, WriteRequest,
+    WriteResponse,
+};
 use serde_json::{Value, json};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
@@ -105,61 +108,52 @@ impl Session {
             .filter(|(at, _)| self.caller.sees_environment(at))
             .map(|(at, _)| at.to_string())
             .collect();
-        Ok(
-            json!({ "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments }),
-        )
-    }
-
-    /// The pins of an environment, or those of one object.
-    pub fn pins(&self, project: &str, environment: &str, id: Option<&str>) -> Result<Value, Status> {
-        let Ok(at) = EnvironmentRef::parse(project, environment) else { return Ok(json!([])) };
-        let view = self.caller.view()?;
-        let pins =
-            view.directory.pins(&at).map(|(_, pin)| pin).filter(|pin| id.is_none_or(|id| names(id, &pin.id)));
-        let pins = pins.map(|pin| {
-            json!({
-                "id": &*pin.id, "cause": pin.cause.as_str(), "version": pin.version, "by": pin.by, "reason": pin.reason,
-                "time_ms": pin.time_ms, "summary": pin.summary(), "text": pin.to_string(),
-            })
+        let formats = Format::ALL.into_iter().filter_map(|format| {
+            Some(json!({ "name": format.as_str(), "title": format.description(), "form": rules::abilities(format)? }))
         });
-        Ok(pins.collect())
+        Ok(json!({
+            "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
+            "formats": Value::from_iter(formats),
+        }))
     }
 
-    pub async fn list_objects(&self, asked: ListObjectsRequest) -> Result<ListObjectsResponse, Status> {
-        self.console.0.admin.list_objects(self.request(asked)).await.map(Response::into_inner)
-    }
-
-    /// An object and its references, from one release. A target or an ID list has only references.
-    pub async fn object(
+    pub async fn describe_objects(
         &self,
-        asked: ListReferencesRequest,
-    ) -> Result<(Option<Object>, ListReferencesResponse), Status> {
-        let admin = &self.console.0.admin;
-        let references = admin.list_references(self.request(asked.clone())).await?.into_inner();
-        let version = references.release.as_ref().map_or(0, |release| release.version);
-        let ListReferencesRequest { project, environment, id, .. } = asked;
-        match admin
-            .get_objects(self.request(GetObjectsRequest { project, environment, version, ids: vec![id] }))
-            .await
-        {
-            Ok(found) => Ok((found.into_inner().objects.pop(), references)),
-            Err(status) if status.code() == Code::NotFound => Ok((None, references)),
-            Err(status) => Err(status),
-        }
+        asked: DescribeObjectsRequest,
+    ) -> Result<DescribeObjectsResponse, Status> {
+        AdminV2::describe_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn references(&self, asked: ListReferencesRequest) -> Result<ListReferencesResponse, Status> {
+        self.console.0.admin.list_references(self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn history(&self, asked: HistoryRequest) -> Result<HistoryResponse, Status> {
+        AdminV2::history(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn compare_objects(
+        &self,
+        asked: CompareObjectsRequest,
+    ) -> Result<CompareObjectsResponse, Status> {
+        AdminV2::compare_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn try_user(&self, asked: TryUserRequest) -> Result<TryUserResponse, Status> {
+        AdminV2::try_user(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
     }
 
     /// Runs a dry run on this node, because an onlooker has no token to pass on.
-    pub async fn change_objects(&self, asked: ChangeObjectsRequest) -> Result<ChangeObjectsResponse, Status> {
+    pub async fn write(&self, asked: WriteRequest) -> Result<WriteResponse, Status> {
+        let is_dry_run = asked.options.as_ref().is_some_and(|options| options.mode() == Mode::DryRun);
         // The client library repeats a change that a whole publish has overtaken.
         let is_overtaken = |status: &Status| {
             [reason::VERSION_CONFLICT, reason::ROLLOUT_MOVED]
                 .contains(&status::details(status).reason.as_str())
         };
-        match self.console.0.admin.change_objects(self.request(asked.clone())).await {
-            Err(status)
-                if !asked.validate_only && (status.code() == Code::Unavailable || is_overtaken(&status)) =>
-            {
-                self.leader().await?.change_objects(asked).await.map_err(forward::into_status)
+        match AdminV2::write(&self.console.0.admin, self.request(asked.clone())).await {
+            Err(status) if !is_dry_run && (status.code() == Code::Unavailable || is_overtaken(&status)) => {
+                self.leader().await?.write(asked).await.map_err(forward::into_status)
             }
             answer => answer.map(Response::into_inner),
         }

@@ -36,6 +36,7 @@ const INDEX: &str = "/console/ a page about the cluster, for people\n\
                      /runbooks/NAME.md  the runbook of an alert\n\
                      /metrics  numbers, for Prometheus\n\
                      /objects/PROJECT/ENV  reads (GET) or changes (POST) flags, with a token\n\
+                     /history, /compare and /evaluate, each with /PROJECT/ENV  tell more about flags, with a token\n\
                      /rollout/PROJECT/ENV  pauses, resumes, advances or aborts a rollout (POST), with a token\n\
                      /slo      how well all nodes keep what was promised, as JSON\n";
 

@@ -16,6 +16,8 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Role;
+use meridian_model::formats::rule;
+use meridian_proto::admin::Finding;
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
 use serde_json::{Value, json};
@@ -157,10 +159,21 @@ fn interrupted(_: tokio::task::JoinError) -> Status {
 
 pub(super) fn refused(status: &Status) -> Response {
     let ((code, hint), details) = (http_status(status), refusal_details(status));
-    let findings: Vec<Value> = details.findings.into_iter().map(meridian_ctl::json::finding).collect();
+    let findings: Vec<Value> = details.findings.into_iter().map(finding).collect();
     let body =
         json!({ "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings });
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()
+}
+
+/// A fault in the rules of a flag has its object and its field, so that a form can show it there.
+fn finding(finding: Finding) -> Value {
+    let place = finding.path.rsplit_once('#').filter(|_| finding.rule == rule::OBJECTS_RULES);
+    let mut json = meridian_ctl::json::finding(finding.clone());
+    if let Some((id, field)) = place {
+        json["id"] = id.into();
+        json["field"] = field.into();
+    }
+    json
 }
 
 /// The status and the hint. Overload is 503, because senders of webhooks repeat only server errors.

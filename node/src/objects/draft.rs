@@ -1,19 +1,33 @@
 //! Makes the documents of a change of objects, and describes it. All of this blocks.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_model::Document;
 use meridian_model::formats::{Finding, Options};
-use meridian_model::objects::{self, Change, Id, Index, ObjectError, Shown};
+use meridian_model::objects::{self, Change, Id, Index, ObjectEdit, ObjectError, Shown};
 use meridian_proto::admin::{Changed, Reached};
+use meridian_proto::admin_v2::Consequence;
+
+use super::words;
 
 /// More than a person reads.
 const MAX_DIFF_BYTES: usize = 256 << 10;
 
 /// Unrelated texts take quadratic time, and shared conditions make texts long. The diff ends after this time.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Bounds the objects that get words, and the dependents that each of them names.
+const MAX_EXPLAINED: usize = 100;
+
+/// A kill switch waits no longer for its words.
+const WORDS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A dry run returns this many objects as a whole, up to this length each, so that its answer fits into a message.
+const MAX_WHOLE: usize = 20;
+const MAX_WHOLE_BYTES: usize = 128 << 10;
 
 /// One document before and after a change.
 pub(crate) struct Edited {
@@ -41,6 +55,8 @@ pub(crate) struct Draft {
     pub(crate) settled: Option<Edited>,
     /// The objects that differ in either document.
     pub(crate) changed: Vec<Changed>,
+    /// One for each of them, after [`Self::explain`].
+    pub(crate) consequences: Vec<Consequence>,
     /// The position of each of them in the request.
     pub(crate) positions: Vec<usize>,
     pub(crate) warnings: Vec<Finding>,
@@ -74,7 +90,43 @@ impl Draft {
             .flat_map(|settled| &settled.warnings)
             .filter(|found| !newest.warnings.contains(found));
         let warnings = newest.warnings.iter().chain(others).cloned().collect();
-        Self { newest, settled, changed, positions, warnings, diff, targets: Vec::new() }
+        Self {
+            newest,
+            settled,
+            changed,
+            consequences: Vec::new(),
+            positions,
+            warnings,
+            diff,
+            targets: Vec::new(),
+        }
+    }
+
+    /// Says what each change means for users.
+    pub(crate) fn explain(&mut self, is_dry_run: bool) {
+        let deadline = Instant::now() + WORDS_TIMEOUT;
+        let explained = self.changed.iter().enumerate().map(|(position, Changed { id, .. })| {
+            let mut consequence = Consequence::default();
+            let differing = self.documents().filter(|edited| edited.old.differs(&edited.new, id)).last();
+            let Edited { old, new, .. } = differing.unwrap_or(&self.newest);
+            ObjectEdit::between(old, new, id).as_str().clone_into(&mut consequence.change);
+            if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
+                return consequence;
+            }
+            [consequence.before, consequence.after] = words::before_and_after(old, new, id);
+            let dependents =
+                BTreeSet::from_iter(new.indirectly_to(&[id], |_| true).into_iter().map(|it| &it.from));
+            consequence.dependents_total = dependents.len() as u32;
+            consequence.dependents = dependents.iter().take(MAX_EXPLAINED).map(ToString::to_string).collect();
+            let text =
+                new.get(id).filter(|_| is_dry_run && position < MAX_WHOLE).map(|object| new.text(object));
+            if let Some(text) = text.filter(|text| text.len() <= MAX_WHOLE_BYTES) {
+                consequence.text = text.into();
+                consequence.rules = words::rules(new, id);
+            }
+            consequence
+        });
+        self.consequences = explained.collect();
     }
 
     pub(crate) fn documents(&self) -> impl Iterator<Item = &Edited> {

@@ -15,42 +15,60 @@ use super::{Query, QuestionError};
 const DEFAULT_PAGE_SIZE: usize = 200;
 
 /// Also bounds the kinds and targets that a list offers as filters.
-const MAX_PAGE_SIZE: usize = 1_000;
+pub(super) const MAX_PAGE_SIZE: usize = 1_000;
 
 /// Released clients take messages of 16 MiB.
-const MAX_ANSWER_BYTES: usize = 15 << 20;
+pub(super) const MAX_ANSWER_BYTES: usize = 15 << 20;
 
 impl Question for ListObjectsRequest {
     const QUERY: Query = Query::List;
     type Answer = ListObjectsResponse;
 
     fn answer(&self, index: &Index, mentions: &mut Vec<Id>) -> Result<Self::Answer, QuestionError> {
-        let limit = page(if self.limit == 0 { DEFAULT_PAGE_SIZE } else { self.limit as usize })?;
-        let of_type = one_of("type", &self.r#type, &Type::NAMED, Type::as_str)?;
         mentions.extend(Type::NAMED.map(|of_type| of_type.id("*")));
-        let contains = self.contains.to_lowercase();
-        let matches = index.objects().iter().filter(|object| {
-            of_type.is_none_or(|of_type| of_type == object.of_type)
-                && (self.kind.is_empty() || *object.kind == *self.kind)
-                && (self.enabled.is_none() || self.enabled == object.enabled)
-                && (contains.is_empty() || object.id.to_lowercase().contains(&contains))
-                && (self.target.is_empty() || index.targets(&object.id).any(|target| target == self.target))
-        });
-        let matches: Vec<_> = matches.collect();
-        let following = &matches[matches.partition_point(|object| *object.id <= *self.after)..];
-        let first =
-            |names: BTreeSet<&str>| names.into_iter().take(MAX_PAGE_SIZE).map(str::to_owned).collect();
-        Ok(ListObjectsResponse {
-            objects: following.iter().take(limit).map(|object| summary(index, object)).collect(),
-            more: following.len() > limit,
-            total: matches.len() as u32,
-            kinds: first(index.objects().iter().map(|object| &*object.kind).collect()),
-            targets: first(
-                index.references().iter().filter_map(|found| found.to.strip_prefix("target/")).collect(),
-            ),
-            ..Default::default()
-        })
+        let takes = filter(self, index)?;
+        let matches = Vec::from_iter(index.objects().iter().filter(|object| takes(object)));
+        list(self, index, &matches, matches.partition_point(|object| *object.id <= *self.after))
     }
+}
+
+/// Whether an object passes the filters of a request.
+pub(super) fn filter(
+    request: &ListObjectsRequest,
+    index: &Index,
+) -> Result<impl Fn(&Object) -> bool, QuestionError> {
+    let ListObjectsRequest { kind, enabled, target, .. } = request;
+    let of_type = one_of("type", &request.r#type, &Type::NAMED, Type::as_str)?;
+    let contains = request.contains.to_lowercase();
+    Ok(move |object: &Object| {
+        of_type.is_none_or(|of_type| of_type == object.of_type)
+            && (kind.is_empty() || *object.kind == **kind)
+            && (enabled.is_none() || *enabled == object.enabled)
+            && (contains.is_empty() || object.id.to_lowercase().contains(&contains))
+            && (target.is_empty() || index.targets(&object.id).any(|named| named == target))
+    })
+}
+
+/// The page of `matches` after the first `skipped`.
+pub(super) fn list(
+    request: &ListObjectsRequest,
+    index: &Index,
+    matches: &[&Object],
+    skipped: usize,
+) -> Result<ListObjectsResponse, QuestionError> {
+    let limit = page(if request.limit == 0 { DEFAULT_PAGE_SIZE } else { request.limit as usize })?;
+    let following = matches.get(skipped..).unwrap_or_default();
+    let first = |names: BTreeSet<&str>| names.into_iter().take(MAX_PAGE_SIZE).map(str::to_owned).collect();
+    Ok(ListObjectsResponse {
+        objects: following.iter().take(limit).map(|object| summary(index, object)).collect(),
+        more: following.len() > limit,
+        total: matches.len() as u32,
+        kinds: first(index.objects().iter().map(|object| &*object.kind).collect()),
+        targets: first(
+            index.references().iter().filter_map(|found| found.to.strip_prefix("target/")).collect(),
+        ),
+        ..Default::default()
+    })
 }
 
 impl Question for GetObjectsRequest {
@@ -108,7 +126,7 @@ fn resolve(name: &str, mentions: &mut Vec<Id>, exists: impl Fn(&str) -> bool) ->
     objects::resolve(name, exists)
 }
 
-fn summary(index: &Index, object: &Object) -> admin::Object {
+pub(super) fn summary(index: &Index, object: &Object) -> admin::Object {
     let mut referrers: Vec<_> = index.references_to(&object.id).map(|reference| &reference.from).collect();
     referrers.dedup();
     admin::Object {
@@ -135,12 +153,12 @@ fn listed(
     listed.collect()
 }
 
-fn fit<M: Message>(item: M, room_bytes: &mut usize) -> Result<M, QuestionError> {
+pub(super) fn fit<M: Message>(item: M, room_bytes: &mut usize) -> Result<M, QuestionError> {
     *room_bytes = room_bytes.checked_sub(item.encoded_len()).ok_or(QuestionError::TooLarge)?;
     Ok(item)
 }
 
-fn page(objects: usize) -> Result<usize, QuestionError> {
+pub(super) fn page(objects: usize) -> Result<usize, QuestionError> {
     if objects > MAX_PAGE_SIZE {
         return Err(QuestionError::Invalid(format!(
             "{objects} objects are asked for: ask for {MAX_PAGE_SIZE} at most"
@@ -150,7 +168,7 @@ fn page(objects: usize) -> Result<usize, QuestionError> {
 }
 
 /// Parses an optional filter. A misspelt one is refused, because its empty answer would look like a fact.
-fn one_of<T: Copy>(
+pub(super) fn one_of<T: Copy>(
     what: &str,
     given: &str,
     all: &[T],

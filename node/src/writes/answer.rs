@@ -6,6 +6,7 @@ use meridian_model::formats::Finding;
 use meridian_model::pin::Met;
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
+use meridian_proto::admin_v2::Consequence;
 
 pub(crate) struct Answer {
     pub(crate) effect: Effect,
@@ -19,8 +20,9 @@ pub(crate) struct Answer {
     pub(crate) schedule: Option<Schedule>,
     /// The environment has no rollout policy, and has not chosen `now`.
     pub(crate) has_no_policy: bool,
-    /// These three describe a change of objects.
+    /// These describe a change of objects.
     pub(crate) changed: Vec<Changed>,
+    pub(crate) consequences: Vec<Consequence>,
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,
     pub(crate) git_revert: Option<GitRevert>,
@@ -82,6 +84,7 @@ impl Answer {
             schedule: None,
             has_no_policy: false,
             changed: Vec::new(),
+            consequences: Vec::new(),
             diff: String::new(),
             targets: Vec::new(),
             git_revert: None,

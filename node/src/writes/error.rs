@@ -63,9 +63,9 @@ pub(crate) enum WriteError {
 pub(crate) enum Conflict {
     #[error("nothing is published in {0} yet: name the format of its first release")]
     NothingPublished(EnvironmentRef),
-    /// `ids` is never empty.
-    #[error("{}{} {problem}", Shown(&.ids[0]), and_more(.ids.len() - 1))]
-    Objects { ids: Vec<Id>, problem: String },
+    /// Ids with their problems. Never empty.
+    #[error("{}{} {}", Shown(&.0[0].0), and_more(.0.len() - 1), .0[0].1)]
+    Objects(Vec<(Id, String)>),
     #[error(
         "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once: \
          switch it, or merge single fields",

@@ -8,7 +8,6 @@ mod repeat;
 
 use meridian_model::formats::Finding;
 use meridian_model::formats::change::{Content, emptied};
-use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::Directory;
 use meridian_model::{Format, Mutation, Version};
@@ -18,6 +17,7 @@ use super::checks::refuse_unaccepted;
 use super::pipeline::{Job, Prepared};
 use super::{Answer, Effect, Mode, NamedChange, Pace, WhenBusy, Write, WriteError, schedule};
 use crate::objects::draft::Draft;
+pub(crate) use derive::resolve;
 pub(super) use derive::{Bases, Derived};
 
 impl Job<'_> {
@@ -31,7 +31,7 @@ impl Job<'_> {
         let directory = &view.directory;
         let environment = directory.find_environment(at)?;
         let running = directory.running_rollout(at);
-        let only_switches = changes.iter().all(|named| matches!(named.change, ObjectChange::Switch(_)));
+        let only_switches = changes.iter().all(|named| named.change.is_switch());
         let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
             || running.is_some_and(|running| running.policy.switches_now);
         let is_now = options.pace == Pace::Now || only_switches && switches_now;
@@ -80,9 +80,8 @@ impl Job<'_> {
         let expect_version = Some(environment.head);
         // A kill switch works even if it gives the document of a reverted rollout. Switching on counts only with `now`,
         // because a job that runs again must not bring a reverted flag back.
-        let is_kill_switch = changes.iter().all(
-            |named| matches!(named.change, ObjectChange::Switch(on) if !on || options.pace == Pace::Now),
-        );
+        let is_kill_switch = only_switches
+            && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
         let again = options.again || is_kill_switch && directory.reverted_with(at, document.digest).is_some();
         let overrides = Overrides { again, ..options.overrides() };
         let plan = directory.plan_publish(
@@ -173,6 +172,7 @@ impl Job<'_> {
 fn describe(draft: &Draft, newest_version: Version) -> Answer {
     Answer {
         changed: draft.changed.clone(),
+        consequences: draft.consequences.clone(),
         warnings: draft.warnings.clone(),
         diff: draft.diff.clone(),
         targets: draft.targets.clone(),

@@ -287,7 +287,9 @@ fn keep(met: &[Met], served: &[Arc<Index>], next: &Index) -> Option<Index> {
     let changes = ids.into_iter().map(|id| {
         let is_switch = stopping.iter().all(|pin| pin.id != *id || pin.cause == Cause::Off)
             && next.get(id).is_some_and(|object| object.enabled.is_some());
-        let change = if is_switch { Change::Switch(false) } else { Change::AsIn(from?.clone()) };
+        let is_stop = stopping.iter().any(|pin| pin.id == *id && pin.is_stop());
+        let off = if is_stop { Change::Stop } else { Change::Switch(false) };
+        let change = if is_switch { off } else { Change::AsIn(from?.clone()) };
         Some((id.clone(), change))
     });
     let changes: Vec<_> = changes.collect::<Option<_>>().filter(|changes: &Vec<_>| !changes.is_empty())?;
@@ -347,6 +349,7 @@ fn way_back(at: &EnvironmentRef, pin: &Pin) -> String {
     let id = as_argument(&pin.id);
     match pin.cause {
         _ if pin.is_of_list() => String::new(),
+        _ if pin.is_stop() => format!("; `meridian flag stop {at} {id} --now --reason TEXT` puts it back"),
         Cause::Off => format!("; `meridian flag disable {at} {id} --now --reason TEXT` puts it back"),
         Cause::TakenBack | Cause::ByHand => {
             format!(

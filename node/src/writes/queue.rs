@@ -116,7 +116,7 @@ impl Job<'_> {
                     change.by,
                     as_argument(&object.id)
                 );
-                return Err(Conflict::Objects { ids: vec![object.id.clone()], problem }.into());
+                return Err(Conflict::Objects(vec![(object.id.clone(), problem)]).into());
             }
         }
         Ok(())

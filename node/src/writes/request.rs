@@ -246,17 +246,15 @@ impl Write {
 }
 
 /// The versions that objects are taken from.
-pub(super) fn old_versions(changes: &[NamedChange]) -> BTreeSet<Version> {
+pub(crate) fn old_versions(changes: &[NamedChange]) -> BTreeSet<Version> {
     let versions = changes.iter().filter_map(|named| match named.change {
         ObjectChange::AsInVersion(version) => Some(version),
-        ObjectChange::Put(_) | ObjectChange::Merge(_) | ObjectChange::Switch(_) | ObjectChange::Delete => {
-            None
-        }
+        _ => None,
     });
     versions.collect()
 }
 
-fn check_objects(changes: &[NamedChange], message: &str) -> Result<(), WriteError> {
+pub(crate) fn check_objects(changes: &[NamedChange], message: &str) -> Result<(), WriteError> {
     let versions = old_versions(changes).len();
     if !(1..=MAX_OBJECT_CHANGES).contains(&changes.len()) {
         invalid(format!("the request changes {} objects: name 1 to {MAX_OBJECT_CHANGES}", changes.len()))

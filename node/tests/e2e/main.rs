@@ -26,6 +26,7 @@ mod drills;
 mod edge;
 mod exposure;
 mod failover;
+mod flags;
 mod follow;
 mod gitops;
 mod gitops_pins;

@@ -86,6 +86,7 @@ async fn console_shows_only_operators_projects() {
     assert_eq!((&told["status"]["cluster_id"], &told["refused"]), (&json!("test"), &json!([])));
     assert_eq!(page.hear("projects").await, json!({ "names": ["shop"], "are_more": false }));
     assert_eq!(page.hear("project").await["name"], "shop");
+    assert_eq!(told["freshness"]["stale"], false);
 
     // The console shows each node's served version.
     cluster.publish(Format::Json, "1").await;

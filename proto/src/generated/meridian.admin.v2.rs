@@ -46,12 +46,45 @@ pub struct Document {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Objects {
-    /// 1 to 10,000.
+    /// With `edits`, 1 to 10,000.
     #[prost(message, repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<super::v1::ObjectChange>,
     /// The format of an environment's first release.
     #[prost(string, tag = "2")]
     pub format: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub edits: ::prost::alloc::vec::Vec<Edit>,
+}
+/// A change that leaves the object's switch as the newest version has it, unless `active` is set. A newer change of only the
+/// switch is not a conflict with `Options.based_on`. A finding `objects/rules` has the path `ID#FIELD`.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Edit {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// False stops the flag for all users, whatever default their application has. True switches it on.
+    #[prost(bool, optional, tag = "5")]
+    pub active: ::core::option::Option<bool>,
+    /// JSON. Absent: only the switch changes.
+    #[prost(oneof = "edit::Content", tags = "2, 3, 4")]
+    pub content: ::core::option::Option<edit::Content>,
+}
+/// Nested message and enum types in `Edit`.
+pub mod edit {
+    /// JSON. Absent: only the switch changes.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Content {
+        /// As in `ObjectAdditions.rules`.
+        #[prost(bytes, tag = "2")]
+        Rules(::prost::bytes::Bytes),
+        /// A part of such rules, with a `name` that does not exist yet. The node chooses the id.
+        #[prost(bytes, tag = "3")]
+        Create(::prost::bytes::Bytes),
+        /// The whole object.
+        #[prost(bytes, tag = "4")]
+        Text(::prost::bytes::Bytes),
+    }
 }
 /// Serves an earlier document in all regions.
 #[non_exhaustive]
@@ -191,6 +224,35 @@ pub struct WriteResponse {
     /// With `reverts_rollout`: the document is the one that the abort brings back, so the abort is all that is needed.
     #[prost(bool, tag = "15")]
     pub abort_suffices: bool,
+    /// One for each of `changed`.
+    #[prost(message, repeated, tag = "16")]
+    pub consequences: ::prost::alloc::vec::Vec<Consequence>,
+    /// In a dry run, which any member answers from its own state.
+    #[prost(message, optional, tag = "17")]
+    pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+}
+/// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Consequence {
+    /// As in `HistoryEntry`.
+    #[prost(string, tag = "1")]
+    pub change: ::prost::alloc::string::String,
+    /// For people: who gets what. Empty if the object is absent or has no rules.
+    #[prost(string, tag = "2")]
+    pub before: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub after: ::prost::alloc::string::String,
+    /// Up to 100 of the objects that refer to it, directly or not, and the number of all.
+    #[prost(string, repeated, tag = "4")]
+    pub dependents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "5")]
+    pub dependents_total: u32,
+    /// In a dry run, for the first 20 objects: the changed object, as in `DescribeObjects`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub rules: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub text: ::prost::bytes::Bytes,
 }
 /// The rollout that a write begins or joins.
 #[non_exhaustive]
@@ -282,6 +344,9 @@ pub struct HistoryRequest {
     /// Only versions below this one; 0 starts at the newest.
     #[prost(uint64, tag = "6")]
     pub before_version: u64,
+    /// With `object`: fills `before` and `after`, which takes a comparison for each entry.
+    #[prost(bool, tag = "7")]
+    pub with_words: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -295,6 +360,11 @@ pub struct HistoryResponse {
     /// The id that `object` stands for. Pass it as `object` for the next page.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
+    /// Earlier releases are no longer kept.
+    #[prost(uint64, tag = "4")]
+    pub oldest_version: u64,
+    #[prost(message, optional, tag = "5")]
+    pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -318,6 +388,217 @@ pub struct HistoryEntry {
     /// The `Options.reason` of its write, such as that of a kill switch.
     #[prost(string, tag = "7")]
     pub reason: ::prost::alloc::string::String,
+    /// As in `Consequence`.
+    #[prost(string, tag = "8")]
+    pub before: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub after: ::prost::alloc::string::String,
+    /// The version whose document it replaced. 0: none is kept.
+    #[prost(uint64, tag = "10")]
+    pub previous_version: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeObjectsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::ListObjectsRequest>,
+    /// Words that the name or the description must all have, in any letter case. Punctuation separates words.
+    #[prost(string, tag = "3")]
+    pub search: ::prost::alloc::string::String,
+    /// `flag`, `segment` or `other`.
+    #[prost(string, tag = "4")]
+    pub role: ::prost::alloc::string::String,
+    /// The newest change comes first. Page with `offset` then, and not with `base.after`.
+    #[prost(bool, tag = "5")]
+    pub by_last_change: bool,
+    #[prost(uint32, tag = "6")]
+    pub offset: u32,
+    /// Only this object, with its text and its rules. The filters do not count then.
+    #[prost(string, tag = "7")]
+    pub id: ::prost::alloc::string::String,
+    /// An environment without a release gives an empty list instead of NOT_FOUND.
+    #[prost(bool, tag = "8")]
+    pub allow_empty: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeObjectsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub base: ::core::option::Option<super::v1::ListObjectsResponse>,
+    /// One for each object of `base`.
+    #[prost(message, repeated, tag = "2")]
+    pub additions: ::prost::alloc::vec::Vec<ObjectAdditions>,
+    /// Of the whole document. Empty if the request names an id.
+    #[prost(message, repeated, tag = "3")]
+    pub counts: ::prost::alloc::vec::Vec<KindCount>,
+    /// The node has not compared all releases yet. The next request goes on with that.
+    #[prost(bool, tag = "4")]
+    pub last_changes_pending: bool,
+    #[prost(message, optional, tag = "5")]
+    pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+    /// With its pins and its queue.
+    #[prost(message, optional, tag = "6")]
+    pub environment: ::core::option::Option<Environment>,
+    /// The version of the running rollout. 0: none.
+    #[prost(uint64, tag = "7")]
+    pub rollout: u64,
+    /// JSON: what the rules of the document's format can express. Empty if it has no rules.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub form: ::prost::bytes::Bytes,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectAdditions {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub role: ::prost::alloc::string::String,
+    /// For people: who gets what, such as `10 % in DE`. Empty if the object has no rules.
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
+    /// `nobody`, `some`, `everybody`, or empty.
+    #[prost(string, tag = "4")]
+    pub reach: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub description: ::prost::alloc::string::String,
+    /// It is off, and the defaults of applications play no part.
+    #[prost(bool, tag = "6")]
+    pub stopped: bool,
+    /// Absent if no kept release has changed it, or while `last_changes_pending`.
+    #[prost(message, optional, tag = "7")]
+    pub last_change: ::core::option::Option<HistoryEntry>,
+    /// If the request names an id: JSON with the rules in a form that is the same for all formats, and their sentences.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub rules: ::prost::bytes::Bytes,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KindCount {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareObjectsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// The source.
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub to_project: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub to_environment: ::prost::alloc::string::String,
+    /// Up to 1,000 ids or names of the source, for which the response has `copies`. Empty compares all objects.
+    #[prost(string, repeated, tag = "6")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In `copies`, a flag that is new in the destination keeps its switch instead of arriving stopped.
+    #[prost(bool, tag = "7")]
+    pub active: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareObjectsResponse {
+    #[prost(uint64, tag = "1")]
+    pub source_version: u64,
+    /// For `Options.based_on`. 0: nothing is published.
+    #[prost(uint64, tag = "2")]
+    pub destination_version: u64,
+    #[prost(string, tag = "3")]
+    pub format: ::prost::alloc::string::String,
+    /// The first 1,000 by id, and the number of all. Layout, salts and switches make no difference.
+    #[prost(message, repeated, tag = "4")]
+    pub differences: ::prost::alloc::vec::Vec<Difference>,
+    #[prost(uint32, tag = "5")]
+    pub total: u32,
+    #[prost(uint32, tag = "6")]
+    pub alike: u32,
+    /// The edits that copy the named objects, and the segments that they need, to the destination.
+    #[prost(message, repeated, tag = "7")]
+    pub copies: ::prost::alloc::vec::Vec<Edit>,
+    /// The objects that the copies use, and that stay different.
+    #[prost(string, repeated, tag = "8")]
+    pub differing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "9")]
+    pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Difference {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub role: ::prost::alloc::string::String,
+    /// Absent if that environment lacks the object.
+    #[prost(message, optional, tag = "4")]
+    pub source: ::core::option::Option<difference::Side>,
+    #[prost(message, optional, tag = "5")]
+    pub destination: ::core::option::Option<difference::Side>,
+    /// The objects that it uses in the source, and that the destination lacks.
+    #[prost(string, repeated, tag = "6")]
+    pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `Difference`.
+pub mod difference {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Side {
+        #[prost(string, tag = "1")]
+        pub summary: ::prost::alloc::string::String,
+        #[prost(bool, optional, tag = "2")]
+        pub enabled: ::core::option::Option<bool>,
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TryUserRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
+    /// A JSON object with the user's attributes. `id` stands for the user id of each format.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub context: ::prost::bytes::Bytes,
+    /// Unpublished changes to try too.
+    #[prost(message, optional, tag = "6")]
+    pub changes: ::core::option::Option<Objects>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TryUserResponse {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// Each is absent if its document lacks the flag.
+    #[prost(message, optional, tag = "2")]
+    pub published: ::core::option::Option<Trial>,
+    #[prost(message, optional, tag = "3")]
+    pub changed: ::core::option::Option<Trial>,
+    #[prost(message, optional, tag = "4")]
+    pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Trial {
+    /// The value, the result of each rule, and the attributes that the rules read.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub json: ::prost::bytes::Bytes,
+    /// The same for people.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1501,6 +1782,85 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "History"));
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.ListObjects` with who gets what, descriptions and last changes, or one object with its rules.
+        pub async fn describe_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "DescribeObjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Compares the objects of two environments, and prepares a copy. Needs a reader of both.
+        pub async fn compare_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/CompareObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "CompareObjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells what one user gets from a flag, and why. The node neither logs nor keeps the user.
+        pub async fn try_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TryUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TryUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/TryUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "TryUser"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Describes the named projects in a time that does not depend on the others.
         pub async fn get_projects(
             &mut self,
@@ -2080,6 +2440,36 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// `meridian.admin.v1.ListObjects` with who gets what, descriptions and last changes, or one object with its rules.
+        async fn describe_objects(
+            &self,
+            request: tonic::Request<super::DescribeObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeObjectsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Compares the objects of two environments, and prepares a copy. Needs a reader of both.
+        async fn compare_objects(
+            &self,
+            request: tonic::Request<super::CompareObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompareObjectsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Tells what one user gets from a flag, and why. The node neither logs nor keeps the user.
+        async fn try_user(
+            &self,
+            request: tonic::Request<super::TryUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TryUserResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Describes the named projects in a time that does not depend on the others.
         async fn get_projects(
             &self,
@@ -2435,6 +2825,141 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HistorySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeObjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeObjectsRequest>
+                    for DescribeObjectsSvc<T> {
+                        type Response = super::DescribeObjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeObjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/CompareObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareObjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::CompareObjectsRequest>
+                    for CompareObjectsSvc<T> {
+                        type Response = super::CompareObjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::compare_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareObjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/TryUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct TryUserSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::TryUserRequest>
+                    for TryUserSvc<T> {
+                        type Response = super::TryUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TryUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::try_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TryUserSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -397,7 +397,7 @@ pub mod queued_change {
         /// Empty for an object that the document lacked.
         #[prost(bytes = "bytes", tag = "2")]
         pub digest: ::prost::bytes::Bytes,
-        #[prost(oneof = "object::Change", tags = "3, 4, 5, 6, 7")]
+        #[prost(oneof = "object::Change", tags = "3, 4, 5, 6, 7, 8, 9")]
         pub change: ::core::option::Option<object::Change>,
     }
     /// Nested message and enum types in `Object`.
@@ -414,7 +414,20 @@ pub mod queued_change {
             Delete(bool),
             #[prost(uint64, tag = "7")]
             AsInVersion(u64),
+            #[prost(bool, tag = "8")]
+            Stop(bool),
+            #[prost(message, tag = "9")]
+            Edit(super::Edit),
         }
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Edit {
+        #[prost(uint32, tag = "1")]
+        pub kind: u32,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub json: ::prost::bytes::Bytes,
+        #[prost(bool, optional, tag = "3")]
+        pub active: ::core::option::Option<bool>,
     }
 }
 /// See `model::command::Amendment`.

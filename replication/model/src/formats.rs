@@ -10,7 +10,7 @@
 //! project takes a core for a noticeable time, so call it where blocking is allowed.
 
 pub mod change;
-mod dialect;
+pub(crate) mod dialect;
 mod findings;
 mod flagd;
 pub(crate) mod graph;
@@ -168,6 +168,8 @@ pub mod rule {
         OBJECTS_DANGLING = "objects/dangling";
         OBJECTS_LOOKALIKE = "objects/lookalike";
         OBJECTS_OPENS = "objects/opens";
+        OBJECTS_RULES = "objects/rules";
+        OBJECTS_SWITCH_KEPT = "objects/switch-kept";
         PIN_ENDED = "pin/ended";
         PIN_FULL = "pin/full";
         PIN_KEPT = "pin/kept";

@@ -10,7 +10,9 @@ mod edit;
 mod error;
 mod index;
 pub mod payload;
+mod rewording;
 pub(crate) mod scan;
+pub(crate) mod switch;
 pub(crate) mod text;
 mod value;
 
@@ -20,6 +22,8 @@ pub use check::{check, effect};
 pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
 pub use index::Index;
+pub use rewording::{Content, Rewording};
+pub use switch::stopped;
 pub use text::Shown;
 pub use value::{Field, ObjectEdit, ObjectValue, ValueHash, changed_ids, with_change};
 
@@ -34,8 +38,10 @@ pub struct Object {
     pub kind: Box<str>,
     /// Covers its text and the digests of its conditions.
     pub digest: Digest,
-    /// `None` if it has no switch.
+    /// `None` if it has no switch. A stop makes it false too.
     pub enabled: Option<bool>,
+    /// It is off, and the defaults of applications play no part.
+    pub is_stopped: bool,
     /// The position of its value in the document. Empty for `rest`.
     pub span: Range<usize>,
 }

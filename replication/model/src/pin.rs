@@ -69,7 +69,7 @@ pub enum Pinned {
     Object {
         /// The whole object, in each of the documents that regions served.
         was: Vec<ValueHash>,
-        /// Empty for [`Cause::Off`], which pins the switch.
+        /// [`Cause::Off`] pins the switch. It has only the member that holds a stop, if it pins one.
         fields: Vec<Field>,
     },
     Ids {
@@ -125,6 +125,12 @@ impl Pin {
         matches!(self.pinned, Pinned::Ids { .. } | Pinned::WholeList)
     }
 
+    /// Whether it pins a stop, for which the object's switch is not enough.
+    pub fn is_stop(&self) -> bool {
+        self.cause == Cause::Off
+            && matches!(&self.pinned, Pinned::Object { fields, .. } if !fields.is_empty())
+    }
+
     /// At least the length of its encoding.
     pub fn size_bytes(&self) -> usize {
         /// Numbers, hashes, principals and tags.
@@ -142,6 +148,7 @@ impl Pin {
     pub fn summary(&self) -> String {
         const SHOWN_FIELDS: usize = 3;
         let fields = match &self.pinned {
+            _ if self.is_stop() => return "stopped".to_owned(),
             Pinned::Object { fields, .. } => fields,
             Pinned::WholeList => return "changed by hand".to_owned(),
             Pinned::Ids { added, removed } => {
@@ -178,6 +185,7 @@ impl fmt::Display for Pin {
         let id = Shown(&self.id);
         match (self.cause, self.origin) {
             _ if self.is_of_list() => write!(f, "{by} changed {id} by hand")?,
+            _ if self.is_stop() => write!(f, "{by} stopped {id} in version {version}")?,
             (Cause::Off, _) => write!(f, "{by} switched {id} off in version {version}")?,
             (Cause::ByHand, _) => write!(f, "{by} changed {id} by hand in version {version}")?,
             (Cause::TakenBack, Origin::Revert) => write!(f, "a guard reverted {id} in version {version}")?,

@@ -38,6 +38,46 @@ pub enum ObjectChange {
     Switch(bool),
     Delete,
     AsInVersion(Version),
+    Stop,
+    Edit(Edit),
+}
+
+/// A change that leaves the switch as it is, unless `active` is set.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Edit {
+    pub kind: EditKind,
+    pub json: Bytes,
+    /// `false` stops the flag.
+    pub active: Option<bool>,
+}
+
+/// The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditKind {
+    Rules = 0,
+    Create = 1,
+    Text = 2,
+}
+
+impl EditKind {
+    pub const ALL: [Self; 3] = [Self::Rules, Self::Create, Self::Text];
+}
+
+impl ObjectChange {
+    /// Whether it changes nothing but the switch.
+    pub fn is_switch(&self) -> bool {
+        matches!(self, Self::Switch(_) | Self::Stop)
+    }
+
+    /// Whether the operator has asked for on or for off.
+    pub fn switch(&self) -> Option<bool> {
+        match self {
+            Self::Switch(on) => Some(*on),
+            Self::Stop => Some(false),
+            Self::Edit(edit) => edit.active,
+            Self::Put(_) | Self::Merge(_) | Self::Delete | Self::AsInVersion(_) => None,
+        }
+    }
 }
 
 impl QueuedChange {
@@ -47,10 +87,13 @@ impl QueuedChange {
         const FIXED_BYTES: usize = 512;
         const OBJECT_BYTES: usize = 64;
         let objects = self.objects.iter().map(|QueuedObject { id, change, .. }| match change {
-            ObjectChange::Put(json) | ObjectChange::Merge(json) => OBJECT_BYTES + id.len() + json.len(),
-            ObjectChange::Switch(_) | ObjectChange::Delete | ObjectChange::AsInVersion(_) => {
-                OBJECT_BYTES + id.len()
+            ObjectChange::Put(json) | ObjectChange::Merge(json) | ObjectChange::Edit(Edit { json, .. }) => {
+                OBJECT_BYTES + id.len() + json.len()
             }
+            ObjectChange::Switch(_)
+            | ObjectChange::Stop
+            | ObjectChange::Delete
+            | ObjectChange::AsInVersion(_) => OBJECT_BYTES + id.len(),
         });
         FIXED_BYTES
             + self.by.len()

@@ -6,12 +6,17 @@ use meridian_proto::admin::{
     ChangeObjectsRequest, ChangeObjectsResponse, GetObjectsRequest, GetObjectsResponse, ListObjectsRequest,
     ListObjectsResponse, ListReferencesRequest, ListReferencesResponse,
 };
+use meridian_proto::admin_v2::{
+    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
+    TryUserRequest, TryUserResponse,
+};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::catalog::{DRY_RUN, request_id};
+use super::writes::{NEEDS, if_old};
 use crate::call::{AnyRequest, AnyResponse, any_request, downcast};
 use crate::change::Effect;
 use crate::read::ReadMode;
@@ -30,6 +35,40 @@ impl Client {
     pub fn objects(&self, message: ListObjectsRequest) -> Answer<'_, ListObjectsResponse> {
         let send = |stubs: Stubs, request| async move { stubs.admin().list_objects(request).await };
         Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Like [`Client::objects`], with who gets what and the last changes. An older node refuses it as `upgrade-needed`.
+    pub fn describe_objects(
+        &self,
+        mut message: DescribeObjectsRequest,
+    ) -> Answer<'_, DescribeObjectsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs
+                .admin_v2()
+                .describe_objects(request)
+                .await
+                .map_err(|status| if_old(status, "the rules of flags"))
+        };
+        Box::pin(self.caller.read(ReadMode::Patient, message, send))
+    }
+
+    /// Compares two environments, and prepares a copy. An older node refuses it as `upgrade-needed`.
+    pub fn compare_objects(&self, mut message: CompareObjectsRequest) -> Answer<'_, CompareObjectsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().compare_objects(request).await.map_err(|status| if_old(status, "copying flags"))
+        };
+        Box::pin(self.caller.read(ReadMode::Patient, message, send))
+    }
+
+    /// What one user gets from a flag, and why. An older node refuses it as `upgrade-needed`.
+    pub fn try_user(&self, mut message: TryUserRequest) -> Answer<'_, TryUserResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().try_user(request).await.map_err(|status| if_old(status, "trying a user"))
+        };
+        Box::pin(self.caller.read(ReadMode::Patient, message, send))
     }
 
     /// Objects with their texts.

@@ -69,6 +69,9 @@ impl OldNode {
             _ if terms.options.when_busy() == WhenBusy::Queue => Err(upgrade_needed("the queue")),
             _ if terms.options.keep_pins => Err(upgrade_needed("keeping pins")),
             What::Document(document) => self.publish(terms, document).await,
+            What::Objects(objects) if !objects.edits.is_empty() => {
+                Err(upgrade_needed("stopping, creating or copying flags"))
+            }
             What::Objects(objects) => self.change_objects(terms, objects).await,
             What::List(list) => self.change_list(terms, list).await,
             _ if terms.is_dry_run => Err(upgrade_needed("a dry run of a rollback or an abort")),

@@ -16,7 +16,7 @@ use crate::output::{Exit, Output};
 use crate::text::{age, clean, short, size, utc};
 use crate::view::View;
 
-pub(crate) use entries::{of_object, run};
+pub(crate) use entries::{Entry, of_object, run};
 
 const MAX_PAGE_RELEASES: u32 = 1_000;
 
@@ -73,7 +73,7 @@ pub(crate) async fn diff(
 
 #[derive(Serialize)]
 pub(super) struct Release {
-    version: u64,
+    pub(super) version: u64,
     digest: String,
     format: &'static str,
     size_bytes: u64,

@@ -1,24 +1,33 @@
 //! `meridian object`, also called `meridian flag`.
 
 pub(crate) mod change;
+pub(crate) mod copy;
+mod create;
 mod file;
+pub(crate) mod list;
 pub(crate) mod questions;
+pub(crate) mod trial;
 
 use clap::{Args, Subcommand};
 use meridian_client::Client;
+use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::admin::{ChangeObjectsRequest, ObjectChange};
+use meridian_client::proto::admin_v2::{Edit, Objects};
+use meridian_client::proto::config;
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::exit::examples;
+use crate::flags::or_empty;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ObjectCommand {
-    /// List the gates, configs, flags and other objects of an environment
-    #[command(after_help = examples!("meridian flag list shop/live --contains check", "meridian flag list shop/live --off"))]
-    List(questions::List),
+    /// List the gates, configs, flags and other objects of an environment, and who gets what
+    #[command(after_help = examples!("meridian flag list shop/live --search 'new flow' --recent", "meridian flag list shop/live --off"))]
+    List(list::List),
     /// Print objects with the version that they are from, as a file for `set`
     #[command(after_help = examples!("meridian object get shop/live checkout > checkout.json"))]
     Get(questions::Get),
@@ -38,6 +47,18 @@ pub enum ObjectCommand {
         #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         limit: u32,
     },
+    /// Show what one user gets from a flag, and by which rule
+    #[command(after_help = examples!("meridian flag try shop/live checkout id=u-17 country=DE"))]
+    Try(trial::Try),
+    /// Add a flag that is on for some users, or for nobody yet
+    #[command(after_help = examples!("meridian flag create shop/staging checkout --when country=DE --share 10"))]
+    Create(create::Create),
+    /// Compare two environments, or copy objects from one to the other
+    ///
+    /// A copy keeps the switch and the salts of the destination, and brings missing segments along. A new flag arrives
+    /// stopped.
+    #[command(after_help = examples!("meridian flag copy shop/staging shop/live", "meridian flag copy shop/staging shop/live checkout"))]
+    Copy(copy::Copy),
     /// Add, replace or delete the objects in a file, in one release
     ///
     /// The file is a JSON object with an id for each key; null deletes. If it has a "version", the command exits
@@ -62,7 +83,7 @@ pub enum ObjectCommand {
         #[command(flatten)]
         terms: change::Terms,
     },
-    /// Switch objects on
+    /// Switch objects on, also after a stop
     #[command(after_help = examples!(
         "meridian flag enable shop/live checkout new_search",
         "meridian flag enable shop/live banner --queue --wait"
@@ -74,6 +95,9 @@ pub enum ObjectCommand {
         "meridian flag disable shop/live checkout --now --reason 'INC-812: charges twice'"
     ))]
     Disable(Named),
+    /// Switch flags off for all users, whatever default their application has
+    #[command(after_help = examples!("meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'"))]
+    Stop(Named),
     /// Delete objects that no remaining object refers to
     #[command(after_help = examples!("meridian flag delete shop/live old_banner --dry-run"))]
     Delete(Named),
@@ -100,28 +124,91 @@ pub struct Named {
     terms: change::Terms,
 }
 
+/// `NAME=VALUE` on the command line.
+#[derive(Clone, Debug)]
+struct Attribute {
+    name: String,
+    value: String,
+}
+
+/// Whether the node that has answered may lack newer versions.
+#[derive(Serialize)]
+pub(crate) struct Freshness {
+    stale: bool,
+    /// `None` if the node has heard from no leader since it started.
+    age_ms: Option<u64>,
+    text: String,
+}
+
 pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output) -> Result<(), Exit> {
+    let mut objects = Objects::default();
     let (Named { environment, ids, terms }, change) = match command {
-        ObjectCommand::List(list) => return questions::list(client, list, output).await,
+        ObjectCommand::List(list) => return list::run(client, list, output).await,
+        ObjectCommand::Try(asked) => return trial::run(client, asked, output).await,
+        ObjectCommand::Create(create) => return create::run(client, create, output).await,
+        ObjectCommand::Copy(copy) => return copy::run(client, copy, output).await,
         ObjectCommand::Get(get) => return questions::get(client, get, output).await,
         ObjectCommand::Refs(refs) => return questions::refs(client, refs, output).await,
         ObjectCommand::History { environment, id, limit } => {
             return super::history::of_object(client, &environment, id, limit, output).await;
         }
         ObjectCommand::Set { environment, file, merge, format, terms } => {
-            let format = format.map_or(0, DocumentFormat::number);
-            let request = ChangeObjectsRequest {
-                format,
-                ..file::read(&file, if merge { Change::Merge } else { Change::Put })?
-            };
-            return change::send(client, &environment, request, terms, output).await;
+            let file = file::read(&file, if merge { Change::Merge } else { Change::Put })?;
+            objects.changes = file.changes;
+            objects.format = or_empty(format);
+            let other = file.version_of.filter(|of| *of != environment.to_string());
+            if other.is_some() {
+                output.note(
+                    "the file is from another environment, so it replaces switches and salts too; `meridian flag copy` keeps them",
+                );
+            }
+            let based_on = if other.is_some() { 0 } else { file.version };
+            return change::send(client, &environment, objects, based_on, terms, output).await;
+        }
+        ObjectCommand::Stop(Named { environment, ids, terms }) => {
+            for id in ids {
+                let mut stop = Edit::default();
+                stop.id = id;
+                stop.active = Some(false);
+                objects.edits.push(stop);
+            }
+            return change::send(client, &environment, objects, 0, terms, output).await;
         }
         ObjectCommand::Enable(named) => (named, Change::Enabled(true)),
         ObjectCommand::Disable(named) => (named, Change::Enabled(false)),
         ObjectCommand::Delete(named) => (named, Change::Delete(true)),
         ObjectCommand::Rollback { named, to } => (named, Change::AsInVersion(to)),
     };
-    let changes = ids.into_iter().map(|id| ObjectChange { id, change: Some(change.clone()) }).collect();
-    change::send(client, &environment, ChangeObjectsRequest { changes, ..Default::default() }, terms, output)
-        .await
+    objects.changes = ids.into_iter().map(|id| ObjectChange { id, change: Some(change.clone()) }).collect();
+    change::send(client, &environment, objects, 0, terms, output).await
+}
+
+impl From<config::Freshness> for Freshness {
+    fn from(config::Freshness { degraded, staleness_ms, .. }: config::Freshness) -> Self {
+        let stale = !degraded.is_empty();
+        Self {
+            stale,
+            age_ms: staleness_ms,
+            text: if stale { format!("this node {degraded}") } else { degraded },
+        }
+    }
+}
+
+impl Freshness {
+    pub(crate) fn warn(freshness: Option<&Self>, output: Output) {
+        if let Some(Self { stale: true, text, .. }) = freshness {
+            output.warn(text);
+        }
+    }
+}
+
+fn attribute(text: &str) -> Result<Attribute, String> {
+    let (name, value) =
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write it as country=DE")?;
+    Ok(Attribute { name: name.to_owned(), value: value.to_owned() })
+}
+
+/// JSON that the node has written. Null if there is none.
+fn parsed(json: &[u8]) -> Value {
+    serde_json::from_slice(json).unwrap_or_default()
 }

@@ -175,10 +175,7 @@ pub(crate) async fn publish(
     }
     let at = &publish.environment;
     let request = write::request(at, What::Document(document), options, &publish.retry);
-    let response = client
-        .write(request)
-        .await
-        .map_err(|error| write::with_pin_hint(error, KEEPS).hint_if_missing(at))?;
+    let response = write::send(&client, request, KEEPS).await.map_err(|error| error.hint_if_missing(at))?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
     change.show_and_wait(&client, at, publish.wait, output).await
@@ -196,7 +193,7 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     } else {
         "leaves what is pinned as it is, and goes one release further back"
     };
-    let response = client.write(request).await.map_err(|error| write::with_pin_hint(error, keeps))?;
+    let response = write::send(client, request, keeps).await?;
     let change = Change::written(ChangeKind::Rollback, &environment, response);
     change.show_and_wait(client, &environment, wait, output).await
 }

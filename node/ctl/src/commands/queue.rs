@@ -80,7 +80,7 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
 }
 
 #[derive(Serialize)]
-pub(super) struct QueuedChange {
+pub(crate) struct QueuedChange {
     ids: Vec<String>,
     pub(super) by: String,
     pub(super) message: String,

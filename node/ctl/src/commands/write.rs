@@ -1,10 +1,11 @@
 //! What the commands that send a write share: its request, and the options and hints about pins.
 
 use clap::Args;
-use meridian_client::Error;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Options, WriteRequest};
+use meridian_client::proto::admin_v2::{Options, WriteRequest, WriteResponse};
+use meridian_client::{Client, Error};
 
+use super::operators;
 use crate::error::CommandError;
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
@@ -12,6 +13,8 @@ use crate::text::shell_word;
 
 /// A longer line is no longer read before it is pasted.
 const MAX_IDS_IN_HINT: usize = 10;
+
+pub(super) const POLICY_ONLY_HINT: &str = "a policy-only token cannot undo a pinned change";
 
 #[derive(Clone, Debug, Args)]
 pub struct PinArgs {
@@ -42,8 +45,26 @@ pub(super) fn request(at: &EnvironmentName, what: What, options: Options, retry:
     request
 }
 
+/// Sends a document or a rollback. A refusal by pins offers only what the token may do.
+pub(super) async fn send(
+    client: &Client,
+    request: WriteRequest,
+    keep_pins_does: &str,
+) -> Result<WriteResponse, CommandError> {
+    match client.write(request).await {
+        Err(error) if is_pinned(&error) && operators::own(client).await.is_ok_and(|own| own.policy_only) => {
+            Err(CommandError::from(error).hint(format!("--keep-pins {keep_pins_does}; {POLICY_ONLY_HINT}")))
+        }
+        written => written.map_err(|error| with_pin_hint(error, keep_pins_does)),
+    }
+}
+
+fn is_pinned(error: &Error) -> bool {
+    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == "pin/stops"))
+}
+
 /// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
-pub(super) fn with_pin_hint(error: Error, keep_pins_does: &str) -> CommandError {
+fn with_pin_hint(error: Error, keep_pins_does: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
     let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
     let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));

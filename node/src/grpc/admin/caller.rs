@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use meridian_model::credential::{Role, Scope};
 use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, RequestId};
+use meridian_proto::config::Freshness;
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
@@ -149,6 +150,11 @@ impl Caller {
         Ok(self.handle().catalog().view())
     }
 
+    /// Ask before taking a view, because a later proof may not hold for an earlier view.
+    pub(crate) fn freshness(&self) -> Freshness {
+        self.shared.access.stamper.look().1.freshness()
+    }
+
     /// Refuses on a follower, whose state may be too old to check a request against.
     pub(super) fn check_leader(&self) -> Result<(), Status> {
         // Only an unknown outcome names the request id.
@@ -237,7 +243,7 @@ impl Caller {
     }
 
     /// A text that is not a name takes the role in all of the project. The handler then refuses it.
-    fn has_in(&self, role: Role, project: &str, environment: &str) -> Result<(), Status> {
+    pub(super) fn has_in(&self, role: Role, project: &str, environment: &str) -> Result<(), Status> {
         let project = lookup::name("project", project)?;
         let Ok(environment) = environment.parse() else { return self.has(role, Some(&project)) };
         self.operator

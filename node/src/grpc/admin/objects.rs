@@ -74,7 +74,7 @@ impl Caller {
     }
 
     /// Catches up with the leader if the client names a version that this node does not have yet.
-    async fn await_version(&self, at: &EnvironmentRef, version: Version) -> Result<(), Status> {
+    pub(super) async fn await_version(&self, at: &EnvironmentRef, version: Version) -> Result<(), Status> {
         if self.view()?.directory.environment(at).map_or(0, |found| found.head) < version {
             self.handle().barrier(self.time_left()).await.map_err(|error| status::barrier(&error))?;
         }
@@ -83,7 +83,7 @@ impl Caller {
 
     /// Marks the switches that differ where the rollout of this release has not arrived. Returns the regions
     /// where it has.
-    async fn mark_elsewhere(
+    pub(super) async fn mark_elsewhere(
         &self,
         at: &EnvironmentRef,
         release: &Release,

@@ -8,11 +8,12 @@ use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DeleteRequest, DescribeClusterRequest, DescribeOperatorsRequest,
-    DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest,
-    IssueKeyRequest, IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest,
-    ListKeyKindsRequest, PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest,
-    SetPolicyRequest, SignOutRequest, UndeleteRequest, WriteRequest,
+    self, AmendRequest, CompareObjectsRequest, DeleteRequest, DescribeClusterRequest, DescribeObjectsRequest,
+    DescribeOperatorsRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
+    GetProjectsRequest, HistoryRequest, IssueKeyRequest, IssueTokenRequest, ListDeletedRequest,
+    ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest, PassCheckRequest, PurgeRequest,
+    SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest, TryUserRequest,
+    UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -193,6 +194,10 @@ table! {
     };
 
     ListObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    DescribeObjectsRequest => |request| request.base.as_ref().map_or(Project(Reader, ""), AdminRequest::permission);
+    // The handler checks the destination.
+    CompareObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    TryUserRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListReferencesRequest => |request| Environment(Reader, &request.project, &request.environment);
     ChangeObjectsRequest => |request| Environment(if request.validate_only { Reader } else { Publisher }, &request.project, &request.environment);

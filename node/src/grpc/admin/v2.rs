@@ -14,8 +14,10 @@ mod environments;
 mod history;
 mod in_use;
 pub(super) mod issuers;
+mod objects;
 mod projects;
 pub(super) mod tokens;
+mod trial;
 mod wire;
 mod write;
 
@@ -36,6 +38,9 @@ macro_rules! calls {
 calls! {
     write(WriteRequest) -> WriteResponse;
     history(HistoryRequest) -> HistoryResponse;
+    describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse;
+    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse;
+    try_user(TryUserRequest) -> TryUserResponse;
     get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;

@@ -75,9 +75,10 @@ fn conflict(conflict: Conflict, text: String) -> Status {
     let reason = match conflict {
         Conflict::NothingPublished(_) => return because(Code::NotFound, reason::NOTHING_PUBLISHED, text),
         Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
-        Conflict::Objects { ids, problem } => {
-            let findings =
-                Vec::from_iter(ids.iter().map(|id| error_at(id, rule::OBJECTS_CONFLICT, problem.clone())));
+        Conflict::Objects(objects) => {
+            let findings = Vec::from_iter(
+                objects.into_iter().map(|(id, problem)| error_at(&id, rule::OBJECTS_CONFLICT, problem)),
+            );
             return with_findings(Code::FailedPrecondition, reason::OBJECT_CONFLICT, text, &findings);
         }
         Conflict::UntestedObject(_) | Conflict::UntestedVersion { .. } => reason::ROLLOUT_RUNNING,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_model::formats::Options;
-use meridian_model::objects::{Change, Id, Index, ObjectError};
+use meridian_model::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewording, Shown};
 use meridian_model::queue::ObjectChange;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Release, Version};
+use meridian_replication::utc;
 use serde_json::Value;
 
 use crate::objects;
@@ -16,7 +17,7 @@ use crate::writes::pipeline::Job;
 use crate::writes::request::old_versions;
 use crate::writes::targets::Keys;
 use crate::writes::validation::run;
-use crate::writes::{Conflict, NamedChange, WriteError};
+use crate::writes::{Conflict, Mode, NamedChange, WriteError};
 
 /// The releases that a change is made on.
 #[derive(Clone, Copy)]
@@ -72,6 +73,9 @@ impl Job<'_> {
         let id_lists = self.id_lists(directory);
         let changes = changes.to_vec();
         let based_on = bases.compared;
+        let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
+        let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
+        let is_dry_run = self.write.options.mode != Mode::Commit;
         let accepted = self.write.options.accepted.clone();
         let keys = Keys::of(directory, at);
         // This future is dropped when the client leaves or its deadline passes.
@@ -84,7 +88,7 @@ impl Job<'_> {
             let changes = resolve(changes, &known, &old)
                 .map_err(|error| WriteError::Object { error, document: String::new() })?;
             if let Some(version) = based_on {
-                must_be_unchanged(&changes, version, compared.as_deref(), &newest)?;
+                must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later)?;
             }
             let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
             if let Some(settled) = &settled
@@ -104,6 +108,7 @@ impl Job<'_> {
             let newest = edit(newest, newest_name)?;
             let mut draft =
                 Draft::new(newest, settled.map(|index| edit(index, settled_name)).transpose()?, &changes);
+            draft.explain(is_dry_run);
             keys.review(&mut draft);
             Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
         })
@@ -116,7 +121,8 @@ impl Job<'_> {
     }
 }
 
-fn resolve(
+/// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.
+pub(crate) fn resolve(
     changes: Vec<NamedChange>,
     known: &[&Index],
     old: &BTreeMap<Version, Arc<Index>>,
@@ -126,6 +132,8 @@ fn resolve(
             ObjectChange::Put(json) => Change::Put(json),
             ObjectChange::Merge(json) => Change::Merge(json),
             ObjectChange::Switch(on) => Change::Switch(on),
+            ObjectChange::Stop => Change::Stop,
+            ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
             ObjectChange::Delete => Change::Delete,
             ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
         };
@@ -140,14 +148,45 @@ fn must_be_unchanged(
     based_on: Version,
     then: Option<&Index>,
     newest: &Index,
+    later: &[Arc<Release>],
 ) -> Result<(), Conflict> {
-    let differs = |id: &&Id| then.is_none_or(|then| then.differs(newest, id));
-    let ids = Vec::from_iter(changes.iter().map(|(id, _)| id).filter(differs).cloned());
-    let problem = match then {
-        Some(_) => format!("changed after version {based_on}"),
-        None => format!("cannot be compared with version {based_on}, which is not in the history"),
+    let conflicts = changes.iter().filter_map(|(id, change)| {
+        let problem = match (change, then) {
+            (Change::Stop, _) => return None,
+            (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
+            (_, Some(then)) if !then.differs(newest, id) => return None,
+            (Change::Reword(edit), Some(then))
+                if edit.active != Some(true) && differs_only_in_switch(id, then, newest) =>
+            {
+                return None;
+            }
+            (_, Some(_)) => {
+                format!("changed after version {based_on}{}", culprit(id, later).unwrap_or_default())
+            }
+        };
+        Some((id.clone(), problem))
+    });
+    let conflicts = Vec::from_iter(conflicts);
+    if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
+}
+
+fn differs_only_in_switch(id: &str, then: &Index, newest: &Index) -> bool {
+    let [before, after] = [then, newest].map(|index| ObjectValue::of(index, id).switched_on(id).digest());
+    before.is_some() && before == after
+}
+
+/// Who changed an object last, when and why. Absent if the releases do not tell.
+fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
+    let has = |release: &Release| {
+        let changed = release.provenance.changed.as_ref()?;
+        let is_named = changed.first.iter().any(|changed| *changed.id == *id);
+        (is_named || changed.is_complete()).then_some(is_named)
     };
-    if ids.is_empty() { Ok(()) } else { Err(Conflict::Objects { ids, problem }) }
+    let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
+    let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
+    let why = [&release.message, &release.provenance.reason].into_iter().filter(|text| !text.is_empty());
+    let why = String::from_iter(why.map(|text| format!(": {}", Shown(text))));
+    Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
 }
 
 /// Whether a change may carry text of the document that is being rolled out into all regions.
@@ -156,12 +195,12 @@ fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bo
     match change {
         _ if !settled.differs(newest, id) => false,
         Change::Put(json) => json.trim_ascii() != b"null",
-        Change::AsIn(_) => true,
+        Change::AsIn(_) | Change::Reword(_) => true,
         Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
             (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
             _ => false,
         },
-        Change::Switch(_) | Change::Delete => false,
+        Change::Switch(_) | Change::Stop | Change::Delete => false,
     }
 }
 

@@ -43,16 +43,16 @@ pub(in crate::writes) fn what_was_done<'a>(
     most_bytes: usize,
 ) -> String {
     let mut changes = Vec::from_iter(changes);
-    changes.sort_by_key(|(_, change)| !matches!(change, ObjectChange::Switch(_)));
+    changes.sort_by_key(|(_, change)| change.switch().is_none());
     let mut room_bytes = most_bytes - "and 10000 more: ".len();
     let parts = changes.iter().map_while(|(id, change)| {
         let id = quoted_id(id);
-        let part = match change {
-            ObjectChange::Switch(true) => format!("{id} on"),
-            ObjectChange::Switch(false) => format!("{id} off"),
-            ObjectChange::AsInVersion(version) => format!("{id} as in {version}"),
-            ObjectChange::Delete => format!("{id} deleted"),
-            ObjectChange::Put(_) | ObjectChange::Merge(_) => format!("{id} set"),
+        let part = match (change.switch(), change) {
+            (Some(true), _) => format!("{id} on"),
+            (Some(false), _) => format!("{id} off"),
+            (None, ObjectChange::AsInVersion(version)) => format!("{id} as in {version}"),
+            (None, ObjectChange::Delete) => format!("{id} deleted"),
+            (None, _) => format!("{id} set"),
         };
         room_bytes = room_bytes.checked_sub(part.len() + ", ".len())?;
         Some(part)

@@ -6,15 +6,14 @@ use std::sync::Arc;
 use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::objects::{Id, Index, ObjectEdit, Shown};
-use meridian_model::pin::{Cause, Maker, NewPins, Step};
-use meridian_model::queue::ObjectChange;
+use meridian_model::pin::{Cause, Maker, NewPins, Step, Writer};
 use meridian_model::state::Directory;
 use meridian_replication::platform::offload;
 
 use super::Derived;
 use crate::writes::pins::Verdict;
 use crate::writes::pipeline::Job;
-use crate::writes::{Answer, NamedChange, WriteError};
+use crate::writes::{Answer, Author, NamedChange, WriteError};
 
 /// An object that gets a pin.
 struct ToPin {
@@ -43,7 +42,7 @@ impl Job<'_> {
         facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
         facts.takes = self.queued.iter().map(|(number, _)| *number).collect();
         let switched = |on| -> BTreeSet<Id> {
-            let named = ids.iter().zip(changes).filter(|(_, named)| named.change == ObjectChange::Switch(on));
+            let named = ids.iter().zip(changes).filter(|(_, named)| named.change.switch() == Some(on));
             named.map(|(id, _)| id.clone()).collect()
         };
         let (on, off) = (switched(true), switched(false));
@@ -75,7 +74,18 @@ impl Job<'_> {
             }
         });
         let verdict = held.await.map_err(|_| WriteError::Interrupted)?;
+        self.must_be_allowed_to_undo(&self.writer(directory, origin), &verdict)?;
         Ok(self.record(directory, verdict, answer))
+    }
+
+    /// Naming an object undoes its kill switch as `--over` does, so it needs the same right.
+    fn must_be_allowed_to_undo(&self, writer: &Writer, verdict: &Verdict) -> Result<(), WriteError> {
+        let mut undone = verdict.met.iter().map(|met| &met.pin);
+        let guarded = undone.find(|pin| {
+            pin.cause == Cause::Off && pin.principal != writer.principal && writer.is_guarded(pin)
+        });
+        let (Author::Operator(operator), Some(pin)) = (&self.sender.author, guarded) else { return Ok(()) };
+        operator.must_override(&format!("{pin}; undoing that")).map_err(WriteError::NotAllowed)
     }
 
     /// Kill switches come first, so that a bound leaves out other objects.

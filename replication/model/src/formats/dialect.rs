@@ -30,6 +30,8 @@ pub(crate) struct Dialect {
     pub(crate) leftovers: fn(&Index, &[&str]) -> Vec<Reference>,
     /// What users get after an object was switched on (`true`) or off.
     pub(crate) effect: fn(&Index, &Object, bool) -> String,
+    /// `None` if the switch alone decides what users get.
+    pub(crate) stop: Option<Stopping>,
     /// Whether an object that is off fails for all users, so that "not in this gate" passes them.
     pub(crate) fails_while_off: fn(&Index, &Object) -> bool,
     /// Whether SDKs report the names that they miss, and the version in which they do.
@@ -60,6 +62,19 @@ pub(crate) struct SharedConditions {
     pub(crate) map: &'static str,
     /// The items of the lists of conditions in an object, in its order.
     pub(crate) places: for<'a> fn(Type, Node<'a>) -> Vec<Node<'a>>,
+}
+
+/// The stop of a type whose switch would leave the value to each application.
+pub(crate) struct Stopping {
+    pub(crate) of_type: Type,
+    /// The member that holds it.
+    pub(crate) member: &'static str,
+    /// The variant that all users get, if an object with these members has a stop.
+    pub(crate) gives: fn(&Members<'_>) -> Option<String>,
+    /// The text of an object that has no stop, with one. `None` if it has no value to give.
+    pub(crate) add: fn(Node<'_>) -> Option<String>,
+    /// The text that an object had before its stop.
+    pub(crate) remove: fn(Node<'_>) -> String,
 }
 
 impl Dialect {

@@ -9,6 +9,7 @@ mod expression;
 mod logic;
 mod objects;
 mod rules;
+mod stop;
 mod target;
 
 use std::borrow::Cow;
@@ -44,6 +45,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     effect: |_, _, is_on| {
         if is_on { "its rules apply" } else { "each application gets its own default" }.to_owned()
     },
+    stop: Some(stop::STOPPING),
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     may_name_targets: |document| document.contains("flagSetId"),

@@ -21,6 +21,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| format!("applications read \"enabled\": {is_on}"),
+    stop: None,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     may_name_targets: |_| false,

@@ -43,6 +43,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
     leftovers: objects::left_overrides,
     effect: objects::effect,
+    stop: None,
     fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
     reports_missing_names: true,
     may_name_targets: payload::may_name_targets,

@@ -36,6 +36,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| if is_on { "its strategies apply" } else { "all users get false" }.to_owned(),
+    stop: None,
     fails_while_off: |_, _| true,
     reports_missing_names: false,
     may_name_targets: |document| document.contains("\"project\""),

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 
 use super::scan::is_rest;
+use super::switch::stopping;
 use super::text::entries;
 use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Shown, Type};
 use crate::formats::json::Node;
@@ -38,8 +39,9 @@ pub fn check(
         validate(&|_| false)?;
     }
     let new = Index::new(format, edited.clone())?;
-    let written =
-        changes.iter().filter(|(id, change)| !matches!(change, Change::Switch(_)) && old.differs(&new, id));
+    let written = changes
+        .iter()
+        .filter(|(id, change)| !matches!(change, Change::Switch(_) | Change::Stop) && old.differs(&new, id));
     let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
     let mut warnings = Vec::new();
     if !written.is_empty() {
@@ -51,6 +53,11 @@ pub fn check(
         warnings.extend(lookalikes(old, &new, &written));
     }
     warnings.extend(opens(old, &new, changes));
+    let kept = changes.iter().filter_map(|(id, change)| match change {
+        Change::Reword(rewording) => rewording.warning(&new, id),
+        _ => None,
+    });
+    warnings.extend(kept.take(MAX_OPENS));
     Ok((new, warnings))
 }
 
@@ -61,9 +68,13 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
         (None, _) => return "added".to_owned(),
         (_, None) => return "deleted".to_owned(),
     };
-    match after.enabled.filter(|_| after.enabled != before.enabled) {
-        None => "changed".to_owned(),
-        Some(is_on) => (dialect(new.format()).effect)(new, after, is_on),
+    let stop = stopping(after.of_type).filter(|_| after.is_stopped);
+    let variant = stop.and_then(|stop| (stop.gives)(&Node::of(new.source(after)).members()));
+    let is_switched = (after.enabled, after.is_stopped) != (before.enabled, before.is_stopped);
+    match (after.enabled.filter(|_| is_switched), variant) {
+        (None, _) => "changed".to_owned(),
+        (Some(_), Some(variant)) => format!("all users get {}", Shown(&variant)),
+        (Some(is_on), None) => (dialect(new.format()).effect)(new, after, is_on),
     }
 }
 

@@ -10,8 +10,9 @@ use meridian_proto::documents::ItemKey;
 
 use super::conditions::Conditions;
 use super::scan::is_rest;
+use super::switch::Position;
 use super::text::{Layout, name_of, quoted, splice};
-use super::{Id, Index, ObjectError, REST, Shown, Type};
+use super::{Content, Id, Index, ObjectError, REST, Rewording, Shown, Type, rewording};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
 use crate::formats::{self, Finding, dialect};
@@ -22,7 +23,11 @@ pub enum Change {
     Put(Bytes),
     /// A JSON merge patch. `null` is as in `Put`.
     Merge(Bytes),
+    /// Switching on also ends a stop.
     Switch(bool),
+    /// Switches the object off so that the defaults of applications play no part.
+    Stop,
+    Reword(Rewording),
     Delete,
     /// The object as another document has it. Deletes an object that the other document lacks.
     AsIn(Arc<Index>),
@@ -48,8 +53,11 @@ impl Change {
         resolve(name, |id| {
             let adds = match self {
                 Self::Put(json) => id == name && json.trim_ascii() != b"null" && Type::split(id).is_some(),
+                Self::Reword(Rewording { content: Content::Text(_), .. }) => {
+                    id == name && Type::split(id).is_some()
+                }
                 Self::AsIn(then) => then.get(id).is_some(),
-                Self::Merge(_) | Self::Switch(_) | Self::Delete => false,
+                Self::Merge(_) | Self::Switch(_) | Self::Stop | Self::Reword(_) | Self::Delete => false,
             };
             adds || documents.iter().any(|index| index.get(id).is_some())
         })
@@ -59,6 +67,7 @@ impl Change {
 /// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
 /// deletion of an object that the document lacks has no effect.
 pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectError> {
+    let with_segments = rewording::with_new_segments(index, changes)?;
     let document = std::str::from_utf8(index.document()).unwrap_or_default();
     let root = Node::of(document);
     let (parts, layout, format) = (root.members(), Layout::of(root), index.format());
@@ -81,7 +90,14 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
             _ => layout.inner().inner(),
         };
         let old = index.get(id).map(|old| index.source(old));
-        let mut new = changed_text(index, (id, of_type), change, inner, &mut conditions)?;
+        let mut new = match change {
+            Change::Reword(rewording) => {
+                let put = Change::Put(rewording.json(index, with_segments.as_ref(), id)?);
+                let text = changed_text(index, (id, of_type), &put, inner, &mut conditions)?;
+                text.map(|text| rewording.with_switch((id, of_type), old, text, inner)).transpose()?
+            }
+            _ => changed_text(index, (id, of_type), change, inner, &mut conditions)?,
+        };
         if new.as_deref() == old {
             continue;
         } else if root.kind() != Kind::Object {
@@ -164,15 +180,22 @@ fn changed_text(
         }
         Change::AsIn(then) => then.get(id).map(|object| conditions.restore(then, object)),
         Change::Delete => None,
-        Change::Merge(_) | Change::Switch(_) if old.is_none() => None,
+        // `edit` has turned it into a `Put`.
+        Change::Reword(_) => old.map(|old| old.text().to_owned()),
+        Change::Merge(_) if old.is_none() => None,
         Change::Merge(json) => {
             Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
         }
-        Change::Switch(on) => {
-            let switch = object.and_then(|object| object.enabled).and(of_type.switch());
-            let switch = switch.ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
-            let state = if *on { switch.on } else { switch.off };
-            Some(layout.merge(old, Node::of(&format!(r#"{{"{}":{state}}}"#, switch.member))))
+        Change::Switch(_) | Change::Stop => {
+            let Some(old) = old else { return Ok(None) };
+            let was =
+                Position::of(of_type, &old.members()).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            let position = match change {
+                Change::Switch(true) => Position::ON,
+                Change::Switch(false) => Position { is_on: false, ..was },
+                _ => Position::STOPPED,
+            };
+            Some(position.set(of_type, old, layout))
         }
     })
 }

@@ -50,6 +50,7 @@ impl Index {
             kind: REST.into(),
             digest,
             enabled: None,
+            is_stopped: false,
             span: 0..0,
         };
         let stamps = stamps(objects.iter().chain([&rest]), &references);

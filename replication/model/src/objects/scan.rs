@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-use super::text::{canonical, rewrite};
+use super::switch::Position;
+use super::text::rewrite;
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
 use crate::bounds::{LARGE_OBJECTS_FACTOR, MAX_DOCUMENT_BYTES, MAX_OBJECTS, MAX_REFERENCES};
 use crate::document::Format;
 use crate::formats::dialect;
-use crate::formats::json::{Kind, Members, Node, find};
+use crate::formats::json::{Kind, Members, Node};
 use crate::ids::Digest;
 
 /// All paths together. Real ones have under 100 bytes, but one in a deeply nested rule can have kilobytes.
@@ -100,14 +101,19 @@ impl<'a> Scan<'a> {
             self.add_to_rest(name, digest);
             return Ok(());
         }
-        let enabled = of_type.switch().and_then(|switch| {
-            let state = find(members, switch.member);
-            let state =
-                canonical(state.filter(|state| matches!(state.kind(), Kind::Bool | Kind::String))?.text());
-            [switch.off, switch.on].contains(&&*state).then(|| state == switch.on)
-        });
+        let position = Position::of(of_type, members);
+        let enabled = position.map(Position::is_enabled);
+        let is_stopped = position.is_some_and(|position| position.is_stopped(of_type));
         let kind = kind.as_deref().unwrap_or(of_type.as_str()).into();
-        self.objects.push(Object { id, of_type, kind, digest, enabled, span: node.span_in(self.document) });
+        self.objects.push(Object {
+            id,
+            of_type,
+            kind,
+            digest,
+            enabled,
+            is_stopped,
+            span: node.span_in(self.document),
+        });
         self.check_bounds()
     }
 

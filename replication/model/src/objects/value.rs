@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::switch::Position;
 use super::text::{Layout, canonical, rewrite};
 use super::{Id, Index, Type};
 use crate::facts::ChangedId;
@@ -49,7 +50,9 @@ impl ObjectEdit {
         };
         match after.enabled {
             Some(true) if before.enabled != Some(true) => Self::On,
-            Some(false) if before.enabled != Some(false) => Self::Off,
+            Some(false) if before.enabled != Some(false) || before.is_stopped != after.is_stopped => {
+                Self::Off
+            }
             Some(_) | None => Self::Set,
         }
     }
@@ -84,10 +87,10 @@ impl ObjectValue {
 
     /// The same object with its switch on.
     pub fn switched_on(&self, id: &str) -> Self {
-        let switch = Type::split(id).and_then(|(of_type, _)| of_type.switch());
-        let (Some(object), Some(switch)) = (self.root(), switch) else { return Self(None) };
-        let patch = format!(r#"{{"{}":{}}}"#, switch.member, switch.on);
-        Self(Some(canonical(&Layout::default().merge(Some(object), Node::of(&patch)))))
+        let of_type =
+            Type::split(id).map(|(of_type, _)| of_type).filter(|of_type| of_type.switch().is_some());
+        let (Some(object), Some(of_type)) = (self.root(), of_type) else { return Self(None) };
+        Self(Some(canonical(&Position::ON.set(of_type, object, Layout::default()))))
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -129,7 +132,7 @@ impl ObjectValue {
 pub fn changed_ids(old: &Index, new: &Index) -> Vec<ChangedId> {
     let mut compared_bytes = 0;
     let changed = old.differing(new).into_iter().filter(|id| {
-        if compared_bytes > MAX_COMPARED_BYTES {
+        if compared_bytes > MAX_COMPARED_BYTES || old.get(id).is_none() || new.get(id).is_none() {
             return true;
         }
         let before = ObjectValue::of(old, id);

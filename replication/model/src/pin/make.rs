@@ -9,6 +9,7 @@ use crate::bounds::{
 };
 use crate::facts::Origin;
 use crate::id_list::{IdListChange, IdListName};
+use crate::objects::switch::stopping;
 use crate::objects::{Field, Id, Index, ObjectValue, Type};
 
 /// Keeps the row of a pin small. Longer paths count as the whole object.
@@ -49,7 +50,13 @@ impl NewPins {
         if self.has_room() {
             let was = steps.iter().map(|step| self.read(step.old, id).switched_on(id).hash_at(&[]));
             let was = BTreeSet::from_iter(was.filter(Option::is_some)).into_iter().collect();
-            self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields: Vec::new() }));
+            let mut objects = steps.iter().filter_map(|step| step.new.get(id));
+            let stop =
+                objects.next().filter(|first| first.is_stopped && objects.all(|other| other.is_stopped));
+            let stop = stop.and_then(|object| stopping(object.of_type));
+            let fields =
+                Vec::from_iter(stop.map(|stop| Field { path: vec![stop.member.to_owned()], was: None }));
+            self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields }));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{Cause, Pin, PinMode, Pinned, Pinning, Step, names};
 use crate::facts::Origin;
 use crate::id_list::IdListChange;
 use crate::ids::Version;
-use crate::objects::{Index, ObjectValue};
+use crate::objects::{Index, Object, ObjectValue};
 
 /// The write that meets pins.
 #[derive(Clone, Debug)]
@@ -123,6 +123,17 @@ impl Writer {
         Met { number, pin, effect }
     }
 
+    /// Whether only an operator who has seen or named the pin may undo it.
+    pub fn is_guarded(&self, pin: &Pin) -> bool {
+        match self.pinning.mode {
+            PinMode::Strict => true,
+            PinMode::Warn => false,
+            PinMode::Default => {
+                pin.principal != self.principal && (pin.is_emergency || pin.cause == Cause::TakenBack)
+            }
+        }
+    }
+
     /// For a write that brings the pinned value back.
     fn with_return(&self, pin: &Pin, is_whole: bool) -> Effect {
         if self.overrides(pin) {
@@ -130,13 +141,7 @@ impl Writer {
         }
         let mode = self.pinning.mode;
         let is_seen = self.based_on.is_some_and(|version| version >= pin.version);
-        let is_guarded = match mode {
-            PinMode::Strict => true,
-            PinMode::Warn => false,
-            PinMode::Default => {
-                pin.principal != self.principal && (pin.is_emergency || pin.cause == Cause::TakenBack)
-            }
-        };
+        let is_guarded = self.is_guarded(pin);
         let stops = match (self.origin, pin.cause) {
             (_, Cause::TakenBack) if self.again => false,
             // Changes of objects stopped `apply` before there were pins, so the mode `warn` leaves that.
@@ -186,7 +191,9 @@ fn has_returned(document: &Index, pin: &Pin) -> bool {
 fn return_in(document: &Index, pin: &Pin) -> Return {
     let Pinned::Object { was, fields } = &pin.pinned else { return Return::Nothing };
     // An object that has lost its switch is not off any more.
-    if pin.cause == Cause::Off && document.get(&pin.id).is_none_or(|object| object.enabled == Some(false)) {
+    let is_off =
+        |object: &Object| if pin.is_stop() { object.is_stopped } else { object.enabled == Some(false) };
+    if pin.cause == Cause::Off && document.get(&pin.id).is_none_or(is_off) {
         return Return::Nothing;
     }
     let value = ObjectValue::of(document, &pin.id);

@@ -14,7 +14,7 @@ use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
 use crate::ids::{Digest, KeyHash, RequestId};
 use crate::objects::{Field, ObjectEdit, ValueHash};
 use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning};
-use crate::queue::{ObjectChange, QueuedChange, QueuedObject};
+use crate::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 
 /// The length of facts in a log entry.
 pub fn facts_bytes(facts: &Facts) -> usize {
@@ -215,6 +215,10 @@ fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
             ObjectChange::Switch(on) => To::Enabled(on),
             ObjectChange::Delete => To::Delete(true),
             ObjectChange::AsInVersion(version) => To::AsInVersion(version),
+            ObjectChange::Stop => To::Stop(true),
+            ObjectChange::Edit(Edit { kind, json, active }) => {
+                To::Edit(pb::queued_change::Edit { kind: kind as u32, json, active })
+            }
         }),
     };
     pb::QueuedChange {
@@ -242,6 +246,10 @@ fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeErr
                 From::Enabled(on) => ObjectChange::Switch(on),
                 From::Delete(_) => ObjectChange::Delete,
                 From::AsInVersion(version) => ObjectChange::AsInVersion(version),
+                From::Stop(_) => ObjectChange::Stop,
+                From::Edit(pb::queued_change::Edit { kind, json, active }) => {
+                    ObjectChange::Edit(Edit { kind: nth(&EditKind::ALL, kind, "kind")?, json, active })
+                }
             },
         })
     };

@@ -14,6 +14,7 @@ use super::token::Right;
 use super::undone::{Cause, Problem};
 use super::work::Work;
 use super::writes;
+use crate::commands::write::POLICY_ONLY_HINT;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::shell_word;
@@ -47,6 +48,9 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         }
         place += 1;
     }
+    if run.token.is_policy_only {
+        problems = problems.into_iter().map(without_overrides).collect();
+    }
     if work.has_changes() {
         problems.extend(reserved(applier, work.at.project.as_str()).or_else(|| reserved(applier, &name)));
         let lacks = state.lacks_to_create(&run.token, &name);
@@ -56,6 +60,13 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         );
     }
     Ok(problems)
+}
+
+fn without_overrides(Problem { cause, error }: Problem) -> Problem {
+    let is_pin = matches!(cause, Cause::Pinned | Cause::TakenBack);
+    let error =
+        if is_pin { error.hint(format!("change the file, because {POLICY_ONLY_HINT}")) } else { error };
+    Problem { cause, error }
 }
 
 /// The problem of a project or an environment that cannot be created, because it is deleted.

@@ -12,10 +12,11 @@ use tokio::time::Instant;
 
 use super::{MAX_PAGE_RELEASES, Release};
 use crate::commands::environments::{is_upgrade_needed, origin_name};
+use crate::commands::objects::Freshness;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
-use crate::text::{clean, short, size, utc};
+use crate::text::{age, clean, short, size, utc};
 use crate::view::View;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -63,14 +64,21 @@ async fn fetch(
     let mut history = History { id, releases: Vec::new() };
     let mut request = HistoryRequest::default();
     (request.project, request.environment) = at.parts();
+    request.with_words = true;
     let mut noted = Instant::now();
     loop {
         let missing = limit.saturating_sub(history.releases.len() as u32);
         request.limit = missing.min(MAX_PAGE_RELEASES);
         request.object = history.id.clone().unwrap_or_default();
         let page = client.history(request.clone()).await?;
+        if history.id.is_some() && request.before_version == 0 {
+            Freshness::warn(page.freshness.map(Freshness::from).as_ref(), output);
+        }
         history.id = history.id.and(Some(page.id));
         history.releases.extend(page.entries.into_iter().take(missing as usize).map(Entry::from));
+        if page.next_before_version == 0 && history.id.is_some() && page.oldest_version > 1 {
+            output.note(&format!("versions before {} are not kept", page.oldest_version));
+        }
         if page.next_before_version == 0 || history.releases.len() as u32 >= limit {
             return Ok(history);
         }
@@ -91,7 +99,7 @@ struct History {
 }
 
 #[derive(Serialize)]
-struct Entry {
+pub(crate) struct Entry {
     #[serde(flatten)]
     release: Release,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,9 +118,20 @@ struct Entry {
     /// Why the write has overridden a check or the policy.
     #[serde(skip_serializing_if = "String::is_empty")]
     reason: String,
+    /// Who got what from the one object.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    before: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    after: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous_version: Option<u64>,
 }
 
 impl Entry {
+    pub(crate) fn when_and_who(&self, now_ms: u64) -> String {
+        format!("{} by {}", age(now_ms, self.release.time_ms), self.release.author)
+    }
+
     fn remark(&self) -> String {
         let remark = self.release.remark();
         if self.reason.is_empty() || self.release.message.contains(&self.reason) {
@@ -132,6 +151,9 @@ impl From<HistoryEntry> for Entry {
             changed_total: entry.changed_total,
             change: entry.change,
             reason: entry.reason,
+            before: entry.before,
+            after: entry.after,
+            previous_version: Some(entry.previous_version).filter(|version| *version > 0),
         }
     }
 }
@@ -161,6 +183,9 @@ impl View for History {
                 columns.push(("SIZE", |it, _| size(it.release.size_bytes)));
                 columns.push(("DIGEST", |it, _| short(&it.release.digest).into()));
             }
+        }
+        if self.releases.iter().any(|entry| !entry.after.is_empty()) {
+            columns.push(("USERS GET", |it, _| it.after.clone()));
         }
         if self.releases.iter().any(|entry| entry.origin.is_some()) {
             columns.push(("ORIGIN", |it, _| it.origin.as_deref().unwrap_or("-").to_owned()));

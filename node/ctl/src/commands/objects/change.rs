@@ -4,15 +4,17 @@ use std::io::{self, Write};
 
 use clap::Args;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::admin::{ChangeObjectsRequest, ChangeObjectsResponse};
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Effect, Mode, Objects, WhenBusy, WriteResponse};
-use meridian_client::proto::config;
+use meridian_client::proto::admin_v2::{
+    Consequence, Edit, Effect, Mode, Objects, WhenBusy, WriteRequest, WriteResponse,
+};
+use meridian_client::proto::{admin, config};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::Freshness;
 use crate::commands::history::Release;
 use crate::commands::pins::view::MetPin;
 use crate::commands::publish::Overrides;
@@ -20,11 +22,10 @@ use crate::commands::queue::ticket::Queued;
 use crate::commands::rollout::wait::WaitArgs;
 use crate::commands::write;
 use crate::error::{CommandError, FindingView};
-use crate::flags::{Retry, or_empty};
-use crate::format::DocumentFormat;
+use crate::flags::Retry;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::clean;
+use crate::text::{clean, counted};
 use crate::view::View;
 
 /// The options of all commands that change objects.
@@ -50,19 +51,18 @@ pub struct Terms {
     retry: Retry,
 }
 
+/// `based_on` is the version that the operator has read, or 0.
 pub(super) async fn send(
     client: &Client,
     at: &EnvironmentName,
-    changes: ChangeObjectsRequest,
+    objects: Objects,
+    based_on: u64,
     terms: Terms,
     output: Output,
 ) -> Result<(), Exit> {
     let Terms { message, now, queue, overrides, wait, validate_only, retry } = terms;
-    let mut objects = Objects::default();
-    objects.changes.clone_from(&changes.changes);
-    objects.format = or_empty(DocumentFormat::from_proto(changes.format));
     let mut options = overrides.options(message);
-    options.based_on = changes.based_on_version;
+    options.based_on = based_on;
     options.pace = now.then_some(Pace::Now(true));
     if queue {
         options.set_when_busy(WhenBusy::Queue);
@@ -71,11 +71,10 @@ pub(super) async fn send(
         options.set_mode(Mode::DryRun);
     }
     let request = write::request(at, What::Objects(objects), options, &retry);
-    let response = client.write(request).await.map_err(|error| with_hint(error, now, queue))?;
+    let response = client.write(request.clone()).await.map_err(|error| with_hint(error, now, queue))?;
     let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
-    let (project, environment) = at.parts();
-    let asked = ChangeObjectsRequest { project, environment, validate_only, ..changes };
-    let mut answer = Answer::written(&asked, response);
+    let mut answer = Answer::new(&request, response);
+    Freshness::warn(answer.freshness.as_ref(), output);
     let (Some(queued), Some(mut wait)) = (&answer.queued, wait.requested()) else {
         return wait.show_and_wait(client, at, version, &answer, output).await;
     };
@@ -90,6 +89,12 @@ pub(super) async fn send(
 
 /// Replaces the advice that names options of `meridian publish`.
 fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
+    if let Error::Refused { message, findings, .. } = &mut error
+        && findings.first().is_some_and(|finding| finding.rule == "objects/rules")
+    {
+        "the flag is refused".clone_into(message);
+        return CommandError::from(error).hint("");
+    }
     let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
         return error.into();
     };
@@ -107,7 +112,9 @@ fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
             "whole publishes kept overtaking this change: repeat the command without --request-id"
         }
         "invalid-document" => "correct the objects; --dry-run checks them without publishing",
-        "nothing-published" => "use `meridian object set … --format FORMAT`, or `meridian publish`",
+        "nothing-published" => {
+            "add `--format FORMAT` to `meridian flag create` or `meridian object set`, or use `meridian publish`"
+        }
         _ => return error.into(),
     };
     CommandError::from(error).hint(hint)
@@ -128,7 +135,7 @@ pub(crate) struct Answer {
     unchanged: bool,
     warnings: Vec<FindingView>,
     release: Option<Release>,
-    changed: Vec<Value>,
+    changed: Vec<Changed>,
     targets: Vec<Value>,
     diff: String,
     newest_version: u64,
@@ -139,66 +146,116 @@ pub(crate) struct Answer {
     pins: Vec<MetPin>,
     #[serde(skip_serializing_if = "Option::is_none")]
     queued: Option<Queued>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    freshness: Option<Freshness>,
+}
+
+#[derive(Serialize)]
+struct Changed {
+    id: String,
+    effect: String,
+    before: String,
+    after: String,
+    /// `on` or `off` if the change has moved the switch.
+    switch: Option<String>,
+    dependents: Vec<String>,
+    dependents_total: u32,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    rules: Value,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    text: String,
+}
+
+impl Changed {
+    fn new(admin::Changed { id, effect }: admin::Changed, consequence: Consequence) -> Self {
+        Self {
+            id,
+            effect,
+            before: consequence.before,
+            after: consequence.after,
+            switch: Some(consequence.change).filter(|change| change == "on" || change == "off"),
+            dependents: consequence.dependents,
+            dependents_total: consequence.dependents_total,
+            rules: super::parsed(&consequence.rules),
+            text: String::from_utf8_lossy(&consequence.text).into_owned(),
+        }
+    }
+
+    /// `asked` is the switch that the operator has named.
+    fn line(&self, asked: Option<&str>) -> String {
+        let Self { id, effect, .. } = self;
+        match (asked, &self.switch) {
+            (Some(state), _) => format!("{id} is {state}, {effect}"),
+            (None, Some(state)) => format!("{id} is changed and switched {state}, {effect}"),
+            (None, None) if effect.contains(' ') => format!("{id} is changed, {effect}"),
+            (None, None) => format!("{id} is {effect}"),
+        }
+    }
+
+    /// Who gets what, and which other objects the change reaches.
+    fn words(&self) -> Vec<String> {
+        const MAX_NAMED: usize = 10;
+        let Self { id, before, after, dependents, .. } = self;
+        let sides =
+            [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
+        let mut lines = Vec::from_iter(sides.map(|(side, words)| format!("  {id} {side} {words}")));
+        if let total @ 1.. = self.dependents_total as usize {
+            let named = dependents[..dependents.len().min(MAX_NAMED)].join(", ");
+            let more = if total > MAX_NAMED { ", …" } else { "" };
+            lines.push(format!("  {id} also reaches {}: {named}{more}", counted(total, "object")));
+        }
+        lines
+    }
 }
 
 impl Answer {
-    fn written(request: &ChangeObjectsRequest, response: WriteResponse) -> Self {
-        let effect = response.effect();
+    pub(crate) fn new(request: &WriteRequest, response: WriteResponse) -> Self {
+        let queued =
+            response.queued.clone().filter(|_| response.effect() == Effect::Queued).map(Queued::from);
+        let newest = config::Release { version: response.newest_version, ..Default::default() };
         let schedule = response.schedule.unwrap_or_default();
-        let fields = ChangeObjectsResponse {
-            release: response.release,
-            changed: response.changed,
-            warnings: response.warnings,
-            diff: response.diff,
-            revision: response.revision,
-            targets: response.targets,
-            newest_version: response.newest_version,
-            everywhere_in_ms: schedule.everywhere_in_ms,
-            blocks_for_ms: schedule.blocks_for_ms,
-            rollout: schedule.text,
-        };
-        let mut answer = Self::new(request, fields);
-        answer.pins = response.pins.into_iter().map(MetPin::from).collect();
-        if effect == Effect::Queued {
-            let queued = Queued::from(response.queued.unwrap_or_default());
-            let would = if request.validate_only { "valid: would be " } else { "" };
-            answer.lines = vec![format!("{would}{queued}")];
-            answer.unchanged = false;
-            answer.queued = Some(queued);
-        }
-        answer
-    }
-
-    pub(crate) fn new(request: &ChangeObjectsRequest, answer: ChangeObjectsResponse) -> Self {
-        let newest = config::Release { version: answer.newest_version, ..Default::default() };
-        Self {
-            lines: lines(request, &answer),
+        let mut consequences = response.consequences.into_iter();
+        let changed =
+            response.changed.into_iter().map(|it| Changed::new(it, consequences.next().unwrap_or_default()));
+        let mut answer = Self {
+            lines: Vec::new(),
             project: request.project.clone(),
             environment: request.environment.clone(),
-            published: answer.release.clone().unwrap_or(newest).into(),
-            revision: answer.revision,
-            validate_only: request.validate_only,
-            unchanged: answer.release.is_none(),
-            warnings: answer.warnings.into_iter().map(FindingView::from).collect(),
-            release: answer.release.map(Release::from),
-            changed: answer
-                .changed
-                .iter()
-                .map(|changed| json!({"id": changed.id, "effect": changed.effect}))
-                .collect(),
-            targets: answer
+            published: response.release.clone().unwrap_or(newest).into(),
+            revision: response.revision,
+            validate_only: request.options.as_ref().is_some_and(|options| options.mode() == Mode::DryRun),
+            unchanged: response.release.is_none() && queued.is_none(),
+            warnings: response.warnings.into_iter().map(FindingView::from).collect(),
+            release: response.release.map(Release::from),
+            changed: changed.collect(),
+            targets: response
                 .targets
                 .iter()
                 .map(|target| json!({"name": target.name, "keys": target.keys}))
                 .collect(),
-            diff: answer.diff,
-            newest_version: answer.newest_version,
-            everywhere_in_ms: answer.everywhere_in_ms,
-            blocks_for_ms: answer.blocks_for_ms,
-            rollout: answer.rollout,
-            pins: Vec::new(),
-            queued: None,
+            diff: response.diff,
+            newest_version: response.newest_version,
+            everywhere_in_ms: schedule.everywhere_in_ms,
+            blocks_for_ms: schedule.blocks_for_ms,
+            rollout: schedule.text,
+            pins: response.pins.into_iter().map(MetPin::from).collect(),
+            queued,
+            freshness: response.freshness.map(Freshness::from),
+        };
+        let Some(What::Objects(objects)) = &request.what else { return answer };
+        answer.lines = lines(&answer, asked_switch(objects));
+        if answer.validate_only || objects.edits.iter().any(|edit| edit.content.is_some()) {
+            answer.lines.extend(answer.changed.iter().flat_map(Changed::words));
         }
+        answer
+    }
+}
+
+fn asked_switch(objects: &Objects) -> Option<&'static str> {
+    match (objects.changes.first().and_then(|first| first.change.as_ref()), objects.edits.first()) {
+        (Some(Change::Enabled(on)), _) => Some(if *on { "on" } else { "off" }),
+        (_, Some(Edit { content: None, active: Some(false), .. })) => Some("stopped"),
+        _ => None,
     }
 }
 
@@ -215,38 +272,31 @@ impl View for Answer {
 }
 
 /// The first line says what happened, and when all regions have it. Several objects get a line each.
-fn lines(request: &ChangeObjectsRequest, answer: &ChangeObjectsResponse) -> Vec<String> {
-    let at = format!("{}/{}", request.project, request.environment);
+fn lines(answer: &Answer, switch: Option<&str>) -> Vec<String> {
+    let at = format!("{}/{}", answer.project, answer.environment);
+    if let Some(queued) = &answer.queued {
+        return vec![format!("{}{queued}", if answer.validate_only { "valid: would be " } else { "" })];
+    }
     let Some(release) = &answer.release else {
         return vec![format!(
             "unchanged: {at} has all of this already, in version {}",
             answer.newest_version
         )];
     };
-    let switch = match request.changes.first().and_then(|first| first.change.as_ref()) {
-        Some(Change::Enabled(on)) => Some(if *on { "on" } else { "off" }),
-        _ => None,
-    };
-    let effects = answer.changed.iter().map(|changed| match (switch, &changed.id, &changed.effect) {
-        (Some(state), id, effect) => format!("{id} is {state}, {effect}"),
-        (None, id, effect) if effect.contains(' ') => format!("{id} is changed, {effect}"),
-        (None, id, effect) => format!("{id} is {effect}"),
-    });
-    let mut effects: Vec<_> = effects.collect();
+    let mut effects = Vec::from_iter(answer.changed.iter().map(|changed| changed.line(switch)));
     let subject = match &answer.changed[..] {
         [only] => format!("{} is", only.id),
         several => format!("{} objects are", several.len()),
     };
     let short = format!("{subject} {}", switch.unwrap_or("changed"));
     let long = if effects.len() == 1 { effects.remove(0) } else { short.clone() };
-    let (version, summary, rollout) =
-        (release.version, Release::from(release.clone()).summary(), &answer.rollout);
+    let (version, summary, rollout) = (release.version, release.summary(), &answer.rollout);
     let when = match answer.blocks_for_ms {
         _ if rollout.is_empty() => String::new(),
         0 => format!("; {rollout}"),
         _ => format!("; {rollout} (at once: --now --reason TEXT)"),
     };
-    let first = if request.validate_only {
+    let first = if answer.validate_only {
         format!("valid: {at} would be at version {version} ({summary}): {long}{when}")
     } else if answer.blocks_for_ms == 0 && !rollout.is_empty() {
         format!("{at}: {short} in all regions (version {version}){when}")

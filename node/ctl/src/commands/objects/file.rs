@@ -1,12 +1,12 @@
-//! The file that `object get` writes and `object set` reads: `{"version": 42, "gate/checkout": {…}}`. The
-//! objects stay text, so that no number is rounded.
+//! The file that `object get` writes and `object set` reads:
+//! `{"version": 42, "version_of": "shop/live", "gate/checkout": {…}}`. The objects stay text, so that no number is rounded.
 
 use std::fmt;
 use std::io::{self, Write};
 
 use bytes::Bytes;
+use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::admin::{ChangeObjectsRequest, ObjectChange};
 use serde::Deserializer as _;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde_json::Value;
@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{CommandError, Kind};
 use crate::input;
+use crate::names::EnvironmentName;
 use crate::text::clean_json;
 
 /// What a node takes in one request, less the other fields.
@@ -21,19 +22,28 @@ const MAX_FILE_BYTES: u64 = 8_000_000;
 
 /// `objects` are ids with indented JSON.
 pub(super) fn write<'a>(
+    at: &EnvironmentName,
     version: u64,
     objects: impl Iterator<Item = (&'a str, &'a str)>,
     to: &mut dyn Write,
 ) -> io::Result<()> {
-    write!(to, "{{\n  \"version\": {version}")?;
+    write!(to, "{{\n  \"version\": {version},\n  \"version_of\": \"{at}\"")?;
     for (id, text) in objects {
         write!(to, ",\n  {}", clean_json(&format!("{}: {}", Value::from(id), text.replace('\n', "\n  "))))?;
     }
     writeln!(to, "\n}}")
 }
 
-/// The changes in a file, and the version that they are based on.
-pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<ChangeObjectsRequest, CommandError> {
+#[derive(Debug, Default)]
+pub(super) struct File {
+    pub(super) changes: Vec<ObjectChange>,
+    /// The version that the objects are from. 0 if the file does not say.
+    pub(super) version: u64,
+    /// The environment in which that number counts.
+    pub(super) version_of: Option<String>,
+}
+
+pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<File, CommandError> {
     let refused = |problem: &str, hint: &str| {
         CommandError::new(Kind::DocumentRefused, format!("{path:?} {problem}"))
             .reason("invalid-document")
@@ -103,23 +113,25 @@ impl Cause {
 struct Changes(fn(Bytes) -> Change);
 
 impl<'de> Visitor<'de> for Changes {
-    type Value = ChangeObjectsRequest;
+    type Value = File;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON object with ids as keys")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut file: A) -> Result<Self::Value, A::Error> {
-        let mut request = ChangeObjectsRequest::default();
+        let mut request = File::default();
         let mut has_version = false;
         while let Some(id) = file.next_key::<String>()? {
             if id == "version" {
                 // The later one would hide a conflict of the objects that were read with the earlier one.
                 let version: u64 = file.next_value()?;
-                if std::mem::replace(&mut has_version, true) && version != request.based_on_version {
+                if std::mem::replace(&mut has_version, true) && version != request.version {
                     return Err(A::Error::custom("it has two different versions"));
                 }
-                request.based_on_version = version;
+                request.version = version;
+            } else if id == "version_of" {
+                request.version_of = Some(file.next_value()?);
             } else {
                 let json = file.next_value::<&RawValue>()?.get().to_owned();
                 request.changes.push(ObjectChange { id, change: Some(self.0(json.into())) });

@@ -1,16 +1,18 @@
-//! `meridian object list`, `get` and `refs`.
+//! `meridian object get` and `refs`.
 
 use std::io::{self, Write};
 
 use clap::Args;
 use meridian_client::Client;
 use meridian_client::proto::admin::{
-    self, GetObjectsRequest, ListObjectsRequest, ListObjectsResponse, ListReferencesRequest,
-    ListReferencesResponse,
+    self, GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, ListReferencesResponse,
 };
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse};
 use serde::Serialize;
+use serde_json::Value;
 
-use super::file;
+use super::list::{Object, Objects, Surroundings};
+use super::{Freshness, file};
 use crate::commands::history::Release;
 use crate::flags::or_empty;
 use crate::names::EnvironmentName;
@@ -19,11 +21,8 @@ use crate::table::Table;
 use crate::text::clean;
 use crate::view::View;
 
-/// The most that a node lists at once.
-const PAGE_SIZE: u32 = 1_000;
-
 #[derive(Clone, Debug, Args)]
-struct Source {
+pub(super) struct Source {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     environment: EnvironmentName,
@@ -33,34 +32,10 @@ struct Source {
 }
 
 impl Source {
-    fn parts(&self) -> (String, String, u64) {
+    pub(super) fn parts(&self) -> (String, String, u64) {
         let (project, environment) = self.environment.parts();
         (project, environment, self.version.unwrap_or(0))
     }
-}
-
-#[derive(Clone, Debug, Args)]
-pub struct List {
-    #[command(flatten)]
-    source: Source,
-    /// Only ids with this text, in any letter case
-    #[arg(long, value_name = "TEXT")]
-    contains: Option<String>,
-    /// Only this type: gate, config, layer, bandit, store, flag, evaluator or entry
-    #[arg(long = "type", value_name = "TYPE")]
-    of_type: Option<String>,
-    /// Only this kind, such as segment or experiment
-    #[arg(long)]
-    kind: Option<String>,
-    /// Only objects for this application
-    #[arg(long, value_name = "NAME")]
-    target: Option<String>,
-    /// Only objects that are switched off
-    #[arg(long)]
-    off: bool,
-    /// Only objects that are switched on
-    #[arg(long, conflicts_with = "off")]
-    on: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -70,6 +45,9 @@ pub struct Get {
     /// TYPE/NAME, a NAME that only one object has, or `rest` for what belongs to no object
     #[arg(value_name = "ID", required = true)]
     ids: Vec<String>,
+    /// Print the rules in words instead
+    #[arg(long)]
+    rules: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -86,37 +64,36 @@ pub struct Refs {
     indirect: bool,
 }
 
-pub(super) async fn list(client: &Client, list: List, output: Output) -> Result<(), Exit> {
-    let (project, environment, version) = list.source.parts();
-    let mut request = ListObjectsRequest {
-        project,
-        environment,
-        version,
-        r#type: or_empty(list.of_type),
-        kind: or_empty(list.kind),
-        contains: or_empty(list.contains),
-        target: or_empty(list.target),
-        enabled: (list.on || list.off).then_some(list.on),
-        limit: PAGE_SIZE,
-        after: String::new(),
-    };
-    let mut all = client.objects(request.clone()).await?;
-    // All pages come from one version.
-    request.version = all.release.as_ref().map_or(0, |release| release.version);
-    while let Some(last) = all.objects.last().filter(|_| all.more) {
-        let page = client.objects(ListObjectsRequest { after: last.id.clone(), ..request.clone() }).await?;
-        all.more = page.more;
-        all.objects.extend(page.objects);
+pub(super) async fn get(
+    client: &Client,
+    Get { source, ids, rules }: Get,
+    output: Output,
+) -> Result<(), Exit> {
+    if rules {
+        return get_rules(client, &source, ids, output).await;
     }
-    output.show(&Objects::from(all))
-}
-
-pub(super) async fn get(client: &Client, Get { source, ids }: Get, output: Output) -> Result<(), Exit> {
     let (project, environment, version) = source.parts();
     let answer = client.get_objects(GetObjectsRequest { project, environment, version, ids }).await?;
     let (release, objects) =
         (answer.release.unwrap_or_default(), answer.objects.into_iter().map(Object::from).collect());
-    output.show(&Texts { version: release.version, release: release.into(), objects })
+    output.show(&Texts { at: source.environment, version: release.version, release: release.into(), objects })
+}
+
+async fn get_rules(client: &Client, source: &Source, ids: Vec<String>, output: Output) -> Result<(), Exit> {
+    let (project, environment, version) = source.parts();
+    let mut request = DescribeObjectsRequest::default();
+    request.base = Some(ListObjectsRequest { project, environment, version, ..Default::default() });
+    let mut rules = Rules { objects: Vec::new() };
+    for id in ids {
+        request.id = id;
+        let described = Objects::from(client.describe_objects(request.clone()).await?);
+        Freshness::warn(
+            described.surroundings.freshness.as_ref().filter(|_| rules.objects.is_empty()),
+            output,
+        );
+        rules.objects.extend(described.objects);
+    }
+    output.show(&rules)
 }
 
 pub(super) async fn refs(client: &Client, refs: Refs, output: Output) -> Result<(), Exit> {
@@ -125,84 +102,38 @@ pub(super) async fn refs(client: &Client, refs: Refs, output: Output) -> Result<
     let answer = client
         .references(ListReferencesRequest { project, environment, version, id, connection, indirect })
         .await?;
-    output.show(&References::new(None, answer))
+    output.show(&References::new(answer, None))
 }
 
 #[derive(Serialize)]
-struct Object {
-    id: String,
-    kind: String,
-    digest: String,
-    enabled: Option<bool>,
-    elsewhere: Option<bool>,
-    targets: Vec<String>,
-    referrers: u32,
-    /// A string, because the parsers of browsers and scripts round large numbers.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    text: String,
-}
-
-impl From<admin::Object> for Object {
-    fn from(
-        admin::Object { id, kind, digest, enabled, elsewhere, targets, referrers, text }: admin::Object,
-    ) -> Self {
-        Self {
-            id,
-            kind,
-            digest,
-            enabled,
-            elsewhere,
-            targets,
-            referrers,
-            text: String::from_utf8_lossy(&text).into_owned(),
-        }
-    }
-}
-
-#[derive(Serialize)]
-pub(crate) struct Objects {
-    release: Option<Release>,
+struct Rules {
     objects: Vec<Object>,
-    more: bool,
-    total: u32,
-    regions: Vec<String>,
-    kinds: Vec<String>,
-    targets: Vec<String>,
 }
 
-impl From<ListObjectsResponse> for Objects {
-    fn from(
-        ListObjectsResponse { release, objects, more, total, regions, kinds, targets }: ListObjectsResponse,
-    ) -> Self {
-        let (release, objects) =
-            (release.map(Release::from), objects.into_iter().map(Object::from).collect());
-        Self { release, objects, more, total, regions, kinds, targets }
-    }
-}
-
-impl View for Objects {
+impl View for Rules {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let word = |enabled: Option<bool>| enabled.map_or("-", |on| if on { "on" } else { "off" });
-        let mut table = Table::new(["ID", "KIND", "ON", "TARGETS", "REFERRED TO BY"]);
-        for Object { id, kind, enabled, elsewhere, targets, referrers, .. } in &self.objects {
-            let switch = match elsewhere {
-                Some(_) => format!(
-                    "{} in {}, {} elsewhere",
-                    word(*enabled),
-                    self.regions.join("+"),
-                    word(*elsewhere)
-                ),
-                None => word(*enabled).to_owned(),
+        let text = |value: &Value| clean(value.as_str().unwrap_or_default()).into_owned();
+        for Object { id, additions, .. } in &self.objects {
+            let Some(flag) = additions.as_ref().map(|it| &it.rules).filter(|rules| !rules.is_null()) else {
+                writeln!(to, "{} has no rules", clean(id))?;
+                continue;
             };
-            let targets = if targets.is_empty() { "-".to_owned() } else { targets.join(",") };
-            table.row([id.clone(), kind.clone(), switch, targets, referrers.to_string()]);
+            writeln!(to, "{}: {}", clean(id), text(&flag["summary"]))?;
+            let items = |member: &str| flag[member].as_array().into_iter().flatten();
+            items("notes").try_for_each(|note| writeln!(to, "  {}", text(note)))?;
+            for (rule, number) in items("rules").zip(1..) {
+                writeln!(to, "  {number}. {}", text(&rule["sentence"]))?;
+            }
+            writeln!(to, "  {}", text(&flag["otherwise_sentence"]))?;
         }
-        table.write(to)
+        Ok(())
     }
 }
 
 #[derive(Serialize)]
 struct Texts {
+    #[serde(skip)]
+    at: EnvironmentName,
     #[serde(skip)]
     version: u64,
     release: Release,
@@ -211,7 +142,12 @@ struct Texts {
 
 impl View for Texts {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        file::write(self.version, self.objects.iter().map(|object| (&*object.id, &*object.text)), to)
+        file::write(
+            &self.at,
+            self.version,
+            self.objects.iter().map(|object| (&*object.id, &*object.text)),
+            to,
+        )
     }
 }
 
@@ -231,10 +167,17 @@ pub(crate) struct References {
     object: Option<Object>,
     to_it: Vec<Reference>,
     from_it: Vec<Reference>,
+    #[serde(flatten)]
+    surroundings: Option<Surroundings>,
 }
 
 impl References {
-    pub(crate) fn new(object: Option<admin::Object>, answer: ListReferencesResponse) -> Self {
+    pub(crate) fn new(answer: ListReferencesResponse, described: Option<DescribeObjectsResponse>) -> Self {
+        let mut described = described.map(Objects::from);
+        let object =
+            described.as_mut().and_then(|it| it.objects.pop()).filter(|object| object.id == answer.id);
+        let mut surroundings = described.map(|described| described.surroundings);
+        surroundings.iter_mut().for_each(|it| it.pins.retain(|pin| pin.id == answer.id));
         let reference =
             |admin::Reference { from, connection, to, path }| Reference { from, connection, to, path };
         let [to_it, from_it] =
@@ -242,7 +185,8 @@ impl References {
         Self {
             release: answer.release.map(Release::from),
             id: answer.id,
-            object: object.map(Object::from),
+            object,
+            surroundings,
             to_it,
             from_it,
         }

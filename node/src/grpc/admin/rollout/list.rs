@@ -63,6 +63,17 @@ impl Caller {
         self.describe_rows(directory, rows, &ListRolloutsRequest::default(), false).await
     }
 
+    /// The rollouts of these environments. It asks no member if there is none.
+    pub(crate) async fn running_rollouts(
+        &self,
+        directory: &Directory,
+        environments: Vec<EnvironmentRef>,
+    ) -> DescribeRolloutsResponse {
+        let rows =
+            environments.into_iter().filter_map(|at| Some((at.clone(), directory.rollouts_at(&at)?.clone())));
+        self.describe_rows(directory, rows.collect(), &ListRolloutsRequest::default(), false).await
+    }
+
     async fn describe_rows(
         &self,
         directory: &Directory,

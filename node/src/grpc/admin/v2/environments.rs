@@ -130,7 +130,7 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     message
 }
 
-fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
+pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     let mut message = environment(directory, at);
     message.pins = directory.pins(at).map(|(_, pin)| wire::pin(pin)).collect();
     message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();

@@ -15,7 +15,7 @@ use super::wire;
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::page_size;
 use crate::grpc::{lookup, status};
-use crate::objects::QuestionError;
+use crate::objects::{QuestionError, words};
 
 /// Each one reads and indexes a document.
 const MAX_COMPARISONS: usize = 20;
@@ -44,9 +44,12 @@ impl Budget {
 impl Caller {
     pub(super) async fn history(&self, request: HistoryRequest) -> Result<HistoryResponse, Status> {
         let at = lookup::environment_name(&request.project, &request.environment)?;
+        let mut response = HistoryResponse::default();
+        response.freshness = Some(self.freshness());
         let directory = &self.view()?.directory;
         let head = directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?.head;
-        let mut response = HistoryResponse::default();
+        response.oldest_version =
+            directory.releases(&at, 0..Version::MAX).next().map_or(0, |oldest| oldest.version);
         response.id = match directory.release(&at, head).filter(|_| !request.object.is_empty()) {
             Some(newest) => self.resolve(newest, request.object).await?,
             None => request.object,
@@ -59,7 +62,9 @@ impl Caller {
                 "" => {
                     Listed::Entry(Box::new(self.entry_with_ids(directory, &at, release, &mut budget).await?))
                 }
-                object => self.entry_about(directory, &at, release, object, &mut budget).await?,
+                object => {
+                    self.entry_about(directory, &at, release, object, request.with_words, &mut budget).await?
+                }
             };
             match listed {
                 Listed::Entry(entry) => response.entries.push(*entry),
@@ -113,6 +118,7 @@ impl Caller {
         at: &EnvironmentRef,
         release: &Release,
         object: &str,
+        with_words: bool,
         budget: &mut Budget,
     ) -> Result<Listed, Status> {
         // The lower release of a switch during a rollout stands for both.
@@ -122,31 +128,33 @@ impl Caller {
         let recorded = release.provenance.changed.as_deref();
         let found =
             recorded.and_then(|changed| changed.first.iter().find(|changed| names(object, &changed.id)));
-        let change = match (found, recorded) {
-            (Some(changed), _) => changed.edit.as_str(),
+        let mut entry = entry(release);
+        entry.previous_version = directory.replaced_by(at, release).map_or(0, |old| old.version);
+        found.map_or("unknown", |changed| changed.edit.as_str()).clone_into(&mut entry.change);
+        match (found, recorded) {
+            (Some(_), _) if !with_words => {}
             (None, Some(changed)) if changed.is_complete() => return Ok(Listed::Unchanged),
-            (None, _) if !budget.take(release) => return Ok(Listed::NextPage),
-            (None, _) => match self.indexes(directory, at, release).await? {
-                Some([old, new]) => {
-                    let object = object.to_owned();
-                    match offload(move || edit_of(&object, &old, &new))
-                        .await
-                        .map_err(|_| status::stopping())?
-                    {
-                        Some(edit) => edit.as_str(),
-                        None => return Ok(Listed::Unchanged),
+            _ if !budget.take(release) => return Ok(Listed::NextPage),
+            _ => {
+                if let Some([old, new]) = self.indexes(directory, at, release).await? {
+                    let object = found.map_or(object, |changed| &changed.id).to_owned();
+                    let compared = offload(move || edit_of(&object, &old, &new));
+                    match compared.await.map_err(|_| status::stopping())? {
+                        Some((edit, words)) => {
+                            edit.as_str().clone_into(&mut entry.change);
+                            [entry.before, entry.after] = words;
+                        }
+                        None if found.is_none() => return Ok(Listed::Unchanged),
+                        None => {}
                     }
                 }
-                None => "unknown",
-            },
-        };
-        let mut entry = entry(release);
-        change.clone_into(&mut entry.change);
+            }
+        }
         Ok(Listed::Entry(Box::new(entry)))
     }
 
     /// The document that a release has replaced, and its own. `None` if one of them is gone or has no index.
-    async fn indexes(
+    pub(super) async fn indexes(
         &self,
         directory: &Directory,
         at: &EnvironmentRef,
@@ -180,7 +188,7 @@ enum Listed {
     NextPage,
 }
 
-fn entry(release: &Release) -> HistoryEntry {
+pub(super) fn entry(release: &Release) -> HistoryEntry {
     let mut entry = HistoryEntry::default();
     entry.release = Some(crate::grpc::wire::release(release));
     entry.set_origin(wire::origin(release.provenance.origin));
@@ -189,8 +197,9 @@ fn entry(release: &Release) -> HistoryEntry {
     entry
 }
 
-fn edit_of(object: &str, old: &Index, new: &Index) -> Option<ObjectEdit> {
+/// What happened to an object, and who got what before and after.
+fn edit_of(object: &str, old: &Index, new: &Index) -> Option<(ObjectEdit, [String; 2])> {
     let id = objects::resolve(object, |id| old.get(id).or(new.get(id)).is_some()).ok()?;
     let is_changed = old.differs(new, &id) && ObjectValue::of(old, &id) != ObjectValue::of(new, &id);
-    is_changed.then(|| ObjectEdit::between(old, new, &id))
+    is_changed.then(|| (ObjectEdit::between(old, new, &id), words::before_and_after(old, new, &id)))
 }

@@ -5,6 +5,7 @@ use meridian_model::facts::Origin;
 use meridian_model::formats::change::Accepted;
 use meridian_model::formats::rule;
 use meridian_model::id_list::IdHashes;
+use meridian_model::queue::{Edit, EditKind, ObjectChange};
 use meridian_proto::admin_v2::{self as pb, WriteRequest, WriteResponse, write_request};
 use tonic::Status;
 
@@ -13,7 +14,9 @@ use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::change::parse_request_id;
 use crate::grpc::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to};
 use crate::grpc::lookup;
-use crate::writes::{Answer, Effect, ListChange, Mode, Options, Pace, To, What, WhenBusy, Write};
+use crate::writes::{
+    Answer, Effect, ListChange, Mode, NamedChange, Options, Pace, To, What, WhenBusy, Write,
+};
 
 impl Caller {
     pub(super) async fn write(&self, request: WriteRequest) -> Result<WriteResponse, Status> {
@@ -23,21 +26,23 @@ impl Caller {
             what: what(request.what)?,
             options: options(request.options.unwrap_or_default())?,
         };
-        self.submit(write).await.map(response)
+        let freshness = (write.options.mode != Mode::Commit).then(|| self.freshness());
+        let mut response = response(self.submit(write).await?);
+        response.freshness = freshness;
+        Ok(response)
     }
 }
 
 fn what(given: Option<write_request::What>) -> Result<What, Status> {
     use write_request::What as Given;
-    let format = |name: &str| known_format(Format::from_name(name));
     Ok(match given {
-        Some(Given::Document(document)) => {
-            What::Document { format: format(&document.format)?, content: document.content }
-        }
-        Some(Given::Objects(objects)) => What::Objects {
-            format: (!objects.format.is_empty()).then(|| format(&objects.format)).transpose()?,
-            changes: named_changes(objects.changes)?,
+        Some(Given::Document(document)) => What::Document {
+            format: known_format(Format::from_name(&document.format))?,
+            content: document.content,
         },
+        Some(Given::Objects(objects)) => {
+            What::Objects { format: first_format(&objects)?, changes: changes(objects)? }
+        }
         Some(Given::Rollback(rollback)) => rollback_to(rollback.to_version),
         Some(Given::Abort(abort)) => {
             What::Rollback(To::Abort(Some(abort.version).filter(|version| *version > 0)))
@@ -49,6 +54,27 @@ fn what(given: Option<write_request::What>) -> Result<What, Status> {
             ));
         }
     })
+}
+
+pub(super) fn first_format(objects: &pb::Objects) -> Result<Option<Format>, Status> {
+    (!objects.format.is_empty()).then(|| known_format(Format::from_name(&objects.format))).transpose()
+}
+
+pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> {
+    let mut changes = named_changes(objects.changes)?;
+    for pb::Edit { id, content, active, .. } in objects.edits {
+        let edit = |kind, json| ObjectChange::Edit(Edit { kind, json, active });
+        let change = match (content, active) {
+            (Some(pb::edit::Content::Rules(json)), _) => edit(EditKind::Rules, json),
+            (Some(pb::edit::Content::Create(json)), _) => edit(EditKind::Create, json),
+            (Some(pb::edit::Content::Text(json)), _) => edit(EditKind::Text, json),
+            (None, Some(true)) => ObjectChange::Switch(true),
+            (None, Some(false)) => ObjectChange::Stop,
+            _ => return Err(Status::invalid_argument("an edit is empty: set rules, create, text or active")),
+        };
+        changes.push(NamedChange { name: id, change });
+    }
+    Ok(changes)
 }
 
 fn list_change(list: pb::ListChange) -> Result<ListChange, Status> {
@@ -152,6 +178,7 @@ fn response(answer: Answer) -> WriteResponse {
     }
     response.has_no_policy = answer.has_no_policy;
     response.changed = answer.changed;
+    response.consequences = answer.consequences;
     response.diff = answer.diff;
     response.targets = answer.targets;
     if let Some(revert) = answer.git_revert {

@@ -3,8 +3,7 @@
 
 mod conditions;
 
-use std::borrow::Cow;
-
+use super::stop;
 use crate::formats::json::{self, Node};
 use crate::objects::text::quoted;
 use crate::objects::{Index, Type};
@@ -42,26 +41,16 @@ pub(super) static GRAMMAR: Grammar = Grammar {
 
 const USER_ID: &str = "targetingKey";
 
-/// The variant of a stop, and the targeting behind it.
-fn stop(targeting: Node<'_>) -> Option<(Cow<'_, str>, Option<Node<'_>>)> {
-    match operation(targeting)? {
-        (name, arguments) if name == "if" && arguments.len() <= 3 && arguments.first()?.text() == "true" => {
-            Some((arguments.get(1)?.string()?, arguments.get(2).copied()))
-        }
-        _ => None,
-    }
-}
-
-/// The targeting without its stop.
-fn unstopped(targeting: Option<Node<'_>>) -> Option<Node<'_>> {
-    let targeting = targeting.and_then(stop).map_or(targeting, |(_, old)| old);
+/// The targeting of a flag without its stop.
+fn unstopped(flag: Node<'_>) -> Option<Node<'_>> {
+    let targeting = stop::read(&flag.members()).map_or_else(|| flag.member("targeting"), |stop| stop.old);
     targeting.filter(|it| it.kind() != json::Kind::Null && !it.is_empty())
 }
 
 /// The targeting behind the stop of the stored flag, if that has one.
 fn stopped_as(stored: Node<'_>, targeting: Option<String>) -> Option<String> {
-    let Some((variant, _)) = stored.member("targeting").and_then(stop) else { return targeting };
-    Some(format!(r#"{{"if":{}}}"#, list(["true".to_owned(), quoted(&variant)].into_iter().chain(targeting))))
+    let Some(stop) = stop::read(&stored.members()) else { return targeting };
+    Some(stop::write(&stop.variant, targeting.as_deref()))
 }
 
 fn segment(index: &Index, id: &str) -> Option<(Kind, String)> {
@@ -152,16 +141,15 @@ fn read(source: &Source<'_>) -> Option<Flag> {
         variants: variants.collect(),
         ..Flag::default()
     };
-    let targeting = source.member("targeting");
     if text(source.member("state")) == "DISABLED" {
         flag.state = State::Off;
-    } else if let Some((variant, _)) = targeting.and_then(stop) {
+    } else if let Some(stop) = stop::read(&source.node.members()) {
         flag.state = State::Stopped;
-        flag.facts.while_inactive = Some(variant.into_owned());
+        flag.facts.while_inactive = Some(stop.variant.into_owned());
     }
     let default = source.member("defaultVariant").and_then(|name| variant(name, &flag));
     flag.facts.default = default.clone().unwrap_or_default();
-    let (links, end) = chain(unstopped(targeting), &flag);
+    let (links, end) = chain(unstopped(source.node), &flag);
     flag.facts.hides_default = end.is_some() && end != default;
     flag.otherwise = end.or(default);
     flag.rules = links.iter().map(|link| read_rule(link, &flag)).collect();
@@ -242,8 +230,7 @@ fn write(writing: &Writing<'_>) -> String {
     if new.otherwise != old.otherwise || new.value(&old.facts.default).is_none() || targeting.is_none() {
         members.push(("defaultVariant", Some(new.otherwise.as_deref().map_or("null".to_owned(), quoted))));
     }
-    let stored_targeting = stored.member("targeting");
-    if targeting.as_deref() != unstopped(stored_targeting).map(Node::text) {
+    if targeting.as_deref() != unstopped(stored).map(Node::text) {
         members.push(("targeting", stopped_as(stored, targeting)));
     }
     let metadata = stored.member("metadata");
@@ -262,7 +249,7 @@ fn write(writing: &Writing<'_>) -> String {
 
 fn write_chain(writing: &Writing<'_>) -> Option<String> {
     let (old, new) = (writing.old, writing.new);
-    let stored = unstopped(writing.node.member("targeting"));
+    let stored = unstopped(writing.node);
     let is_kept = |(position, pair): (usize, &Pair<'_>)| {
         pair.old_position == Some(position) && pair.keeps_conditions() && pair.keeps_result()
     };
@@ -318,7 +305,7 @@ fn adopt(of_type: Type, copy: Node<'_>, stored: Node<'_>, _: &[Option<usize>]) -
     if of_type == Type::Evaluator {
         return copy.text().to_owned();
     }
-    let targeting = unstopped(copy.member("targeting")).map(|it| it.text().to_owned());
+    let targeting = unstopped(copy).map(|it| it.text().to_owned());
     let [metadata, stored_metadata] =
         [copy, stored].map(|it| it.member("metadata").unwrap_or(Node::of("{}")));
     let metadata = set(metadata.text(), as_in(stored_metadata, &["flagSetId"]));

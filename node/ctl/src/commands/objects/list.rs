@@ -1,0 +1,286 @@
+//! `meridian object list`, and the form in which commands print an object.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use meridian_client::proto::admin::{self, ListObjectsRequest};
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse, ObjectAdditions};
+use meridian_client::{Client, Error};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::Freshness;
+use super::questions::Source;
+use crate::commands::environments::is_upgrade_needed;
+use crate::commands::history::{Entry, Release};
+use crate::commands::pins::view::Pin;
+use crate::commands::queue::QueuedChange;
+use crate::flags::or_empty;
+use crate::format::format_name;
+use crate::output::{Exit, Output};
+use crate::table::Table;
+use crate::text::age;
+use crate::view::View;
+
+/// The most that a node lists at once.
+const PAGE_SIZE: u32 = 1_000;
+
+/// Each request lets the node compare old releases for a quarter of a second.
+const MAX_REQUESTS_FOR_LAST_CHANGES: usize = 8;
+
+/// Longer cells would push the table off the screen. JSON has the whole text.
+const MAX_CELL_CHARS: usize = 60;
+
+#[derive(Clone, Debug, Args)]
+pub struct List {
+    #[command(flatten)]
+    source: Source,
+    /// Only objects whose name or description has all of these words
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
+    /// List the newest change first
+    #[arg(long)]
+    recent: bool,
+    /// Only ids with this text, in any letter case
+    #[arg(long, value_name = "TEXT")]
+    contains: Option<String>,
+    /// Only this type: gate, config, layer, bandit, store, flag, evaluator or entry
+    #[arg(long = "type", value_name = "TYPE")]
+    of_type: Option<String>,
+    /// Only this kind, such as segment or experiment
+    #[arg(long)]
+    kind: Option<String>,
+    /// Only objects for this application
+    #[arg(long, value_name = "NAME")]
+    target: Option<String>,
+    /// Only objects that are switched off
+    #[arg(long)]
+    off: bool,
+    /// Only objects that are switched on
+    #[arg(long, conflicts_with = "off")]
+    on: bool,
+}
+
+pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(), Exit> {
+    let (project, environment, version) = list.source.parts();
+    let mut request = DescribeObjectsRequest::default();
+    request.search = or_empty(list.search);
+    request.by_last_change = list.recent;
+    request.base = Some(ListObjectsRequest {
+        project,
+        environment,
+        version,
+        r#type: or_empty(list.of_type),
+        kind: or_empty(list.kind),
+        contains: or_empty(list.contains),
+        target: or_empty(list.target),
+        enabled: (list.on || list.off).then_some(list.on),
+        limit: PAGE_SIZE,
+        after: String::new(),
+    });
+    let mut first = page(client, &request).await?;
+    for _ in 1..MAX_REQUESTS_FOR_LAST_CHANGES {
+        if first.last_changes_pending {
+            first = page(client, &request).await?;
+        }
+    }
+    let mut all = Objects::from(first);
+    while let Some(last) = all.objects.last().filter(|_| all.more) {
+        let base = request.base.get_or_insert_default();
+        // All pages come from one version.
+        base.version = all.version;
+        if request.by_last_change {
+            request.offset = all.objects.len() as u32;
+        } else {
+            base.after.clone_from(&last.id);
+        }
+        let next = Objects::from(page(client, &request).await?);
+        all.more = next.more;
+        all.objects.extend(next.objects);
+    }
+    Freshness::warn(all.surroundings.freshness.as_ref(), output);
+    if all.last_changes_pending {
+        output.note("the node has not compared all releases yet: list again for the missing last changes");
+    }
+    output.show(&all)
+}
+
+/// An older node lists the objects without the additions.
+async fn page(client: &Client, request: &DescribeObjectsRequest) -> Result<DescribeObjectsResponse, Error> {
+    match client.describe_objects(request.clone()).await {
+        Err(error) if is_upgrade_needed(&error) && request.search.is_empty() && !request.by_last_change => {
+            let mut response = DescribeObjectsResponse::default();
+            response.base = Some(client.objects(request.base.clone().unwrap_or_default()).await?);
+            Ok(response)
+        }
+        described => described,
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Object {
+    pub(super) id: String,
+    kind: String,
+    digest: String,
+    enabled: Option<bool>,
+    elsewhere: Option<bool>,
+    targets: Vec<String>,
+    referrers: u32,
+    /// A string, because the parsers of browsers and scripts round large numbers.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) text: String,
+    #[serde(flatten)]
+    pub(super) additions: Option<Additions>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Additions {
+    name: String,
+    role: String,
+    summary: String,
+    reach: Option<String>,
+    description: String,
+    stopped: bool,
+    last_change: Option<Entry>,
+    pins: Vec<Pin>,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub(super) rules: Value,
+}
+
+impl From<admin::Object> for Object {
+    fn from(object: admin::Object) -> Self {
+        let admin::Object { id, kind, digest, enabled, elsewhere, targets, referrers, text } = object;
+        let text = String::from_utf8_lossy(&text).into_owned();
+        Self { id, kind, digest, enabled, elsewhere, targets, referrers, text, additions: None }
+    }
+}
+
+impl Object {
+    fn new(object: admin::Object, additions: Option<ObjectAdditions>, pins: &[Pin]) -> Self {
+        let additions = additions.map(|additions| Additions {
+            name: additions.name,
+            role: additions.role,
+            summary: additions.summary,
+            reach: Some(additions.reach).filter(|reach| !reach.is_empty()),
+            description: additions.description,
+            stopped: additions.stopped,
+            last_change: additions.last_change.map(Entry::from),
+            pins: pins.iter().filter(|pin| pin.id == object.id).cloned().collect(),
+            rules: super::parsed(&additions.rules),
+        });
+        Self { additions, ..object.into() }
+    }
+}
+
+impl Additions {
+    fn cells(&self, now_ms: u64) -> [String; 4] {
+        let changed = self.last_change.as_ref().map(|last| last.when_and_who(now_ms));
+        let pin = self.pins.last().map(|Pin { summary, by, time_ms, reason, .. }| {
+            format!("{summary}, {} by {by}: {reason}", age(now_ms, *time_ms))
+                .trim_end_matches(": ")
+                .to_owned()
+        });
+        [cut(&self.summary), changed.unwrap_or_default(), cut(&self.description), pin.unwrap_or_default()]
+    }
+}
+
+fn cut(text: &str) -> String {
+    match text.char_indices().nth(MAX_CELL_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// What an operator should know about the environment before acting on its objects.
+#[derive(Serialize)]
+pub(super) struct Surroundings {
+    format: Option<&'static str>,
+    pub(super) freshness: Option<Freshness>,
+    rollout: Option<Value>,
+    pub(super) pins: Vec<Pin>,
+    queue: Vec<QueuedChange>,
+    form: Value,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Objects {
+    #[serde(skip)]
+    version: u64,
+    release: Option<Release>,
+    pub(super) objects: Vec<Object>,
+    more: bool,
+    total: u32,
+    regions: Vec<String>,
+    kinds: Vec<String>,
+    targets: Vec<String>,
+    counts: Vec<Value>,
+    last_changes_pending: bool,
+    #[serde(flatten)]
+    pub(super) surroundings: Surroundings,
+}
+
+impl From<DescribeObjectsResponse> for Objects {
+    fn from(response: DescribeObjectsResponse) -> Self {
+        let base = response.base.unwrap_or_default();
+        let environment = response.environment.unwrap_or_default();
+        let pins = Vec::from_iter(environment.pins.into_iter().map(Pin::from));
+        let mut additions = response.additions.into_iter();
+        let counts =
+            response.counts.iter().map(|it| json!({"kind": it.kind, "role": it.role, "count": it.count}));
+        Self {
+            version: base.release.as_ref().map_or(0, |release| release.version),
+            objects: base
+                .objects
+                .into_iter()
+                .map(|object| Object::new(object, additions.next(), &pins))
+                .collect(),
+            more: base.more,
+            total: base.total,
+            regions: base.regions,
+            kinds: base.kinds,
+            targets: base.targets,
+            counts: counts.collect(),
+            last_changes_pending: response.last_changes_pending,
+            surroundings: Surroundings {
+                format: base.release.as_ref().map(|release| format_name(release.format)),
+                freshness: response.freshness.map(Freshness::from),
+                rollout: (response.rollout > 0).then(|| json!({ "version": response.rollout })),
+                pins,
+                queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
+                form: super::parsed(&response.form),
+            },
+            release: base.release.map(Release::from),
+        }
+    }
+}
+
+impl View for Objects {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        const ADDED: [&str; 4] = ["USERS GET", "LAST CHANGE", "DESCRIPTION", "PIN"];
+        let added = self.objects.iter().map(|object| object.additions.as_ref().map(|it| it.cells(now_ms)));
+        let added = Vec::from_iter(added.map(Option::unwrap_or_default));
+        let used = Vec::from_iter(
+            (0..ADDED.len()).filter(|column| added.iter().any(|cells| !cells[*column].is_empty())),
+        );
+        let heading = ["ID", "KIND", "ON", "TARGETS", "REFERRED TO BY"];
+        let mut table = Table::new(heading.into_iter().chain(used.iter().map(|column| ADDED[*column])));
+        let word = |enabled: Option<bool>| enabled.map_or("-", |on| if on { "on" } else { "off" });
+        for (Object { id, kind, enabled, elsewhere, targets, referrers, .. }, added) in
+            self.objects.iter().zip(added)
+        {
+            let switch = match elsewhere {
+                Some(_) => format!(
+                    "{} in {}, {} elsewhere",
+                    word(*enabled),
+                    self.regions.join("+"),
+                    word(*elsewhere)
+                ),
+                None => word(*enabled).to_owned(),
+            };
+            let targets = if targets.is_empty() { "-".to_owned() } else { targets.join(",") };
+            let cells = [id.clone(), kind.clone(), switch, targets, referrers.to_string()];
+            table.row(cells.into_iter().chain(used.iter().map(|column| added[*column].clone())));
+        }
+        table.write(to)
+    }
+}

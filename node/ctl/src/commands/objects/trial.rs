@@ -1,0 +1,85 @@
+//! `meridian flag try`: what one user gets from a flag, and by which rule.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use meridian_client::Client;
+use meridian_client::proto::admin::object_change::Change;
+use meridian_client::proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{Attribute, Freshness, attribute, file};
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::text::clean;
+use crate::view::View;
+
+#[derive(Clone, Debug, Args)]
+pub struct Try {
+    /// The environment
+    #[arg(value_name = "PROJECT/ENV")]
+    environment: EnvironmentName,
+    /// TYPE/NAME, or a NAME that only one object has
+    id: String,
+    /// The user's attributes. `id` is the user id in every format
+    #[arg(value_name = "ATTRIBUTE=VALUE", value_parser = attribute)]
+    attributes: Vec<Attribute>,
+    /// Also try the unpublished objects in this file, which `set` would take
+    #[arg(long, value_name = "FILE|-")]
+    with: Option<String>,
+}
+
+pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(), Exit> {
+    let mut request = TryUserRequest::default();
+    (request.project, request.environment) = asked.environment.parts();
+    request.id = asked.id;
+    request.context =
+        Value::from_iter(asked.attributes.into_iter().map(|it| (it.name, it.value))).to_string().into();
+    if let Some(path) = asked.with {
+        request.changes.get_or_insert_default().changes = file::read(&path, Change::Put)?.changes;
+    }
+    let has_changes = request.changes.is_some();
+    let tried = Tried { has_changes, ..client.try_user(request).await?.into() };
+    Freshness::warn(tried.freshness.as_ref(), output);
+    output.show(&tried)
+}
+
+#[derive(Serialize)]
+pub(crate) struct Tried {
+    #[serde(skip)]
+    has_changes: bool,
+    #[serde(skip)]
+    texts: [String; 2],
+    version: u64,
+    published: Value,
+    changed: Value,
+    freshness: Option<Freshness>,
+}
+
+impl From<TryUserResponse> for Tried {
+    fn from(response: TryUserResponse) -> Self {
+        let trials = [response.published, response.changed].map(Option::unwrap_or_default);
+        let [published, changed] = trials.each_ref().map(|trial| super::parsed(&trial.json));
+        Self {
+            has_changes: false,
+            texts: trials.map(|Trial { text, .. }| text),
+            version: response.version,
+            published,
+            changed,
+            freshness: response.freshness.map(Freshness::from),
+        }
+    }
+}
+
+impl View for Tried {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let headings = [format!("in version {}:", self.version), "with your changes:".to_owned()];
+        for (heading, text) in headings.iter().zip(&self.texts).take(1 + usize::from(self.has_changes)) {
+            writeln!(to, "{heading}")?;
+            let text = if text.is_empty() { "the flag does not exist" } else { text };
+            text.lines().try_for_each(|line| writeln!(to, "  {}", clean(line)))?;
+        }
+        Ok(())
+    }
+}

@@ -28,6 +28,7 @@ mod journal;
 mod model;
 mod operators;
 mod pins;
+mod stops;
 mod words;
 
 /// Long enough for the other nodes to elect a leader.

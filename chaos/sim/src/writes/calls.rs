@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
+use super::stops;
 use super::words::{
     Answer, Cause, Done, Field, IDS, LIST, Mode, OBJECTS, PRICE, Pace, SWITCH, Seen, Ticket, Values, What,
     Write,
@@ -52,6 +53,8 @@ pub(super) struct Calls {
     operators: BTreeMap<&'static str, Client>,
     /// Each knows only the node of its region. They are in the order of the stages.
     regions: Vec<Client>,
+    /// The objects are flagd flags, and a kill switch is a stop.
+    has_stops: bool,
 }
 
 impl Calls {
@@ -66,7 +69,12 @@ impl Calls {
             application: client(SECRET, 0..1)?,
             operators: OPERATORS.into_iter().map(operator).collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
+            has_stops: plan.seed % 4 == 3,
         })
+    }
+
+    fn request(&self, write: &Write) -> v2::WriteRequest {
+        if self.has_stops { stops::translate(request(write)) } else { request(write) }
     }
 
     /// Creates the environment, the operators, and a policy under which only an operator ends a stage.
@@ -114,7 +122,7 @@ impl Calls {
     }
 
     pub(super) async fn write(&self, write: &Write, request_id: &str) -> Result<Answer> {
-        let mut request = request(write);
+        let mut request = self.request(write);
         request.request_id = request_id.to_owned();
         let response = match patiently(|| self.operators[write.by].write(request.clone())).await {
             Ok(response) => response,
@@ -145,7 +153,7 @@ impl Calls {
 
     /// The answer of a plan, unless the node refuses it.
     pub(super) async fn plan(&self, write: &Write) -> Option<v2::WriteResponse> {
-        let mut request = request(write);
+        let mut request = self.request(write);
         request.options.get_or_insert_default().set_mode(v2::Mode::Plan);
         patiently(|| self.operators[write.by].write(request.clone())).await.ok()
     }
@@ -419,7 +427,8 @@ fn what(what: &What) -> write_request::What {
 
 fn values(document: &[u8]) -> Result<Values> {
     let mut values = Values::new();
-    for (id, fields) in serde_json::from_slice::<BTreeMap<String, BTreeMap<String, Value>>>(document)? {
+    let document = stops::plain(serde_json::from_slice(document)?);
+    for (id, fields) in serde_json::from_value::<BTreeMap<String, BTreeMap<String, Value>>>(document)? {
         for (name, value) in fields {
             let name =
                 [SWITCH, PRICE].into_iter().find(|known| *known == name).context("an unknown field")?;

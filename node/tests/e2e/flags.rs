@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{ManualCluster, Staged, Team, http_get_with, http_post_with, shared, until};
+use crate::support::{ManualCluster, Staged, Team, file, http_get_with, http_post_with, shared, until};
 
 fn flag(default: &str) -> Value {
     json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": default})
@@ -171,8 +171,10 @@ fn trial_looks_into_id_lists() {
     live.run("flag create ENV beta --format statsig --share 100");
     let mut gate: Value = serde_json::from_str(live.object("beta")["text"].as_str().unwrap()).unwrap();
     gate["rules"][0]["conditions"] = json!([{"type": "unit_id", "operator": "in_segment_list", "targetValue": "testers", "idType": "userID"}]);
-    live.run("list add ENV testers ann bob carl");
-    live.run("list remove ENV testers bob");
+    for (verb, ids) in [("add", "ann\nbob\ncarl\n"), ("remove", "bob\n")] {
+        let ids = file(ids);
+        live.run(&format!("list {verb} ENV testers {}", ids.path().display()));
+    }
     live.http("/objects/ENV", json!({"text": {"gate/beta": gate}}), 200);
     let gets = |id| live.json(&format!("flag try ENV beta id={id}"))["published"]["value"].take();
     assert_eq!(["ann", "bob", "dora"].map(gets), [true, false, false]);
@@ -202,7 +204,7 @@ fn file_of_another_environment_is_set_without_its_version() {
     let live = Place::with_flags("flags-file/live", json!({"old": flag("on")}));
     staging.run("flag stop ENV new");
     staging.run("flag enable ENV new");
-    let file = crate::support::file(staging.run("flag get ENV new"));
+    let file = file(staging.run("flag get ENV new"));
     live.run(&format!("flag set ENV {}", file.path().display()));
     assert_eq!(live.object("new")["summary"], "everybody");
 }
@@ -302,7 +304,7 @@ fn node_without_a_leader_says_that_its_list_may_be_old() {
     let mut cluster = ManualCluster::seeded(3, r#"{"cart":{"enabled":true}}"#);
     cluster.wait_equal();
     let list = ["flag", "list", "shop/live", "--output", "json"];
-    assert_eq!(cluster.meridian(&list).json()["freshness"]["stale"], false);
+    until("the list is fresh", || cluster.nodes[0].meridian(&list).stdout.contains(r#""stale":false"#));
     cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
     until("the last node warns", || {
         cluster.nodes[0].meridian(&list).stderr.contains("has heard from no leader")

@@ -50,7 +50,7 @@ pub enum ObjectCommand {
     /// Show what one user gets from a flag, and by which rule
     #[command(after_help = examples!("meridian flag try shop/live checkout id=u-17 country=DE"))]
     Try(trial::Try),
-    /// Add a flag that is on for some users, or for nobody yet
+    /// Add a flag that is on for some users, or still off for all
     #[command(after_help = examples!("meridian flag create shop/staging checkout --when country=DE --share 10"))]
     Create(create::Create),
     /// Compare two environments, or copy objects from one to the other

@@ -77,8 +77,9 @@ impl Rewording {
         let wanted = match self.active {
             Some(_) if position(&new).is_none() => return Err(ObjectError::NoSwitch(id.clone())),
             Some(is_on) => Some(if is_on { Position::ON } else { Position::STOPPED }),
-            // The writers of rules keep it.
-            None => old.and_then(position).filter(|_| matches!(self.content, Content::Text(_))),
+            // The writers of rules keep it, and only a JSON object has room for it.
+            None if matches!(self.content, Content::Rules(_)) || !new.starts_with('{') => None,
+            None => old.and_then(position),
         };
         Ok(wanted.map(|wanted| wanted.set(of_type, Node::of(&new), layout)).unwrap_or(new))
     }

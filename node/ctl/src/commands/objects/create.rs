@@ -31,7 +31,7 @@ pub struct Create {
     /// Only users in this segment, by its id in `flag list`. May be repeated
     #[arg(long, value_name = "ID")]
     segment: Vec<String>,
-    /// The percentage of those users that gets the flag [default: 100 with --when or --segment, or else nobody]
+    /// The percentage of those users that gets the flag [default: 100 with --when or --segment, or else 0]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     share: Option<f64>,
     /// The format of the environment's first release

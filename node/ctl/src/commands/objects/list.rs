@@ -173,14 +173,17 @@ impl Object {
 }
 
 impl Additions {
-    fn cells(&self, now_ms: u64) -> [String; 4] {
+    fn cells(&self, id: &str, now_ms: u64) -> [String; 4] {
+        // The id of a segment may be only a number.
+        let name = if id.ends_with(&self.name) { "" } else { &self.name };
+        let description = format!("{name} {}", self.description);
         let changed = self.last_change.as_ref().map(|last| last.when_and_who(now_ms));
         let pin = self.pins.last().map(|Pin { summary, by, time_ms, reason, .. }| {
             format!("{summary}, {} by {by}: {reason}", age(now_ms, *time_ms))
                 .trim_end_matches(": ")
                 .to_owned()
         });
-        [cut(&self.summary), changed.unwrap_or_default(), cut(&self.description), pin.unwrap_or_default()]
+        [cut(&self.summary), changed.unwrap_or_default(), cut(description.trim()), pin.unwrap_or_default()]
     }
 }
 
@@ -257,7 +260,10 @@ impl From<DescribeObjectsResponse> for Objects {
 impl View for Objects {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         const ADDED: [&str; 4] = ["USERS GET", "LAST CHANGE", "DESCRIPTION", "PIN"];
-        let added = self.objects.iter().map(|object| object.additions.as_ref().map(|it| it.cells(now_ms)));
+        let added = self
+            .objects
+            .iter()
+            .map(|object| object.additions.as_ref().map(|it| it.cells(&object.id, now_ms)));
         let added = Vec::from_iter(added.map(Option::unwrap_or_default));
         let used = Vec::from_iter(
             (0..ADDED.len()).filter(|column| added.iter().any(|cells| !cells[*column].is_empty())),

@@ -207,13 +207,11 @@ impl Flag {
             Targeting::Rule(logic) => logic,
         };
         user.run(logic, &self.key, self.hashing, |result| {
-            let variant = match result {
-                DataValue::Null => return Ok(default(Reason::Default)),
-                DataValue::String(name) => self.variant(name),
-                // Providers look up booleans and numbers by their text.
-                other => self.variant(&other.to_string()),
-            };
-            let variant = variant.ok_or(Failure::UnknownVariant)?;
+            if result.is_null() {
+                return Ok(default(Reason::Default));
+            }
+            // Providers look up booleans and numbers by their text.
+            let variant = self.variant(&operators::text_of(result)).ok_or(Failure::UnknownVariant)?;
             Ok(Resolution { variant: Some(variant), reason: Reason::TargetingMatch })
         })?
     }
@@ -227,7 +225,8 @@ impl Flag {
 impl User {
     /// `unix_seconds` is the value of `$flagd.timestamp`.
     pub fn new(mut context: Context, unix_seconds: u64) -> Self {
-        context.remove(operators::PROPERTIES);
+        // Providers give the default of a `var` for null too.
+        context.retain(|name, value| name != operators::PROPERTIES && !value.is_null());
         let arena = Bump::new();
         arena.set_allocation_limit(Some(MAX_EVALUATION_BYTES));
         Self { context, unix_seconds: unix_seconds.try_into().unwrap_or(i64::MAX), arena }

@@ -3,6 +3,7 @@
 //! A strategy that only the application knows passes no user, and neither does `applicationHostname`.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -102,8 +103,8 @@ impl User {
     }
 
     /// Sets `remoteAddress`, unless the context has one.
-    pub fn or_address(mut self, address: std::net::IpAddr) -> Self {
-        self.0.remote_address.get_or_insert_with(|| address.to_canonical().to_string());
+    pub fn or_address(mut self, address: Option<IpAddr>) -> Self {
+        self.0.remote_address = self.0.remote_address.or_else(|| Some(address?.to_canonical().to_string()));
         self
     }
 }

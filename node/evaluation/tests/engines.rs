@@ -36,6 +36,9 @@ fn flagd_rules_select_variants() {
         (json!({"$ref": "cycle"}), json!(1), "PARSE_ERROR"),
         (json!({"if": [true, "a", {"unknown": []}]}), json!(1), "PARSE_ERROR"),
         (x.clone(), json!(7), "7"),
+        (json!({"!=": [x, ""]}), json!(null), "true"),
+        (json!({"==": [{"cat": ["a", x, 2.0]}, "anull2"]}), json!(null), "true"),
+        (json!({"var": ["x", "b"]}), json!(null), "b"),
         (x.clone(), json!("c"), "GENERAL"),
         (x.clone(), json!(null), "default"),
         (
@@ -75,6 +78,20 @@ fn flagd_fractional_hashes_as_the_metadata_says() {
             (0..24).map(|n| variant(&engine, &json!({"targetingKey": format!("u{n}")}))).collect();
         assert_eq!(variants, expected);
     }
+}
+
+/// The expected buckets are those of the Python provider.
+#[test]
+fn flagd_fractional_hashes_any_value_as_cbor() {
+    let engine = flag_set(&json!({}), json!({"metadata": {"fractionalHash": "cbor"}})).unwrap();
+    let arguments = [json!({"var": "x"})].into_iter().chain((0..100).map(|bucket| json!([bucket])));
+    let rule = json!({"fractional": Vec::from_iter(arguments)});
+    let values =
+        json!([2_f64.powi(-24), f64::from(f32::MAX), -1.5, 0.1, 3.0, -300, {"bb": [null], "c": true}]);
+    let buckets = values.as_array().unwrap().iter().map(|value| {
+        engine.expression("f", &rule, &mut flagd::User::new(context(&json!({"x": value})), 0)).unwrap()
+    });
+    assert_eq!(Value::from_iter(buckets), json!([89, 36, 87, 2, 36, 18, 65]));
 }
 
 #[test]
@@ -130,7 +147,7 @@ fn constrained(name: &str, operator: &str, value: &str) -> Value {
 }
 
 fn enabled(engine: &unleash::Engine, user: &Value) -> String {
-    let user = unleash::User::new(context(user)).or_address([10, 0, 0, 1].into());
+    let user = unleash::User::new(context(user)).or_address(Some([10, 0, 0, 1].into()));
     Vec::from_iter(engine.enabled(&user).map(|toggle| toggle.name)).join(" ")
 }
 

@@ -16,6 +16,9 @@ use crate::Context;
 pub(super) const PROPERTIES: &str = "$flagd";
 pub(super) const FLAG_KEY: &str = "flagKey";
 
+/// Stands in for `cat`, because the library's own operators cannot be replaced.
+pub(super) const CAT: &str = "$cat";
+
 /// What `fractional` hashes. Providers disagree, so a flag set or a flag chooses with `metadata.fractionalHash`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hashing {
@@ -27,6 +30,7 @@ pub(super) enum Hashing {
 
 #[derive(Clone, Copy)]
 enum Operator {
+    Cat,
     Fractional(Hashing),
     SemVer,
     StartsWith,
@@ -46,6 +50,7 @@ impl Hashing {
                     .with_config(EvaluationConfig::default().with_loose_equality_errors(false))
                     // Folding would run loops over literals without a bound on their memory.
                     .with_constant_folding(false)
+                    .add_operator(CAT, Operator::Cat)
                     .add_operator("fractional", Operator::Fractional(hashing))
                     .add_operator("sem_ver", Operator::SemVer)
                     .add_operator("starts_with", Operator::StartsWith)
@@ -100,11 +105,34 @@ impl CustomOperator for Operator {
                 let variant = split.and_then(|(hash, buckets)| fractional(hash, buckets));
                 return Ok(variant.unwrap_or(&DataValue::Null));
             }
+            Self::Cat => return Ok(arena.alloc(DataValue::String(cat(arguments, arena)))),
             Self::SemVer => sem_ver(arguments),
             Self::StartsWith => texts().map(|(text, part)| text.starts_with(part)),
             Self::EndsWith => texts().map(|(text, part)| text.ends_with(part)),
         };
         Ok(arena.alloc(holds.map_or(DataValue::Null, DataValue::Bool)))
+    }
+}
+
+/// Writes a missing attribute as `null`, so that `fractional` gives such users the variant that providers give them.
+fn cat<'a>(arguments: &[&DataValue<'_>], arena: &'a Bump) -> &'a str {
+    let mut text = datalogic_rs::bumpalo::collections::String::new_in(arena);
+    for argument in arguments {
+        let parts = argument.as_array().unwrap_or(std::slice::from_ref(argument));
+        for (index, part) in parts.iter().enumerate() {
+            text.push_str(if index > 0 { "," } else { "" });
+            text.push_str(&text_of(part));
+        }
+    }
+    text.into_bump_str()
+}
+
+/// As JavaScript writes a scalar: `2.0` is `2`.
+pub(super) fn text_of<'a>(value: &DataValue<'a>) -> Cow<'a, str> {
+    match (value.as_str(), value.as_i64()) {
+        (Some(text), _) => text.into(),
+        (None, Some(whole)) => whole.to_string().into(),
+        (None, None) => value.to_string().into(),
     }
 }
 
@@ -145,10 +173,7 @@ fn sem_ver(arguments: &[&DataValue<'_>]) -> Option<bool> {
 
 /// Also takes `v1.2` and the number 1.2.
 fn version(value: &DataValue<'_>) -> Option<Version> {
-    let text: Cow<'_, str> = match value {
-        DataValue::Number(number) => number.to_string().into(),
-        other => other.as_str()?.into(),
-    };
+    let text = text_of(value);
     let text = text.strip_prefix(['v', 'V']).unwrap_or(&text);
     Version::parse(text).ok().or_else(|| {
         let (major, minor) = text.split_once('.').unwrap_or((text, "0"));

@@ -3,7 +3,7 @@
 use datalogic_rs::Logic;
 use serde_json::Value;
 
-use super::operators::Hashing;
+use super::operators::{CAT, Hashing};
 use crate::{BuildError, Context, Weight};
 
 /// As deep as a document may nest. It also ends a cycle of evaluators.
@@ -73,9 +73,24 @@ impl<'a> Compiler<'a> {
                 if LOOPS.contains(&operator.as_str()) {
                     self.work_bytes = usize::MAX;
                 }
-                Ok(Value::Object(Context::from_iter([(operator.clone(), self.expand(operand, levels)?)])))
+                let operand = self.expand(operand, levels)?;
+                Ok(Value::Object(Context::from_iter([(
+                    as_in_providers(operator, &operand).to_owned(),
+                    operand,
+                )])))
             }
         }
+    }
+}
+
+/// The operator that treats a missing attribute as providers do. The library takes it for the empty text.
+fn as_in_providers<'a>(operator: &'a str, operand: &Value) -> &'a str {
+    let has_nothing = || operand.as_array().into_iter().flatten().any(|it| it.is_null() || it == "");
+    match operator {
+        "==" if has_nothing() => "===",
+        "!=" if has_nothing() => "!==",
+        "cat" => CAT,
+        _ => operator,
     }
 }
 

@@ -147,13 +147,25 @@ impl Admission {
         if planted("ignore-limits") {
             return Ok(());
         }
-        self.0.limits.admit(project, &key.id()).inspect_err(|why| {
-            let subject = match why.limit {
-                Limit::Key => Subject::Key(key.id()),
-                _ => Subject::Project(project.clone()),
-            };
-            self.0.refused.note(subject, Instant::now());
-        })
+        self.0.limits.admit(project, &key.id()).inspect_err(|why| self.note_refusal(why, project, key))
+    }
+
+    /// Like [`Self::admit`]. An evaluation yields to reads, in the quotas and when the node falls behind, because any
+    /// visitor of a page can send one.
+    pub(crate) fn admit_evaluation(&self, project: &Name, key: &KeyHash) -> Result<(), LimitError> {
+        self.0.shedder.check_evaluation(&self.0.retry_after)?;
+        self.0
+            .limits
+            .admit_yielding(project, &key.id())
+            .inspect_err(|why| self.note_refusal(why, project, key))
+    }
+
+    fn note_refusal(&self, why: &LimitError, project: &Name, key: &KeyHash) {
+        let subject = match why.limit {
+            Limit::Key => Subject::Key(key.id()),
+            _ => Subject::Project(project.clone()),
+        };
+        self.0.refused.note(subject, Instant::now());
     }
 
     /// The most rejected peers, projects and keys of the last seconds, in descending order.
@@ -309,6 +321,15 @@ impl LoadShedder {
             return Ok(());
         }
         shed.refused.fetch_add(1, Relaxed);
+        let (shortest, longest) = SHED_RETRY_AFTER;
+        Err(LimitError::new(Limit::Pressure, retry_after.between(shortest, longest), None))
+    }
+
+    /// Refuses from half of the lag at which fetches are shed, so that evaluations alone never cause that.
+    fn check_evaluation(&self, retry_after: &RetryAfter) -> Result<(), LimitError> {
+        if self.fetches.threshold_us.is_none_or(|threshold_us| self.lag_us.load(Relaxed) < threshold_us / 2) {
+            return Ok(());
+        }
         let (shortest, longest) = SHED_RETRY_AFTER;
         Err(LimitError::new(Limit::Pressure, retry_after.between(shortest, longest), None))
     }

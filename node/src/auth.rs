@@ -13,7 +13,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use meridian_model::credential::Role;
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash, SdkKey};
+use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey};
 use meridian_replication::Catalog;
 
 use crate::now_ms;
@@ -56,6 +56,8 @@ pub enum Credential {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {
     Key(KeyHash),
+    /// Only [`Auth::evaluator`] gives it, so that no other route can hand a document to a public key.
+    PublicKey(KeyHash),
     /// A token of the replicated state.
     Operator(KeyHash),
     /// A token of this node's configuration.
@@ -73,6 +75,8 @@ pub enum DeniedError {
     OtherEnvironment,
     #[error("this agent serves only the sdk key with which it was started")]
     NotTheAgentsKey,
+    #[error("this is a public key, which can only have flags evaluated")]
+    OnlyEvaluates,
     #[error(transparent)]
     Permission(#[from] PermissionError),
 }
@@ -81,7 +85,7 @@ impl DeniedError {
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown | Self::Expired => Reason::Unknown,
-            Self::OtherEnvironment | Self::NotTheAgentsKey => Reason::Scope,
+            Self::OtherEnvironment | Self::NotTheAgentsKey | Self::OnlyEvaluates => Reason::Scope,
             Self::Permission(lack) => lack.reason(),
         }
     }
@@ -130,7 +134,7 @@ impl Auth {
         self.is_agent
     }
 
-    /// Looks up a key or token that a client presents, and records its use.
+    /// Looks up a key or token that a client presents, and records its use. `None` for a public key.
     pub fn authenticate(&self, credential: &str) -> Option<Credential> {
         let hash = KeyHash::of(credential);
         let known = match self.operator(&hash) {
@@ -141,10 +145,23 @@ impl Auth {
         Some(known)
     }
 
+    /// Looks up an SDK key of any kind, and records its use. Only for routes that give out no rules.
+    pub(crate) fn evaluator(&self, secret: &str) -> Option<(Holder, EnvironmentRef)> {
+        let view = self.catalog.view();
+        let key = view.directory.key(&KeyHash::of(secret))?;
+        self.last_use.record(key.hash.id(), now_ms());
+        Some((Holder::of(key), key.environment.clone()))
+    }
+
     /// Why a credential is not valid. Edges do not keep expired credentials, and call them unknown.
     pub(crate) fn denial(&self, credential: &str) -> DeniedError {
-        match self.catalog.view().directory.has_expired(&KeyHash::of(credential)) {
+        let hash = KeyHash::of(credential);
+        let directory = &self.catalog.view().directory;
+        match directory.has_expired(&hash) {
             true => DeniedError::Expired,
+            false if directory.key(&hash).is_some_and(|key| key.kind == KeyKind::Public) => {
+                DeniedError::OnlyEvaluates
+            }
             false if self.is_agent => DeniedError::NotTheAgentsKey,
             false => DeniedError::Unknown,
         }
@@ -168,7 +185,8 @@ impl Auth {
     }
 
     pub fn sdk_key(&self, hash: &KeyHash) -> Option<EnvironmentRef> {
-        Some(self.catalog.view().directory.key(hash)?.environment.clone())
+        let view = self.catalog.view();
+        Some(view.directory.key(hash).filter(|key| key.kind != KeyKind::Public)?.environment.clone())
     }
 
     /// Authenticates a credential, and checks that it may read this environment.
@@ -218,9 +236,13 @@ impl Operator {
 }
 
 impl Holder {
+    pub(crate) fn of(key: &SdkKey) -> Self {
+        if key.kind == KeyKind::Public { Self::PublicKey(key.hash) } else { Self::Key(key.hash) }
+    }
+
     pub fn hash(&self) -> &KeyHash {
         match self {
-            Self::Key(hash) | Self::Operator(hash) | Self::Configured(hash) => hash,
+            Self::Key(hash) | Self::PublicKey(hash) | Self::Operator(hash) | Self::Configured(hash) => hash,
         }
     }
 
@@ -231,7 +253,10 @@ impl Holder {
         directory: &'d Directory,
     ) -> Result<Option<&'d SdkKey>, DeniedError> {
         let valid = match self {
-            Self::Key(hash) => directory.key(hash).filter(|key| key.environment == *at).map(Some),
+            // An operator can revoke a secret, and import it again as a public key.
+            Self::Key(hash) | Self::PublicKey(hash) => {
+                directory.key(hash).filter(|key| key.environment == *at && Self::of(key) == *self).map(Some)
+            }
             Self::Operator(hash) => {
                 directory.operator(hash).filter(|operator| operator.may_in(Role::Reader, at)).map(|_| None)
             }

@@ -26,6 +26,7 @@ pub mod caching;
 pub mod config;
 pub mod console;
 pub mod cors;
+pub(crate) mod evaluation;
 pub mod events;
 mod gateway;
 pub mod heads;

@@ -4,6 +4,7 @@ pub mod access;
 pub(crate) mod agents;
 pub mod consistency;
 pub(crate) mod counting;
+pub(crate) mod evaluations;
 pub mod payloads;
 pub(crate) mod streams;
 pub(crate) mod visible;

@@ -63,6 +63,11 @@ impl Bucket {
         let _ = self.refilled_at.fetch_update(Relaxed, Relaxed, undo);
     }
 
+    /// Whether more than half of its tokens are gone, besides one that the caller may have taken.
+    pub(crate) fn is_low(&self, quota: &Quota, now: Nanos) -> bool {
+        self.owes(now + (quota.fill() / 2 + quota.interval()))
+    }
+
     /// Whether the bucket is not full. Evicting it would then give its key free tokens.
     pub(crate) fn owes(&self, now: Nanos) -> bool {
         self.refilled_at.load(Relaxed) > now.as_u64()

@@ -11,6 +11,7 @@ use std::hash::Hash;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use governor::nanos::Nanos;
@@ -86,6 +87,26 @@ impl<P: Hash + Eq, K: Hash + Eq> Limiter<P, K> {
             self.keys.take(key, now, &self.retry_after).inspect_err(|_| self.projects.refund(project))
         });
         admitted.inspect_err(|_| self.total.refund())
+    }
+
+    /// Like [`admit`](Self::admit), for a request that yields to the others. It leaves them half of the burst of the
+    /// total and of the project, so it gets only the rate that they do not use.
+    pub fn admit_yielding(&self, project: &P, key: &K) -> Result<(), LimitError> {
+        let now = Nanos::from(self.start.elapsed());
+        let is_low = |quota: &Quota| {
+            self.projects.table.with_known(project, |bucket| bucket.is_low(quota, now)).unwrap_or(false)
+        };
+        let (limit, counters, quota) =
+            if self.total.quota.load().is_some_and(|quota| self.total.bucket.is_low(&quota, now)) {
+                (Limit::Total, &self.total.counters, None)
+            } else if let Some(quota) = self.projects.quota_of(project).filter(is_low) {
+                (Limit::Project, &self.projects.counters, Some(quota))
+            } else {
+                return self.admit(project, key);
+            };
+        self.total.refund();
+        let delay = self.retry_after.between(Duration::from_millis(500), Duration::from_secs(2));
+        counters.count(Err(LimitError::new(limit, delay, quota)))
     }
 
     /// Replaces the default quotas. The tables keep their size.

@@ -45,6 +45,30 @@ fn counts(chain: &Chain, limit: Limit) -> Counts {
 }
 
 #[tokio::test(start_paused = true)]
+async fn yielding_requests_get_only_what_others_leave() {
+    let hundred = quota(100.0, 100);
+    for options in
+        [Options { total: hundred, ..Options::default() }, Options { project: hundred, ..Options::default() }]
+    {
+        let chain = chain(options);
+        let flood = || {
+            (0..1_000)
+                .filter(|_| chain.enter(peer(2)).and_then(|()| chain.admit_yielding(&"shop", &2)).is_ok())
+                .count()
+        };
+        let at_once = flood();
+        assert!((49..=52).contains(&at_once), "{at_once}");
+        let mut yielding = 0;
+        for _ in 0..100 {
+            assert_eq!(served(&chain, 8, 1, "shop", 1), 8);
+            advance(Duration::from_millis(100)).await;
+            yielding += flood();
+        }
+        assert_eq!(yielding, 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rejection_names_first_exhausted_limit() {
     let check = |options: Options, expected: Limit| {
         let chain = chain(options);

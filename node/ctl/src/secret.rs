@@ -18,6 +18,7 @@ pub const SIGN_IN_PREFIX: &str = "signin-";
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     SdkKey,
+    PublicKey,
     OperatorToken,
     /// An operator token whose hash is in the configuration of the nodes.
     ConfiguredToken,
@@ -30,6 +31,7 @@ pub enum Kind {
 pub fn generate(kind: Kind) -> Result<Secret, getrandom::Error> {
     let start = match kind {
         Kind::SdkKey => "secret-",
+        Kind::PublicKey => "public-",
         Kind::OperatorToken => "op-",
         Kind::ConfiguredToken => "operator-",
         Kind::JoinToken => "join-",

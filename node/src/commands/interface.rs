@@ -127,7 +127,7 @@ fn marked<const N: usize>(thing: &str, marks: [(bool, &str); N]) -> String {
 }
 
 fn of_route(route: &Route) -> impl Iterator<Item = String> {
-    route.methods.names().iter().map(|method| format!("{method} {}", route.path))
+    route.methods.names().iter().map(|method| format!("{method} {}", route.path.replace("{*", "{")))
 }
 
 /// Lists each method and path. Parses the router's `Debug` output, because axum has no API for listing

@@ -118,7 +118,7 @@ impl OperatorsOnly {
         let text = if !auth.has_operators() {
             "this node knows no operator token: list the SHA-256 of one under `auth.operator_token_sha256` in its \
              configuration"
-        } else if auth.authenticate(token).is_some() {
+        } else if auth.evaluator(token).is_some() {
             "this is an sdk key: administration needs an operator token"
         } else if token.starts_with(meridian_ctl::secret::SIGN_IN_PREFIX) {
             "this sign-in has ended: sign in again, in a terminal with `meridian login`"

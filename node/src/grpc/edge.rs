@@ -147,10 +147,13 @@ impl EdgeStream {
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
         let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
-        // An older edge refuses a bound key or a narrow token that it never got, and goes on serving the others.
+        // An older edge refuses such a credential, because it never got it, and goes on serving the others.
         message.rows.retain(|row| {
             !(is_unknown(&row.key)
-                && matches!(RowKey::decode(&row.key), Ok(RowKey::BoundKey(_) | RowKey::NarrowOperator(_))))
+                && matches!(
+                    RowKey::decode(&row.key),
+                    Ok(RowKey::BoundKey(_) | RowKey::PublicKey(_) | RowKey::NarrowOperator(_))
+                ))
         });
         let has_unknown_format = self.state_version < formats::STATE
             && message.documents.iter().cloned().map(wire::document_state_version).max()

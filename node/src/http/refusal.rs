@@ -31,6 +31,9 @@ struct Inner {
 
 const MAKE_A_KEY: &str = "make a key with `meridian key create`, or ask for a new token";
 
+const EVALUATE: &str =
+    "use OFREP or Unleash's frontend API, or make a key with `meridian key create` without `--public`";
+
 impl Refusal {
     /// `{"error": text, "hint": hint}`.
     pub(crate) fn new(status: StatusCode, text: impl fmt::Display, hint: &str) -> Self {
@@ -39,7 +42,7 @@ impl Refusal {
         Self::with_body(status, text, body)
     }
 
-    pub(super) fn with_body(status: StatusCode, text: String, body: serde_json::Value) -> Self {
+    pub(crate) fn with_body(status: StatusCode, text: String, body: serde_json::Value) -> Self {
         let response = (status, Json(body)).into_response();
         let refusal = Self(Box::new(Inner { text, response, reason: None }));
         match status {
@@ -69,8 +72,11 @@ impl Refusal {
     /// 403, because Statsig's SDKs repeat a request after 401. Their forward proxy looks for it in the text.
     pub(crate) fn invalid_key(denied: &DeniedError) -> Self {
         let text = format!("403: {denied}");
-        let hint = "make a key with `meridian key create`";
-        Self::new(StatusCode::FORBIDDEN, text, hint).counted_as(Reason::Unknown)
+        let (hint, reason) = match denied {
+            DeniedError::OnlyEvaluates => (EVALUATE, Reason::Scope),
+            _ => ("make a key with `meridian key create`", Reason::Unknown),
+        };
+        Self::new(StatusCode::FORBIDDEN, text, hint).counted_as(reason)
     }
 
     pub(crate) fn no_coding() -> Self {
@@ -153,6 +159,7 @@ impl From<DeniedError> for Refusal {
             DeniedError::NotTheAgentsKey => {
                 (StatusCode::FORBIDDEN, "send the agent's key, or start another agent with this key")
             }
+            DeniedError::OnlyEvaluates => (StatusCode::FORBIDDEN, EVALUATE),
             DeniedError::Permission(_) => {
                 (StatusCode::FORBIDDEN, "ask an admin for a token that is for this project")
             }

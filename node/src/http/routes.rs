@@ -16,12 +16,12 @@ use http_body::Body as _;
 use matchit::Match;
 
 use super::cors::Cors;
-use super::{Call, Context, Refusal, no_such_path};
+use super::{Call, Context, Refusal, evaluation, no_such_path};
 use crate::admission::Class;
 use crate::listener::{Handler, Origin, RequestBody};
 
 pub struct Route {
-    /// [`Call::segment`] gives what a request has in the place of `{name}`.
+    /// [`Call::segment`] gives what a request has in the place of `{name}`, or of `{*name}` at the end.
     pub(crate) path: &'static str,
     pub(crate) methods: Methods,
     pub(crate) waits: Waits,
@@ -47,6 +47,9 @@ pub(crate) enum Waits {
     /// A long poll asks for it with `wait=` in its query.
     IfAsked,
     Always,
+    /// Like `Always`, for a browser's `EventSource`. A refusal gets the status 200 and a time to come back, because
+    /// after any other status a page asks several times a second.
+    AsEventSource,
 }
 
 /// Handles the requests of the HTTP listener. Cheap to clone.
@@ -101,10 +104,20 @@ impl Handler for Service {
             let allowed_origin = cors.as_ref().and_then(|cors| cors.allowed_origin(&head));
             let mut response = match routes.table.at(head.uri.path()) {
                 Ok(found) => {
-                    let class = found.value.route.waits.class(&head.uri);
-                    match routes.context.access.admission.enter(from.address.ip(), class) {
+                    let waits = found.value.route.waits;
+                    let response = match routes
+                        .context
+                        .access
+                        .admission
+                        .enter(from.address.ip(), waits.class(&head.uri))
+                    {
                         Ok(()) => routes.call(found, from, &head, body).await,
                         Err(refused) => meridian_ratelimit::http::response(&refused),
+                    };
+                    if waits == Waits::AsEventSource {
+                        evaluation::for_event_source(response)
+                    } else {
+                        response
                     }
                 }
                 // Boxed, so that the router does not enlarge the future of a poll.
@@ -190,7 +203,7 @@ impl Waits {
         let waits = match self {
             Self::Never => false,
             Self::IfAsked => target.query().is_some_and(|query| query.contains("wait=")),
-            Self::Always => true,
+            Self::Always | Self::AsEventSource => true,
         };
         if waits { Class::Stream } else { Class::Fetch }
     }

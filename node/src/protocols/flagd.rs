@@ -31,6 +31,7 @@ use crate::reads::watch::{Feed, Position, Step};
 
 mod flag_sets;
 mod normalize;
+mod ofrep;
 pub mod render;
 
 pub(super) const PROTOCOL: Protocol = Protocol {
@@ -43,7 +44,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             ("GetMetadata", Handler::Unary(|_, _| Box::pin(get_metadata()))),
         ],
     }),
-    http: &[],
+    http: &ofrep::ROUTES,
 };
 
 /// Older providers send the selector in the message instead.

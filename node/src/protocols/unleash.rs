@@ -1,8 +1,10 @@
-//! Unleash's client API, for unmodified server SDKs. The SDK key is the whole value of `authorization`.
+//! Unleash's client API, for unmodified server SDKs, and its frontend API. The SDK key is the whole value of `authorization`.
 //!
 //! SDKs keep their flags after any refusal, but an empty list turns all flags off and replaces their backup. An
 //! environment without a release of this format therefore gives 400, after which SDKs ask again at their usual pace.
 //! The Node SDK never asks again after 401 or 403, so only a key that is certainly wrong gets those.
+
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::http::header::AUTHORIZATION;
@@ -17,6 +19,7 @@ use crate::reads::access::Reader;
 use crate::reads::visible::Visible;
 
 mod features;
+mod frontend;
 mod metrics;
 mod position;
 mod render;
@@ -53,6 +56,11 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             name: "unleash_metrics",
             answer: |call, body| Box::pin(metrics::report(call, body)),
         },
+        frontend::toggles_at("/api/frontend"),
+        frontend::metrics_at("/api/frontend/client/metrics"),
+        // The paths of Unleash's first proxy, which its successor serves too.
+        frontend::toggles_at("/api/proxy"),
+        frontend::metrics_at("/api/proxy/client/metrics"),
     ],
 };
 
@@ -72,7 +80,7 @@ async fn identify(call: &Call<'_>) -> Result<Reader, Refusal> {
     }
 }
 
-fn served<'a>(visible: &'a Visible<'_>) -> Result<&'a Served, Refusal> {
+fn served<'a>(visible: &'a Visible<'_>) -> Result<&'a Arc<Served>, Refusal> {
     let at = visible.environment();
     let text = match visible.served() {
         Some(served) if served.release.format == Format::Unleash => return Ok(served),

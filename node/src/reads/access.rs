@@ -17,6 +17,7 @@ use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
 use crate::reads::agents::Agents;
 use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
+use crate::reads::evaluations::Evaluations;
 use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
 use crate::reads::visible::Visible;
@@ -40,6 +41,7 @@ pub struct Access {
     pub(crate) uptake: Arc<Uptake>,
     pub(crate) agents: Agents,
     pub(crate) intake: Intake,
+    pub(crate) evaluations: Evaluations,
 }
 
 /// A client that is authorized for one environment.

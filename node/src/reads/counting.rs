@@ -1,4 +1,4 @@
-//! Hands the readers that count to the guards of rollouts: those with an SDK key that is not a job's.
+//! Hands the readers that count to the guards of rollouts: those with an SDK key that is neither public nor a job's.
 
 use std::hash::BuildHasher as _;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ impl Reader {
         let is_canary = match directory.key(self.holder.hash())?.kind {
             KeyKind::Service => false,
             KeyKind::Canary => true,
-            KeyKind::Job => return None,
+            KeyKind::Job | KeyKind::Public => return None,
         };
         Some(Counted { at: &self.environment, id, is_canary })
     }

@@ -62,6 +62,10 @@ impl Streams {
         self.counts.lock().open as u64
     }
 
+    pub(crate) fn held_by(&self, holder: &Holder) -> usize {
+        self.counts.lock().by_holder.get(holder).copied().unwrap_or(0)
+    }
+
     /// Streams that were refused because the node had reached its limit.
     pub(crate) fn refused_by_node(&self) -> u64 {
         self.refused.get_or_create(&[("bound", StreamBound::Node)]).get()
@@ -71,6 +75,10 @@ impl Streams {
         let most = self.admission.config();
         let mut counts = self.counts.lock();
         let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
+        // Any visitor can open streams with a public key, so the other half is kept for servers.
+        if matches!(holder, Holder::PublicKey(_)) && counts.open >= most.streams.div_ceil(2) {
+            return Err(self.refuse(StreamBound::Credential, Limit::Streams));
+        }
         if counts.open >= most.streams {
             return Err(self.refuse(StreamBound::Node, Limit::Streams));
         }
@@ -155,6 +163,14 @@ mod tests {
         let counts = streams.counts.lock();
         assert_eq!((counts.open, counts.by_holder.len()), (0, 0));
         assert_eq!(streams.open.get(), 0);
+    }
+
+    #[test]
+    fn public_keys_leave_half_of_the_streams() {
+        let streams = streams(4, 4);
+        let open = |holder| Vec::from_iter((0..4).filter_map(|_| streams.open(holder).ok()));
+        let of_browsers = open(Holder::PublicKey(KeyHash::of("a")));
+        assert_eq!((of_browsers.len(), open(holder("b")).len()), (2, 2));
     }
 
     #[test]

@@ -37,17 +37,26 @@ impl Coding {
     }
 
     pub(super) fn pack(self, plain: Bytes) -> Result<Bytes, Error> {
+        self.pack_at(flate2::Compression::default(), plain)
+    }
+
+    /// For a response that only one client gets.
+    pub(crate) fn pack_quickly(self, plain: Bytes) -> Result<Bytes, Error> {
+        self.pack_at(flate2::Compression::fast(), plain)
+    }
+
+    fn pack_at(self, gzip_level: flate2::Compression, plain: Bytes) -> Result<Bytes, Error> {
         let packed = match self {
             Self::Identity => return Ok(plain),
-            Self::Gzip => gzip(&plain),
+            Self::Gzip => gzip(&plain, gzip_level),
             Self::Zstd => zstd::bulk::compress(&plain, 0),
         };
         packed.map(Bytes::from).map_err(Error::Pack)
     }
 }
 
-fn gzip(plain: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
+fn gzip(plain: &[u8], level: flate2::Compression) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), level);
     encoder.write_all(plain)?;
     encoder.finish()
 }

@@ -26,6 +26,7 @@ use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
 use crate::reads::agents::Agents;
 use crate::reads::consistency::{self, ConsistencyChecker, Stamper};
+use crate::reads::evaluations::Evaluations;
 use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
@@ -201,6 +202,7 @@ impl Frontend {
             requests: self.requests.clone(),
             uptake,
             agents: Agents::default(),
+            evaluations: Evaluations::new(),
             replica,
         })
     }

@@ -24,6 +24,7 @@ mod disks;
 mod doctor;
 mod drills;
 mod edge;
+mod evaluation;
 mod exposure;
 mod failover;
 mod follow;

@@ -1337,6 +1337,8 @@ pub enum KeyKind {
     Canary = 1,
     /// Its clients end by design, so the guards do not count them.
     Job = 2,
+    /// Its clients are browsers and phones. It can only have flags evaluated, and the guards do not count it.
+    Public = 3,
 }
 impl KeyKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1348,6 +1350,7 @@ impl KeyKind {
             Self::Unspecified => "KEY_KIND_UNSPECIFIED",
             Self::Canary => "KEY_KIND_CANARY",
             Self::Job => "KEY_KIND_JOB",
+            Self::Public => "KEY_KIND_PUBLIC",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1356,6 +1359,7 @@ impl KeyKind {
             "KEY_KIND_UNSPECIFIED" => Some(Self::Unspecified),
             "KEY_KIND_CANARY" => Some(Self::Canary),
             "KEY_KIND_JOB" => Some(Self::Job),
+            "KEY_KIND_PUBLIC" => Some(Self::Public),
             _ => None,
         }
     }

@@ -301,7 +301,7 @@ impl Mutation {
             Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
             Self::Publish { .. } if self.documents().any(Document::is_large) => 4,
             Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
-            Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
+            Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job | KeyKind::Public, .. } => 4,
             Self::CreateOperator { ends_by_ms: Some(_), .. } => 4,
             Self::CreateOperator { narrowing, .. } if !narrowing.is_empty() => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,

@@ -38,16 +38,19 @@ pub enum KeyKind {
     Canary = 1,
     /// They end by design, so the guards do not count them.
     Job = 2,
+    /// They are browsers and phones. They read no document, only the values of flags, and the guards do not count them.
+    Public = 3,
 }
 
 impl KeyKind {
-    pub const ALL: [Self; 3] = [Self::Service, Self::Canary, Self::Job];
+    pub const ALL: [Self; 4] = [Self::Service, Self::Canary, Self::Job, Self::Public];
 
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Service => "service",
             Self::Canary => "canary",
             Self::Job => "job",
+            Self::Public => "public",
         }
     }
 }
@@ -58,7 +61,11 @@ impl SdkKey {
     }
 
     pub(crate) fn row_key(&self) -> RowKey {
-        if self.targets.is_some() { RowKey::BoundKey(self.hash) } else { RowKey::Key(self.hash) }
+        match (self.kind, &self.targets) {
+            (KeyKind::Public, _) => RowKey::PublicKey(self.hash),
+            (_, Some(_)) => RowKey::BoundKey(self.hash),
+            (_, None) => RowKey::Key(self.hash),
+        }
     }
 }
 
@@ -86,15 +93,17 @@ impl ExpiredCredential {
 
 /// An invalid secret. The message never quotes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a secret has 16 to 256 visible ASCII characters; the one given has {length} bytes{}",
+#[error("a secret has {shortest} to {MAX_SECRET_CHARACTERS} visible ASCII characters; the one given has {length} bytes{}",
     if *.visible { "" } else { ", some of them not visible" })]
 pub struct SecretError {
+    shortest: usize,
     length: usize,
     visible: bool,
 }
 
 /// 16 random characters cannot be guessed over a network.
-const SECRET_CHARACTERS: std::ops::RangeInclusive<usize> = 16..=256;
+const MIN_SECRET_CHARACTERS: usize = 16;
+const MAX_SECRET_CHARACTERS: usize = 256;
 
 /// The longest visible prefix: `secret-` and four more characters.
 const PREFIX_CHARACTERS: usize = 11;
@@ -105,9 +114,18 @@ const PREFIX_SHARE: usize = 4;
 
 /// Validates a secret, and returns its hash and visible prefix.
 pub fn parse_secret(secret: &str) -> Result<(KeyHash, String), SecretError> {
+    parse(secret, MIN_SECRET_CHARACTERS)
+}
+
+/// Like [`parse_secret`]. A public key may be short, because it stands in every page anyway.
+pub fn parse_key(secret: &str, kind: KeyKind) -> Result<(KeyHash, String), SecretError> {
+    parse(secret, if kind == KeyKind::Public { 1 } else { MIN_SECRET_CHARACTERS })
+}
+
+fn parse(secret: &str, shortest: usize) -> Result<(KeyHash, String), SecretError> {
     let visible = secret.bytes().all(|b| b.is_ascii_graphic());
-    if !visible || !SECRET_CHARACTERS.contains(&secret.len()) {
-        return Err(SecretError { length: secret.len(), visible });
+    if !visible || !(shortest..=MAX_SECRET_CHARACTERS).contains(&secret.len()) {
+        return Err(SecretError { shortest, length: secret.len(), visible });
     }
     let visible_start = PREFIX_CHARACTERS.min(secret.len() / PREFIX_SHARE);
     Ok((KeyHash::of(secret), secret[..visible_start].to_owned()))

@@ -44,6 +44,7 @@ use crate::quota::QuotaTarget;
 /// | 33 | issuer | per issuer | by hand | name |
 /// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
 /// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
+/// | 49 | public key | per SDK key that only evaluates | rotation | SHA-256 of the secret |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,7 @@ pub enum RowKey {
     Release(EnvironmentRef, Version),
     Key(KeyHash),
     BoundKey(KeyHash),
+    PublicKey(KeyHash),
     Request(u64),
     Placement,
     Drained(NodeId),
@@ -121,6 +123,7 @@ const NARROW_OPERATOR: u8 = 30;
 const ISSUER: u8 = 33;
 const ISSUER_RULE: u8 = 34;
 const REPEATS: u8 = 38;
+const PUBLIC_KEY: u8 = 49;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -134,6 +137,7 @@ impl RowKey {
     pub(crate) fn credential(&self) -> Option<KeyId> {
         let (Self::Key(hash)
         | Self::BoundKey(hash)
+        | Self::PublicKey(hash)
         | Self::Operator(hash)
         | Self::NarrowOperator(hash)
         | Self::Expired(hash)) = self
@@ -169,6 +173,7 @@ impl RowKey {
             }
             Self::Key(hash) => [&[KEY][..], &hash.0].concat(),
             Self::BoundKey(hash) => [&[BOUND_KEY][..], &hash.0].concat(),
+            Self::PublicKey(hash) => [&[PUBLIC_KEY][..], &hash.0].concat(),
             Self::Request(sequence) => numbered(REQUEST, *sequence),
             Self::Policy(name) => [&[POLICY], name.as_str().as_bytes()].concat(),
             Self::Rollout(at) => environment(ROLLOUT, at, &[]),
@@ -227,6 +232,7 @@ impl RowKey {
                     | ENVIRONMENT
                     | KEY
                     | BOUND_KEY
+                    | PUBLIC_KEY
                     | OPERATOR
                     | NARROW_OPERATOR
                     | QUOTA
@@ -288,6 +294,7 @@ impl RowKey {
             }
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
+            PUBLIC_KEY => Self::PublicKey(KeyHash(rest.try_into().ok()?)),
             POLICY => Self::Policy(name(rest)?),
             ROLLOUT => Self::Rollout(environment(rest)?),
             REQUEST => Self::Request(number(rest)?),
@@ -345,6 +352,7 @@ mod tests {
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),
+            (RowKey::PublicKey(KeyHash([7; 32])), &[&[49][..], &[7; 32]].concat()),
             (RowKey::Request(1), b"\x06\0\0\0\0\0\0\0\x01"),
             (RowKey::Placement, b"\x07"),
             (RowKey::Drained(2), b"\x08\0\0\0\0\0\0\0\x02"),

@@ -112,6 +112,7 @@ impl State {
             .chain(operators(true))
             .chain(issuers)
             .chain(self.repeats.iter().map(|(key, it)| (RowKey::Repeats(*key), wire::repeats_row(it))))
+            .chain(directory.keys.public().map(|key| (key.row_key(), wire::key_row(key))))
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -175,7 +176,9 @@ impl Directory {
             RowKey::Project(name) => self.project(name).map(wire::project_row),
             RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
             RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
-            RowKey::Key(hash) | RowKey::BoundKey(hash) => self.keys.in_row(key, hash).map(wire::key_row),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
+                self.keys.in_row(key, hash).map(wire::key_row)
+            }
             RowKey::Policy(name) => self.policy(name).map(|policy| wire::policy_row(policy)),
             RowKey::Rollout(at) => self.rollouts.get(at).map(wire::rollout_row),
             RowKey::Pin(at, number) => self.pins.get(&(at.clone(), *number)).map(|pin| wire::pin_row(pin)),
@@ -213,7 +216,7 @@ impl Directory {
             RowKey::Project(name) => drop(self.projects.remove_mut(name)),
             RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
             RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
-            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+            RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
                 if self.keys.in_row(key, hash).is_some() {
                     self.keys.remove(hash);
                 }
@@ -276,7 +279,7 @@ impl Directory {
                 let release = wire::read_release_row(*version, row)?;
                 self.releases.insert_mut((at.clone(), *version), Arc::new(release));
             }
-            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+            RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
                 let read = wire::read_key_row(*hash, row)?;
                 if read.row_key() != *key {
                     return Err(DecodeError::Field("targets"));

@@ -118,7 +118,7 @@ impl View {
     pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind) -> Option<&Arc<Served>> {
         match kind {
             KeyKind::Canary => self.canary.get(at).or_else(|| self.served(at)),
-            KeyKind::Service | KeyKind::Job => self.served(at),
+            KeyKind::Service | KeyKind::Job | KeyKind::Public => self.served(at),
         }
     }
 

@@ -53,14 +53,14 @@ impl Client {
                     .admin_v2()
                     .issue_key(request)
                     .await
-                    .map_err(|status| if_old(status, "canary keys and keys of jobs"))
+                    .map_err(|status| if_old(status, "canary keys, public keys and keys of jobs"))
             };
             let response = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(response.key)?, response.warnings))
         })
     }
 
-    /// The canary keys and the keys of jobs, by id. An older node has none.
+    /// The kind of each key that is not a service's, by id. An older node has none.
     pub fn key_kinds(&self, base: ListKeysRequest) -> Answer<'_, BTreeMap<String, KeyKind>> {
         Box::pin(async move {
             let mut message = ListKeyKindsRequest::default();

@@ -32,6 +32,7 @@ pub enum KeyCommand {
         "SDK_KEY=$(meridian key create shop/production --label web --expires 90d)",
         "SDK_KEY=$(meridian key create shop/production --target web --target common)",
         "SDK_KEY=$(meridian key create shop/production --label web-canary --canary)",
+        "meridian key create shop/production --label browsers --public",
         "meridian key create shop/production --label ios --import - < statsig-server-secret"
     ))]
     Create {
@@ -50,6 +51,9 @@ pub enum KeyCommand {
         /// Its clients end by design, so the guards of rollouts do not count them
         #[arg(long)]
         job: bool,
+        /// For browsers and phones: it reads no rules, and can only have flags evaluated. Guards do not count it
+        #[arg(long, conflicts_with_all = ["canary", "job"])]
+        public: bool,
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
@@ -102,8 +106,9 @@ pub struct Import {
 
 impl Import {
     /// The imported secret, or a new one.
-    fn secret(&self) -> Result<Secret, CommandError> {
-        self.import.as_ref().map_or_else(|| new_secret(Kind::SdkKey), input::secret)
+    fn secret(&self, is_public: bool) -> Result<Secret, CommandError> {
+        let kind = if is_public { Kind::PublicKey } else { Kind::SdkKey };
+        self.import.as_ref().map_or_else(|| new_secret(kind), input::secret)
     }
 
     /// The secret, unless the operator has it already.
@@ -136,8 +141,8 @@ pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
 
 pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), Exit> {
     match command {
-        KeyCommand::Create { environment, label, targets, canary, job, validity, import } => {
-            let secret = import.secret()?;
+        KeyCommand::Create { environment, label, targets, canary, job, public, validity, import } => {
+            let secret = import.secret(public)?;
             let request = CreateKeyRequest {
                 project: environment.project.to_string(),
                 environment: environment.environment.to_string(),
@@ -150,7 +155,10 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 "the key may have been made, and its secret is lost: find it with `meridian key list {environment}`, \
                  revoke it and create another"
             );
-            let kind = canary.then_some(KeyKind::Canary).or(job.then_some(KeyKind::Job));
+            let kind = canary
+                .then_some(KeyKind::Canary)
+                .or(job.then_some(KeyKind::Job))
+                .or(public.then_some(KeyKind::Public));
             // Older nodes know only the first two calls.
             let created = match kind {
                 None if targets.is_empty() => client.create_key(request).await.map(|key| (key, Vec::new())),
@@ -166,7 +174,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
             }
             let client_key = is_client_key(&secret);
-            if client_key {
+            if client_key && !public {
                 let readable = match targets.is_empty() {
                     true => format!("all rules of {environment}"),
                     false => format!("the rules of {} in {environment}", clean(&targets.join(", "))),
@@ -201,7 +209,10 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             output.show(&revoked(client.revoke_key(request).await?))
         }
         KeyCommand::Rotate { id, overlap, validity, import } => {
-            let secret = import.secret()?;
+            // Only the prefix and a warning depend on it, so a failure must not prevent the rotation.
+            let kinds = client.key_kinds(ListKeysRequest::default()).await.unwrap_or_default();
+            let is_public = kinds.get(&id.to_string()) == Some(&KeyKind::Public);
+            let secret = import.secret(is_public)?;
             let request = RotateKeyRequest {
                 id: id.to_string(),
                 secret: secret.expose().to_owned(),
@@ -219,7 +230,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
             }
             let client_key = is_client_key(&secret);
-            if client_key {
+            if client_key && !is_public {
                 warn_of_visitors(output, &format!("all rules that key {} reads", clean(&old.id)));
             }
             let secret = import.shown(&secret);
@@ -240,6 +251,7 @@ fn kind_name(kind: Option<&KeyKind>) -> &'static str {
     match kind {
         Some(KeyKind::Canary) => "canary",
         Some(KeyKind::Job) => "job",
+        Some(KeyKind::Public) => "public",
         _ => "service",
     }
 }

@@ -1,5 +1,6 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
+use meridian_model::credential::parse_key;
 use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, SdkKey, Targets};
 use meridian_proto::admin::{
     self, CreateBoundKeyRequest, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse,
@@ -27,7 +28,7 @@ impl Caller {
         let environment = lookup::environment_name(&request.project, &request.environment)?;
         let label = text("label", request.label)?;
         let valid_for_ms = validity(request.valid_for_ms)?;
-        let (hash, prefix) = self.new_secret(&request.secret)?;
+        let (hash, prefix) = self.new_secret(parse_key(&request.secret, kind))?;
         change
             .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind })
             .await?;
@@ -40,7 +41,7 @@ impl Caller {
         let IssueKeyRequest { base, targets, kind, .. } = request;
         let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
         let kind =
-            kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job or none"))?;
+            kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job, public or none"))?;
         let mut response = IssueKeyResponse::default();
         if targets.is_empty() {
             response.key = self.create_key(base.unwrap_or_default(), None, kind).await?.key;
@@ -120,7 +121,8 @@ impl Caller {
         let change = self.change(&request.request_id)?;
         let id = lookup::id(&request.id)?;
         let (overlap_ms, valid_for_ms) = (overlap(request.overlap_ms)?, validity(request.valid_for_ms)?);
-        let (hash, prefix) = self.new_secret(&request.secret)?;
+        let kind = self.handle().catalog().view().directory.key_by_id(id).map(|old| old.kind);
+        let (hash, prefix) = self.new_secret(parse_key(&request.secret, kind.unwrap_or_default()))?;
         let old = self.sdk_key_by_id(id);
         change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
@@ -144,6 +146,7 @@ fn kind_to_proto(kind: KeyKind) -> admin_v2::KeyKind {
         KeyKind::Service => admin_v2::KeyKind::Unspecified,
         KeyKind::Canary => admin_v2::KeyKind::Canary,
         KeyKind::Job => admin_v2::KeyKind::Job,
+        KeyKind::Public => admin_v2::KeyKind::Public,
     }
 }
 

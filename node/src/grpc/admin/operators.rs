@@ -3,7 +3,7 @@
 //!
 //! A new token never exceeds its creator's scopes, role or validity.
 
-use meridian_model::credential::{Grant, Operator, parse_operator_name, parse_secret};
+use meridian_model::credential::{Grant, Operator, SecretError, parse_operator_name, parse_secret};
 use meridian_model::{KeyHash, KeyId, Mutation, Refusal, Role};
 use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
@@ -43,7 +43,7 @@ impl Caller {
         })?;
         let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, terms.is_policy_only)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (hash, prefix) = self.new_secret(&request.token)?;
+        let (hash, prefix) = self.new_secret(parse_secret(&request.token))?;
         let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
         if terms.keeps_end && valid_for_ms.is_none() {
             return Err(Status::invalid_argument(
@@ -115,7 +115,7 @@ impl Caller {
             self.must_be_renewable("rotate another token")?;
         }
         let overlap_ms = overlap(request.overlap_ms)?;
-        let (hash, prefix) = self.new_secret(&request.token)?;
+        let (hash, prefix) = self.new_secret(parse_secret(&request.token))?;
         let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
         let old = self.operator_by_id(id);
         change.commit(Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
@@ -128,9 +128,11 @@ impl Caller {
 
     /// Returns the hash and prefix of a new secret. Refuses a configured token, because it would keep all
     /// rights whatever the state says.
-    pub(super) fn new_secret(&self, given: &str) -> Result<(KeyHash, String), Status> {
-        let (hash, prefix) =
-            parse_secret(given).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    pub(super) fn new_secret(
+        &self,
+        parsed: Result<(KeyHash, String), SecretError>,
+    ) -> Result<(KeyHash, String), Status> {
+        let (hash, prefix) = parsed.map_err(|error| Status::invalid_argument(error.to_string()))?;
         match self.configured(hash.id()) {
             Some(operator) => Err(status::refusal(&Refusal::Exists(operator.to_string()))),
             None => Ok((hash, prefix)),

@@ -19,9 +19,9 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures::TryFutureExt as _;
-use meridian_model::KeyHash;
 use meridian_model::id_list::{ENTRY_BYTES, IdList, IdListRef};
 use meridian_model::state::Directory;
+use meridian_model::{KeyHash, KeyKind};
 use serde_json::{Map, json};
 
 use super::http::admit;
@@ -154,7 +154,10 @@ async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
 
 /// The reader and the list that a signed path names.
 fn verify(call: &Call<'_>, directory: &Directory) -> Option<(Reader, IdListRef)> {
-    let key = directory.key_by_id(call.segment("key_id").parse().ok()?)?;
+    // The holder of a public key can sign too.
+    let key = directory
+        .key_by_id(call.segment("key_id").parse().ok()?)
+        .filter(|key| key.kind != KeyKind::Public)?;
     let name = call.segment("name");
     let signature = hex::decode(&*call.segment("signature")).ok()?;
     hmac::verify(&signing_key(&key.hash), name.as_bytes(), &signature).ok()?;

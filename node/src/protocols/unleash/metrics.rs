@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use meridian_model::EnvironmentRef;
 use meridian_model::objects::Type;
 use meridian_replication::platform::offload;
 use serde::Deserialize;
@@ -63,7 +64,10 @@ pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Response, Re
 }
 
 pub(super) async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
-    let at = identify(call).await?.environment;
+    take(call, identify(call).await?.environment, body).await
+}
+
+pub(super) async fn take(call: &Call<'_>, at: EnvironmentRef, body: Body) -> Result<Response, Refusal> {
     let headers = &call.head.headers;
     let coding = Coding::of(headers)?;
     let intake = &call.context.access.intake;
@@ -91,7 +95,7 @@ pub(super) async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refu
 }
 
 /// The Python SDK takes no other status.
-fn accepted() -> Response {
+pub(super) fn accepted() -> Response {
     StatusCode::ACCEPTED.into_response()
 }
 

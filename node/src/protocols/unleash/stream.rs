@@ -4,6 +4,7 @@
 //! good after five in a minute.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -66,7 +67,7 @@ struct Events {
 
 impl Events {
     /// A release of another format is no update.
-    fn update<'a>(&self, visible: &'a Visible<'_>) -> Option<&'a Served> {
+    fn update<'a>(&self, visible: &'a Visible<'_>) -> Option<&'a Arc<Served>> {
         served(visible)
             .ok()
             .filter(|served| self.held.is_none_or(|held| !held.is_current(visible, &served.release)))

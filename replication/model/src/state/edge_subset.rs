@@ -54,6 +54,7 @@ impl Directory {
             .chain(self.id_list_keys())
             .chain(keys.bound().map(SdkKey::row_key))
             .chain(self.operators_of_kind(true).map(Operator::row_key))
+            .chain(keys.public().map(SdkKey::row_key))
     }
 
     /// Encodes a row. `None` if it does not exist or is not part of the subset.
@@ -80,7 +81,9 @@ impl Directory {
             RowKey::Project(project) | RowKey::Quota(QuotaTarget::Project(project)) => from_ref(project),
             RowKey::Environment(at) | RowKey::Release(at, _) => from_ref(&at.project),
             RowKey::IdList(at) | RowKey::IdListChunk(at, _) => from_ref(&at.environment.project),
-            RowKey::Key(hash) | RowKey::BoundKey(hash) => of_key(self.keys.in_row(key, hash)),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
+                of_key(self.keys.in_row(key, hash))
+            }
             RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
             RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
                 self.operator_in_row(key, hash).map_or(&[][..], |operator| &operator.projects)
@@ -115,7 +118,7 @@ impl Directory {
     pub fn readers_of(&self, key: &RowKey) -> Vec<EnvironmentRef> {
         match key {
             RowKey::Environment(at) | RowKey::Release(at, _) => vec![at.clone()],
-            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+            RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
                 self.key(hash).map(|key| key.environment.clone()).into_iter().collect()
             }
             RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {

@@ -92,7 +92,7 @@ impl Expiring {
 
 fn valid_until(directory: &Directory, key: &RowKey) -> Option<(u64, Credential)> {
     match *key {
-        RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+        RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
             Some((directory.key(&hash)?.expires_at_ms?, Credential::Key(hash)))
         }
         RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {

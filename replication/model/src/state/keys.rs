@@ -33,18 +33,26 @@ impl Keys {
         self.hashed.get(hash)
     }
 
-    /// Checks the kind of the row too. An operator can revoke a secret and import it as a key of the other
+    /// Checks the kind of the row too. An operator can revoke a secret and import it as a key of another
     /// kind, and an edge may get both rows in one change.
     pub(crate) fn in_row(&self, row: &RowKey, hash: &KeyHash) -> Option<&SdkKey> {
         self.get(hash).map(Arc::as_ref).filter(|key| key.row_key() == *row)
     }
 
     pub(crate) fn unbound(&self) -> impl Iterator<Item = &SdkKey> {
-        self.ordered.values().map(Arc::as_ref).filter(|key| key.targets.is_none())
+        self.in_rows(RowKey::Key)
     }
 
     pub(crate) fn bound(&self) -> impl Iterator<Item = &SdkKey> {
-        self.ordered.values().map(Arc::as_ref).filter(|key| key.targets.is_some())
+        self.in_rows(RowKey::BoundKey)
+    }
+
+    pub(crate) fn public(&self) -> impl Iterator<Item = &SdkKey> {
+        self.in_rows(RowKey::PublicKey)
+    }
+
+    fn in_rows(&self, kind: fn(KeyHash) -> RowKey) -> impl Iterator<Item = &SdkKey> {
+        self.ordered.values().map(Arc::as_ref).filter(move |key| key.row_key() == kind(key.hash))
     }
 
     pub(crate) fn of(&self, at: &EnvironmentRef) -> impl Iterator<Item = &SdkKey> {

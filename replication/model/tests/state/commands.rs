@@ -79,7 +79,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         2 => (environment(), hash(), soon(), 0..3usize).prop_map(|(environment, hash, valid_for_ms, n)| Mutation::CreateKey {
             environment, hash, prefix: "secret-a".into(), label: "app".into(), valid_for_ms,
             targets: meridian_model::Targets::new(["web", "ios"].into_iter().take(n)).ok(),
-            kind: meridian_model::KeyKind::ALL[usize::from(hash.0[0]) % 3],
+            kind: meridian_model::KeyKind::ALL[usize::from(hash.0[0]) % 4],
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
             Mutation::RotateKey { id, hash, prefix: "secret-b".into(), overlap_ms, valid_for_ms }

@@ -48,6 +48,7 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         RowKey::IdList(list) | RowKey::IdListChunk(list, _) => Some(Owner::from(&list.environment)),
         RowKey::Key(hash)
         | RowKey::BoundKey(hash)
+        | RowKey::PublicKey(hash)
         | RowKey::Operator(hash)
         | RowKey::NarrowOperator(hash)
         | RowKey::Expired(hash) => of_credential(hash.id()),

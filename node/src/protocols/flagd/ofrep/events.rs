@@ -1,0 +1,107 @@
+//! OFREP's event stream, which tells a page when to ask for its flags again.
+//!
+//! An `EventSource` sends no headers, and addresses reach logs. The address therefore has a ticket in place of the key.
+//! It gives only the numbers of versions, and ends with its key.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures::stream;
+use meridian_model::{Digest, KeyHash};
+
+use crate::auth::{DeniedError, Holder};
+use crate::http::{Call, Refusal, evaluation};
+use crate::reads::access::{Access, AccessError, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::visible::Visible;
+use crate::reads::watch::{Feed, Watch};
+
+/// Many balancers close a connection after 30 s of silence.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
+
+/// Events are spread over this time for each stream of their key, because each causes an evaluation of all flags, and
+/// the provider does not repeat one that the node refuses.
+const SPREAD_PER_STREAM: Duration = Duration::from_millis(1);
+
+const COMMENT: &str = ":\n\n";
+
+pub(super) fn path(key: &KeyHash) -> String {
+    format!("/ofrep/v1/events/{}/{}", key.id(), ticket(key))
+}
+
+fn ticket(key: &KeyHash) -> Digest {
+    Digest::of(&[b"ofrep events ", &key.0[..]].concat())
+}
+
+pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
+    let access = call.context.access.clone();
+    access.health.service().ready().map_err(AccessError::NotServing)?;
+    let reader = identify(call).ok_or(DeniedError::Unknown)?;
+    evaluation::charge(call, &reader).await?;
+    let holder = reader.holder;
+    let open = access.open_stream(&reader, call.from)?;
+    let streams = access.streams.clone();
+    let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::NotBegun);
+    let events = stream::unfold((watch, streams, true), move |(mut watch, streams, is_first)| async move {
+        let event = watch.next().await.ok()?.message;
+        if !is_first && event != COMMENT {
+            let spread = SPREAD_PER_STREAM.mul_f64(streams.held_by(&holder) as f64 * fastrand::f64());
+            tokio::time::sleep(spread).await;
+        }
+        Some((Ok::<_, Infallible>(event), (watch, streams, false)))
+    });
+    Ok(evaluation::event_stream(Body::from_stream(events)))
+}
+
+fn identify(call: &Call<'_>) -> Option<Reader> {
+    let view = call.context.access.replica.catalog().view();
+    let key = view.directory.key_by_id(call.segment("key_id").parse().ok()?)?;
+    // Compares hashes, so that the time of the comparison tells nothing about the ticket.
+    let is_valid = KeyHash::of(&call.segment("ticket")) == KeyHash::of(&ticket(&key.hash).to_string());
+    is_valid.then(|| Reader { environment: key.environment.clone(), holder: Holder::of(key) })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Changes {
+    /// The first event follows at once, because the provider would miss what has changed while it had no stream.
+    NotBegun,
+    NoRelease,
+    Announced(Digest),
+}
+
+impl Feed for Changes {
+    type Message = Bytes;
+    type Document = Bytes;
+    type Error = Refusal;
+
+    fn weigh(&self, _: &Visible<'_>) -> u64 {
+        0
+    }
+
+    async fn next(
+        &mut self,
+        visible: &Visible<'_>,
+        _: &Stamp,
+        _: &Access,
+    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+        let release = visible.served().map(|served| &served.release);
+        let now = release.map_or(Self::NoRelease, |release| Self::Announced(release.digest));
+        if std::mem::replace(self, now) == now {
+            return Ok(None);
+        }
+        let version = release.map_or(0, |release| release.version);
+        let event = format!("data: {{\"type\":\"refetchEvaluation\",\"etag\":\"{version}\"}}\n\n");
+        Ok(Some((event.into(), Bytes::new())))
+    }
+
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(HEARTBEAT_INTERVAL)
+    }
+
+    fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
+        Some(COMMENT.into())
+    }
+}

@@ -33,5 +33,6 @@ class Application:
         check(self.lines.empty() and self.process.poll() is None, "the flag changed while every node was dead")
 
     def stop(self):
-        self.process.kill()
+        # A browser's application closes the browser first.
+        self.process.terminate()
         self.process.wait()

@@ -1,5 +1,6 @@
 """`meridian dev` for the tests of SDKs: a real cluster of three processes on loopback."""
 
+import http.client
 import json
 import os
 import re
@@ -7,6 +8,7 @@ import signal
 import subprocess
 import tempfile
 import time
+from contextlib import closing, suppress
 from pathlib import Path
 
 # The value of `meridian dev --tls` for each authentication mode of the SDK.
@@ -20,6 +22,17 @@ class Failed(Exception):
 def check(holds, why):
     if not holds:
         raise Failed(why)
+
+
+def is_ready(log):
+    """Asks the HTTP port that the log of an agent or an edge names."""
+    found = re.search(r'listener="http" address=(\S+)\n', log)
+    if not found:
+        return False
+    with suppress(OSError), closing(http.client.HTTPConnection(found[1], timeout=60)) as connection:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == 200
+    return False
 
 
 class Cluster:
@@ -66,13 +79,26 @@ class Cluster:
     def start_agent(self, key, endpoints):
         """Returns the gRPC and HTTP address of a ready agent, which runs as long as the cluster."""
         directory = Path(tempfile.mkdtemp(dir=Path(self.data_dir).parent))
-        command = [self.binary, "agent", "--cache-dir", directory / "cache", "--base-port", "0", "--until-stdin-closes"]
-        environment = self.environment | {"MERIDIAN_SDK_KEY": key, "MERIDIAN_ENDPOINTS": endpoints}
+        words = ["agent", "--cache-dir", directory / "cache", "--base-port", "0"]
+        return self.start_follower(words, directory, {"MERIDIAN_SDK_KEY": key, "MERIDIAN_ENDPOINTS": endpoints})
+
+    def start_edge(self):
+        """Like start_agent, for an edge of the first region."""
+        directory = Path(tempfile.mkdtemp(dir=Path(self.data_dir).parent))
+        region = next(iter(self.ready["grpc"]))
+        settings = ["cluster_id=meridian-dev", f"region={region}", f"data_dir={directory}/data", "http.allowed_origins=*"]
+        settings += [f"listen.{name}=127.0.0.1:0" for name in ("grpc", "http", "admin")]
+        words = ["edge", "--upstream", self.environment["MERIDIAN_ENDPOINTS"], *(f"--set={setting}" for setting in settings)]
+        token = self.meridian("operator", "create", directory.name, "--role", "edge").strip()
+        return self.start_follower(words, directory, {"MERIDIAN_UPSTREAM__TOKEN": token})
+
+    def start_follower(self, words, directory, variables):
+        command = [self.binary, *words, "--until-stdin-closes"]
         with (directory / "log").open("w") as log:
-            self.agents.append(subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stderr=log))
+            self.agents.append(subprocess.Popen(command, env=self.environment | variables, stdin=subprocess.PIPE, stderr=log))
         deadline = time.monotonic() + 60
-        while " serving " not in (said := (directory / "log").read_text()):
-            check(time.monotonic() < deadline, f"the agent serves nothing: {said}")
+        while not is_ready(said := (directory / "log").read_text()):
+            check(time.monotonic() < deadline, f"the {words[0]} serves nothing: {said}")
             time.sleep(0.05)
         return [re.search(f'listener="{name}" address=(\\S+)', said)[1] for name in ("grpc", "http")]
 

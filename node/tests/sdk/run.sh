@@ -7,6 +7,14 @@
 source "$(dirname "$0")/../harness.sh"
 shift
 
+CHROMIUM=$(command -v chromium chromium-browser google-chrome | head -n 1) || true
+export CHROMIUM
+
+install_for_browser() {
+    [ -n "$CHROMIUM" ] || { echo "there is no chromium"; return 1; }
+    install_packages npm "$target/sdk-$1" playwright-core@1.66.0 "${@:2}"
+}
+
 install() {
     case $1 in
         statsig-python) install_packages pip "$target/sdk-$1" statsig-python-core==0.24.2 ;;
@@ -21,10 +29,16 @@ install() {
             ;;
         unleash-python) install_packages pip "$target/sdk-$1" UnleashClient==6.9.1 ;;
         unleash-node) install_packages npm "$target/sdk-$1" unleash-client@6.12.2 ;;
+        unleash-browser) install_for_browser "$1" unleash-proxy-client@3.8.2 ;;
+        ofrep-python) install_packages pip "$target/sdk-$1" openfeature-provider-ofrep==0.3.0 ;;
+        ofrep-node) install_packages npm "$target/sdk-$1" @openfeature/ofrep-provider@0.1.3 @openfeature/server-sdk@1.23.0 ;;
+        ofrep-browser) install_for_browser "$1" @openfeature/ofrep-web-provider@0.4.3 @openfeature/web-sdk@1.10.0 ;;
     esac
 }
 
-statsig=(statsig{,-legacy}-{python,node} statsig-device-node) flagd=(flagd-{python,node}) unleash=(unleash-{python,node})
+statsig=(statsig{,-legacy}-{python,node} statsig-device-node)
+flagd=(flagd-{python,node} ofrep-{python,node,browser})
+unleash=(unleash-{python,node,browser})
 sdks=() documents=()
 for word in "$@"; do
     case $word in
@@ -42,7 +56,7 @@ for sdk in "${sdks[@]}"; do
 done
 wait
 
-status=0 installed=() of_unleash=()
+status=0 installed=() of_unleash=() of_ofrep=()
 for sdk in "${sdks[@]}"; do
     if [ -e "$work/$sdk.failed" ]; then
         echo "SKIPPED $sdk: the real SDK was not tried: $(cat "$work/$sdk")" >&2
@@ -51,10 +65,11 @@ for sdk in "${sdks[@]}"; do
     fi
     case $sdk in
         *-python) place=$target/sdk-$sdk/bin/python ;;
-        *-node) place=$target/sdk-$sdk/node_modules ;;
+        *-node | *-browser) place=$target/sdk-$sdk/node_modules ;;
     esac
     case $sdk in
         unleash-*) of_unleash+=("$sdk=$place") ;;
+        ofrep-*) of_ofrep+=("$sdk=$place") ;;
         *) installed+=("$sdk=$place") ;;
     esac
 done
@@ -68,6 +83,9 @@ if ! "${isolated[@]}" true 2>"$work/unshare"; then
 fi
 if [ ${#of_unleash[@]} -gt 0 ] && [ ${#documents[@]} = 0 ]; then
     "${isolated[@]}" python3 "$here/unleash.py" "$binary" "${of_unleash[@]}" || status=1
+fi
+if [ ${#of_ofrep[@]} -gt 0 ] && [ ${#documents[@]} = 0 ]; then
+    "${isolated[@]}" python3 "$here/ofrep.py" "$binary" "${of_ofrep[@]}" "${installed[@]}" || status=1
 fi
 [ ${#installed[@]} -gt 0 ] || exit "$status"
 run() { "${isolated[@]}" python3 "$here/$1" "$binary" "${installed[@]}" "${@:2}" || status=1; }

@@ -6,7 +6,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 class Sdk:
-    """The kind is statsig, statsig-legacy, statsig-device, flagd or unleash. The place is its Python or node_modules."""
+    """The kind is statsig, statsig-legacy, statsig-device, flagd, ofrep or unleash. The place is its Python or node_modules."""
 
     def __init__(self, argument):
         self.name, self.place = argument.split("=", 1)
@@ -18,7 +18,10 @@ class Sdk:
         path = os.path.join(HERE, script)
         if self.language == "python":
             return [self.place, f"{path}.py"]
-        return ["env", f"NODE_PATH={self.place}", "node", "--no-deprecation", f"{path}.js"]
+        node = ["env", f"NODE_PATH={self.place}", "node", "--no-deprecation"]
+        if self.language == "browser":
+            return [*node, os.path.join(HERE, "browser_app.js"), self.kind]
+        return [*node, f"{path}.js"]
 
     def transports(self, tls_mode):
         """How a running application gets changes. The on-device client asks only when the application tells it to."""

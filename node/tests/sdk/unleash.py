@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Unleash's unmodified SDKs against a real cluster and an agent.
+"""Unleash's unmodified SDKs against a real cluster, an edge and an agent.
 
     unleash.py PATH_TO_MERIDIAN SDK=PLACE …
 
-Each SDK polls and streams, from a node and from an agent, with an imported token. It has to start, see a switch, report its use of
-the feature, keep its value while every node is dead, and catch up when they are back.
+Each server SDK polls and streams from all three, with an imported token. The browser's SDK has a public key, and asks a node by GET and
+an edge by POST. Each has to start, see a switch, report its use of the feature, keep its value while every node is dead, and catch up
+when they are back.
 
 UNLEASH_SPECIFICATIONS names the directory `specifications` of https://github.com/Unleash/client-specification. Each of its states is
-then published, and each SDK has to give the expected answers in both modes. The states that are events of the delta API are left out.
+then published, and the frontend API and each server SDK, in both modes, have to give the expected answers. The states that are events of
+the delta API are left out.
 """
 
 import json
@@ -16,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -25,6 +28,7 @@ from sdks import Sdk
 
 ENVIRONMENT = "demo/unleash"
 TOKEN = "*:production.0123456789abcdef0123456789abcdef"
+FRONTEND_TOKEN = "proxy-123"
 MODES = ["polling", "streaming"]
 STAFF = {"id": 1, "constraints": [{"contextName": "userId", "operator": "IN", "values": ["ann"]}]}
 CHECKOUT = {"name": "checkout", "enabled": True, "strategies": [{"name": "default", "segments": [1]}]}
@@ -53,18 +57,22 @@ def follow(binary, data_dir, sdks):
         cluster.meridian("key", "create", ENVIRONMENT, "--import", TOKEN)
         cluster.publish(ENVIRONMENT, {"version": 2, "features": [CHECKOUT], "segments": [STAFF]}, "unleash")
         _, agent = cluster.start_agent(TOKEN, cluster.environment["MERIDIAN_ENDPOINTS"])
-        # The agent outlives this cluster.
+        cluster.meridian("key", "create", ENVIRONMENT, "--public", "--import", FRONTEND_TOKEN)
+        _, edge = cluster.start_edge()
+        node = next(iter(cluster.ready["http"].values()))
+        # The agent and the edge outlive this cluster.
         agents, cluster.agents = cluster.agents, []
 
         def start(sdk, address, mode):
             environment = ["env", f"TMPDIR={Path(data_dir).parent}"]
-            applications.append(Application([*environment, *sdk.command("unleash_app"), address, TOKEN, mode, "checkout"]))
+            token = FRONTEND_TOKEN if sdk.language == "browser" else TOKEN
+            applications.append(Application([*environment, *sdk.command("unleash_app"), address, token, mode, "checkout"]))
             return applications[-1]
 
         for sdk in sdks:
-            for address in [next(iter(cluster.ready["http"].values())), agent]:
-                for mode in MODES:
-                    start(sdk, address, mode)
+            ways = [(address, mode) for address in (node, edge, agent) for mode in MODES]
+            for address, mode in [(node, "GET"), (edge, "POST")] if sdk.language == "browser" else ways:
+                start(sdk, address, mode)
         expect(True)
         cluster.meridian("flag", "disable", ENVIRONMENT, "checkout")
         expect(False)
@@ -74,7 +82,7 @@ def follow(binary, data_dir, sdks):
 
         cluster.kill_nodes()
         time.sleep(OUTAGE_S)
-        for newcomer in [start(sdk, agent, "polling") for sdk in sdks]:
+        for newcomer in [start(sdk, agent, "polling") for sdk in sdks if sdk.language != "browser"]:
             newcomer.next(True, WITHIN_S)
         for application in applications:
             application.check_silence()
@@ -97,9 +105,21 @@ def is_expected(answer, expected):
     return answer is expected if isinstance(expected, bool) else all(answer.get(key) == expected[key] for key in expected)
 
 
+def ask_frontend(address, key, case):
+    """Answers as a browser's SDK does, which takes a feature that is not listed as off."""
+    body = json.dumps({"context": case["context"]}).encode()
+    request = urllib.request.Request(f"http://{address}/api/frontend", body, {"authorization": key})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=WITHIN_S) as response:
+        toggle = next((it for it in json.load(response)["toggles"] if it["name"] == case["toggleName"]), None)
+    if not case["variant"]:
+        return toggle is not None
+    return (toggle["variant"] if toggle else {"name": "disabled", "enabled": False}) | {"feature_enabled": toggle is not None}
+
+
 def specifications(binary, data_dir, sdks, directory):
     cluster = Cluster(binary, data_dir, "none", "--regions", "a")
-    readers = [(sdk, mode) for sdk in sdks for mode in MODES]
+    programs = {sdk.name: sdk for sdk in sdks if sdk.language != "browser"}
+    readers = [("frontend API", "POST"), *((name, mode) for name in programs for mode in MODES)]
     passed, misses = dict.fromkeys(readers, 0), []
     try:
         for number, name in enumerate(json.loads((directory / "index.json").read_text())):
@@ -113,12 +133,16 @@ def specifications(binary, data_dir, sdks, directory):
             cases = [case | {"variant": False} for case in specification.get("tests", [])]
             cases += [case | {"variant": True} for case in specification.get("variantTests", [])]
 
-            def ask(reader, key=key, cases=cases):
-                command = [*reader[0].command("unleash_app"), cluster.ready["http"]["a"], key, reader[1], "-"]
+            public_key = cluster.meridian("key", "create", environment, "--public").strip()
+
+            def ask(reader, key=key, public_key=public_key, cases=cases):
+                if reader[0] not in programs:
+                    return [ask_frontend(cluster.ready["http"]["a"], public_key, case) for case in cases]
+                command = [*programs[reader[0]].command("unleash_app"), cluster.ready["http"]["a"], key, reader[1], "-"]
                 ran = subprocess.run(
                     command, input=json.dumps(cases), capture_output=True, text=True, timeout=WITHIN_S, check=False
                 )
-                check(ran.returncode == 0, f"{reader[0].name}: {ran.stderr}")
+                check(ran.returncode == 0, f"{reader[0]}: {ran.stderr}")
                 return json.loads(ran.stdout)
 
             with ThreadPoolExecutor() as pool:
@@ -127,11 +151,11 @@ def specifications(binary, data_dir, sdks, directory):
                         if is_expected(answer, case["expectedResult"]):
                             passed[sdk, mode] += 1
                         else:
-                            misses.append(f"{sdk.name}, {mode}, {name}: {case['description']}: {answer}")
+                            misses.append(f"{sdk}, {mode}, {name}: {case['description']}: {answer}")
     finally:
         cluster.stop()
     for (sdk, mode), count in passed.items():
-        print(json.dumps({"sdk": sdk.name, "mode": mode, "specifications_passed": count}))
+        print(json.dumps({"sdk": sdk, "mode": mode, "specifications_passed": count}))
     check(all(passed.values()) and not misses, f"wrong answers, or no specification in {directory}: {misses}")
 
 

@@ -9,6 +9,7 @@ With a feature, it prints a JSON line with its `value` when it has started and a
 """
 
 import json
+import logging
 import sys
 import tempfile
 import threading
@@ -17,6 +18,8 @@ import time
 from UnleashClient import UnleashClient
 from UnleashClient.events import UnleashEventType
 
+# The SDK logs a traceback for each request to a dead node.
+logging.disable()
 address, key, mode, feature = sys.argv[1:]
 ready = threading.Event()
 with tempfile.TemporaryDirectory() as backup:

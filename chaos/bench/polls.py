@@ -199,7 +199,9 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
         results.row(f"{what}: processor time", seen["Meridian", "cpu"], "us")
         if "hyper" in loads:
             for figure, title in ("rate", "rate"), ("cpu", "processor time"):
-                results.row(f"{what}: bare hyper's {title} beside nginx", ratios(seen["hyper", figure], seen["nginx", figure]), "x")
+                results.row(
+                    f"{what}: bare hyper's {title} beside nginx", ratios(seen["hyper", figure], seen["nginx", figure]), "x"
+                )
 
     with certified_directory() as directory, polled_node(args, directory, scheme) as node:
         base = f"{scheme}://127.0.0.1:{node.http}"

@@ -33,6 +33,8 @@ pub struct Flag {
     pub otherwise_sentence: String,
     /// Derived: what counts besides the rules.
     pub notes: Vec<String>,
+    /// Derived: a line of JavaScript that reads the flag. Empty for a segment.
+    pub code: String,
     #[serde(skip)]
     pub facts: Facts,
 }
@@ -149,6 +151,9 @@ pub struct Condition {
     /// Derived: the stored JSON.
     #[serde(skip)]
     pub source: String,
+    /// Derived: whether a comparison of numbers also holds for a user without the attribute.
+    #[serde(skip)]
+    pub holds_if_missing: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -289,6 +294,6 @@ impl Test {
 
 impl From<Test> for Condition {
     fn from(test: Test) -> Self {
-        Self { test, sentence: String::new(), source: String::new() }
+        Self { test, sentence: String::new(), source: String::new(), holds_if_missing: false }
     }
 }

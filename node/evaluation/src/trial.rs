@@ -111,7 +111,7 @@ pub struct Attribute {
 }
 
 /// What the rules take an attribute for. A given text is read as such a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Kind {
@@ -154,10 +154,10 @@ impl Subject {
         let has_no_rules = || TrialError::NotEvaluated(id.to_owned());
         let flag = rules::read(index, id).ok_or_else(has_no_rules)?;
         let mut attributes = Attributes::default();
-        let judge: Box<dyn Judge> = match index.format() {
-            Format::Statsig => Box::new(statsig::Project::new(index, object, &mut attributes)?),
-            Format::Flagd => Box::new(flagd::trial::Chain::new(index, object, &flag, &mut attributes)?),
-            Format::Unleash => Box::new(unleash::trial::Family::new(index, object, &mut attributes)?),
+        let judge = match index.format() {
+            Format::Statsig => boxed(statsig::Project::new(index, object, &mut attributes))?,
+            Format::Flagd => boxed(flagd::trial::Chain::new(index, object, &flag, &mut attributes))?,
+            Format::Unleash => boxed(unleash::trial::Family::new(index, object, &mut attributes))?,
             _ => return Err(has_no_rules()),
         };
         Ok(Self { flag, attributes, judge })
@@ -199,6 +199,14 @@ impl Subject {
             attributes: self.attributes.list(),
             unread: user.unread,
         })
+    }
+}
+
+fn boxed(judge: Result<impl Judge + 'static, BuildError>) -> Result<Box<dyn Judge>, BuildError> {
+    match judge {
+        Ok(judge) => Ok(Box::new(judge)),
+        Err(BuildError::TooLarge) => Ok(Box::new(Unknown::too_costly())),
+        Err(error @ BuildError::Unreadable(_)) => Err(error),
     }
 }
 

@@ -205,7 +205,11 @@ fn flagd_share_is_unclear_only_where_the_two_hashes_differ() {
 fn flagd_targeting_that_is_unclear_or_costly_is_not_run() {
     let nested = (0..40).fold(json!(true), |body, _| json!({"all": [[1, 2], body]}));
     let cases = [
-        (json!({"some": [{"var": "a"}, {"==": [{"var": ""}, "y"]}]}), json!({"a": "x, y"}), "on"),
+        (json!({"in": ["y", {"var": "a"}]}), json!({"a": ["x", "y"]}), "on"),
+        (json!({"in": ["y", {"var": "a"}]}), json!({"a": 26}), "when a is 26"),
+        (json!({"==": [{"var": "a"}, false]}), json!({"a": "no"}), "SDKs may disagree"),
+        (json!({"!=": [{"var": "a"}, null]}), json!({"a": 0}), "when a is 0"),
+        (json!({"sem_ver": [{"var": "a"}, ">", "1.0.0"]}), json!({"a": "1.2-beta"}), "SDKs may disagree"),
         (nested, json!({}), "this use of \"all\""),
         (json!({"$ref": "loop"}), json!({}), "unknown operator or evaluator"),
         (json!({"sounds_like": []}), json!({}), "unknown operator or evaluator"),
@@ -267,6 +271,8 @@ fn unleash_strategy_tells_only_what_all_sdks_agree_on() {
         (json!([only("a", "IN", " x")]), json!({"a": "x"}), "not all SDKs"),
         (json!([only("a", "SOUNDS_LIKE", "x")]), json!({}), "not all SDKs"),
         (json!([only("a", "REGEX", "^(a+)+$")]), json!({"a": "a".repeat(900) + "b"}), "off"),
+        (json!(vec![only("a", "REGEX", "x"); 100]), json!({}), "too costly"),
+        (json!(vec![only("a", "IN", "x"); 3_000]), json!({}), "too costly"),
         (json!([{"name": "default"}, {"name": "default", "segments": [8]}]), json!({}), "a missing segment"),
     ];
     for (strategies, user, expected) in cases {

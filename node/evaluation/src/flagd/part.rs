@@ -1,4 +1,7 @@
 //! A part of a targeting for a trial: what it reads, and for which users providers disagree about it.
+//!
+//! Providers convert between types in different ways, and that for Node often fails instead. So a part is clear only
+//! if each attribute has the type that its operator expects. A trial runs no loops, because nothing bounds their time.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +17,7 @@ use crate::trial::judge::{Fact, Unknown, short};
 use crate::trial::user::{Attributes, User};
 use crate::{Context, Weight};
 
-/// Bounds the operations of a trial to some tens of milliseconds.
-const MAX_STEPS: usize = 2_000_000;
-
-/// The most items that fit into an attribute.
-const LOOP_STEPS: usize = 500;
+const FLAG_KEY: &str = "$flagd.flagKey";
 
 /// What the parts of one flag or evaluator share.
 pub(super) struct Scope<'a> {
@@ -28,7 +27,6 @@ pub(super) struct Scope<'a> {
     pub(super) hashings: Vec<Hashing>,
     pub(super) attributes: &'a mut Attributes,
     pub(super) weight: Weight,
-    pub(super) steps: usize,
 }
 
 pub(super) struct Part {
@@ -41,29 +39,23 @@ pub(super) struct Part {
 
 #[derive(Default)]
 struct Reads {
-    attributes: BTreeSet<(String, Use)>,
+    attributes: BTreeSet<(String, Place)>,
     has_shares: bool,
     /// Whether a literal or the flag's key is hashed, and is not ASCII.
     hashes_non_ascii: bool,
 }
 
+/// What the operator around an expression expects of it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
-    #[default]
-    Plain,
-    Number,
-    /// As a text or a list, for which providers have no common stand-in if the attribute is missing.
-    Needed,
-    Hashed,
-}
-
-/// What the operators around an expression do with it.
-#[derive(Clone, Copy, Default)]
 struct Place {
+    /// `None` for any single value.
     kind: Option<Kind>,
-    used: Use,
+    may_be_list: bool,
+    /// Whether providers have no common stand-in for a missing value.
+    is_needed: bool,
+    /// Providers find that 0 and false loosely equal null, and the engine does not.
+    is_beside_null: bool,
     is_hashed: bool,
-    is_in_loop: bool,
 }
 
 impl Scope<'_> {
@@ -84,10 +76,6 @@ impl Scope<'_> {
     }
 
     fn survey(&mut self, logic: &Value, place: Place, reads: &mut Reads) -> Result<(), Unknown> {
-        self.steps += if place.is_in_loop { LOOP_STEPS } else { 1 };
-        if self.steps > MAX_STEPS {
-            return Err(Unknown::too_costly());
-        }
         let (operator, operand) = match logic {
             Value::Array(items) => return items.iter().try_for_each(|item| self.survey(item, place, reads)),
             Value::Object(members) if let Some((operator, operand)) = members.iter().next() => {
@@ -100,87 +88,90 @@ impl Scope<'_> {
             }
         };
         let arguments = operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice);
-        let inner = |kind, used| Place { kind, used, ..place };
+        let single = Place { is_hashed: place.is_hashed, ..Place::default() };
+        let any = Place { may_be_list: true, ..single };
+        let of = |kind| Place { kind: Some(kind), ..single };
         let inner = match (operator, arguments) {
             ("$ref", [Value::String(name)]) => return self.survey(&self.evaluators[name], place, reads),
-            ("var", [Value::String(name)]) => return self.read(name, place, reads),
-            ("var", [Value::String(name), default]) => {
-                let used = if place.used == Use::Needed { Use::Plain } else { place.used };
-                self.read(name, Place { used, ..place }, reads)?;
-                return self.survey(default, place, reads);
+            ("var", [Value::String(name), default @ ..]) if !name.is_empty() => {
+                self.read(name, Place { is_needed: place.is_needed && default.is_empty(), ..place }, reads)?;
+                return default.iter().try_for_each(|default| self.survey(default, place, reads));
             }
             ("missing" | "missing_some", _) if let Some(names) = texts(arguments) => {
-                return names.iter().try_for_each(|name| self.read(name, inner(None, Use::Plain), reads));
+                return names.iter().try_for_each(|name| self.read(name, any, reads));
             }
             ("fractional", [first, buckets @ ..]) => {
                 reads.has_shares = true;
-                let hashed = Place { kind: Some(Kind::Id), is_hashed: true, ..inner(None, Use::Plain) };
+                let hashed = Place { is_hashed: true, ..of(Kind::Id) };
                 if first.is_array() {
-                    self.read("$flagd.flagKey", hashed, reads)?;
+                    self.read(FLAG_KEY, hashed, reads)?;
                     self.read(TARGETING_KEY, hashed, reads)?;
                 }
-                let plain = inner(None, Use::Plain);
-                self.survey(first, if first.is_array() { plain } else { hashed }, reads)?;
-                return buckets.iter().try_for_each(|bucket| self.survey(bucket, plain, reads));
+                self.survey(first, if first.is_array() { single } else { hashed }, reads)?;
+                return buckets.iter().try_for_each(|bucket| self.survey(bucket, single, reads));
             }
-            // Only a loop over an attribute is bounded by the size of the user.
-            ("all" | "none" | "some" | "filter" | "map", [list, body])
-                if list["var"].is_string() && !place.is_in_loop =>
-            {
-                self.survey(list, inner(Some(Kind::List), Use::Needed), reads)?;
-                return self.survey(body, Place { is_in_loop: true, ..Place::default() }, reads);
+            ("if" | "and" | "or" | "!" | "!!" | "merge", _) => any,
+            ("cat", _) => of(if place.is_hashed { Kind::Id } else { Kind::Text }),
+            ("in", [_, Value::String(_)]) | ("substr", _) => Place { is_needed: true, ..of(Kind::Text) },
+            ("in", [Value::String(_), _]) => Place { may_be_list: true, ..of(Kind::Text) },
+            ("in", [item, Value::Object(_)]) if !item.is_object() => of(Kind::List),
+            ("in", [_, Value::Array(items)]) => Place { kind: items.iter().find_map(kind_of), ..single },
+            ("in", _) => Place { is_needed: true, may_be_list: true, ..of(Kind::Text) },
+            ("==" | "!=" | "===" | "!==", [a, b]) if !a.is_array() && !b.is_array() => {
+                let kind =
+                    kind_of(a).or(kind_of(b)).or((a.is_object() && b.is_object()).then_some(Kind::Text));
+                let is_beside_null = ["==", "!="].contains(&operator) && (a.is_null() || b.is_null());
+                Place { kind, is_needed: a == "" || b == "", is_beside_null, ..single }
             }
-            ("if" | "and" | "or" | "!" | "!!" | "merge", _) => inner(None, Use::Plain),
-            ("in", [_, Value::String(_)]) | ("cat" | "substr", _) => {
-                inner(place.kind.filter(|kind| *kind == Kind::Id).or(Some(Kind::Text)), Use::Needed)
-            }
-            ("==" | "!=" | "===" | "!==" | "in", _) => inner(arguments.iter().find_map(kind_of), Use::Plain),
             ("<" | "<=" | ">" | ">=", _) if arguments.iter().any(Value::is_string) => {
-                inner(Some(Kind::Text), Use::Needed)
+                Place { is_needed: true, ..of(Kind::Text) }
             }
-            ("<" | "<=" | ">" | ">=" | "+" | "-" | "*" | "/" | "%" | "min" | "max", _) => {
-                inner(Some(Kind::Number), Use::Number)
-            }
-            ("starts_with" | "ends_with", _) => inner(Some(Kind::Text), Use::Plain),
-            ("sem_ver", _) => inner(Some(Kind::Version), Use::Plain),
+            ("<" | "<=" | ">" | ">=" | "+" | "-" | "*" | "/" | "%" | "min" | "max", _) => of(Kind::Number),
+            ("starts_with" | "ends_with", _) => of(Kind::Text),
+            ("sem_ver", _) => of(Kind::Version),
             _ => return Err(Unknown(format!("a node does not try this use of \"{}\"", short(operator)))),
         };
         arguments.iter().try_for_each(|argument| self.survey(argument, inner, reads))
     }
 
     fn read(&mut self, name: &str, place: Place, reads: &mut Reads) -> Result<(), Unknown> {
-        if name == "$flagd.flagKey" {
+        if name == FLAG_KEY {
             let key = self.key.ok_or_else(|| Unknown("it depends on the flag that uses it".to_owned()))?;
             reads.hashes_non_ascii |= place.is_hashed && !key.is_ascii();
-        } else if !place.is_in_loop && !name.starts_with(PROPERTIES) {
+        } else if !name.starts_with(PROPERTIES) {
             self.attributes.add(name, if name == TARGETING_KEY { Some(Kind::Id) } else { place.kind });
-            reads.attributes.insert((name.to_owned(), place.used));
-            reads.attributes.extend(place.is_hashed.then(|| (name.to_owned(), Use::Hashed)));
+            reads.attributes.insert((name.to_owned(), place));
         }
         Ok(())
+    }
+}
+
+impl Place {
+    fn fits(self, value: Option<&Value>) -> bool {
+        match (value, self.kind) {
+            (None, _) => !self.is_needed,
+            (Some(value), _) if self.is_beside_null && (*value == false || *value == 0.0) => false,
+            (Some(Value::Array(_)), kind) => self.may_be_list || kind == Some(Kind::List),
+            // Only the provider for Python reads `1.2-beta`.
+            (Some(Value::String(text)), Some(Kind::Version)) => {
+                text.split_once(['-', '+']).is_none_or(|(numbers, _)| numbers.split('.').count() >= 3)
+            }
+            (Some(value), Some(Kind::Id)) => value.is_string(),
+            (Some(value), kind) => kind_of(value).is_some_and(|own| kind.is_none_or(|kind| kind == own)),
+        }
     }
 }
 
 impl Part {
     pub(super) fn run(&self, user: &mut Tried<'_>) -> Result<Value, Unknown> {
         let mut hashes_non_ascii = self.reads.hashes_non_ascii;
-        for (name, used) in &self.reads.attributes {
+        for (name, place) in &self.reads.attributes {
             let value = user.typed.get(name);
-            let is_agreed = match used {
-                Use::Plain => true,
-                Use::Number => value.is_none_or(|value| {
-                    value.is_number()
-                        || value.as_str().is_some_and(|it| it.parse::<serde_json::Number>().is_ok())
-                }),
-                Use::Needed => value.is_some(),
-                Use::Hashed => {
-                    hashes_non_ascii |= value.and_then(Value::as_str).is_some_and(|it| !it.is_ascii());
-                    true
-                }
-            };
-            if !is_agreed {
-                return Err(Unknown::disagreement(format_args!("when {}", user.typed.describe(name))));
+            if !place.fits(value) {
+                return Err(Unknown(format!("SDKs may disagree when {}", user.typed.describe(name))));
             }
+            hashes_non_ascii |=
+                place.is_hashed && value.and_then(Value::as_str).is_some_and(|it| !it.is_ascii());
         }
         // The provider for Node does not hash UTF-8.
         if hashes_non_ascii && self.hashings.contains(&Hashing::Text) {
@@ -203,7 +194,7 @@ impl Part {
     }
 
     pub(super) fn describe(&self, user: &User) -> String {
-        let fact = |(name, _): &(String, Use)| Fact { holds: true, because: user.describe(name) };
+        let fact = |(name, _): &(String, Place)| Fact { holds: true, because: user.describe(name) };
         if self.reads.attributes.is_empty() {
             return "a condition is the same for all users".to_owned();
         }
@@ -211,14 +202,13 @@ impl Part {
     }
 }
 
-/// What an attribute must be to equal this literal, or an item of it.
-fn kind_of(literal: &Value) -> Option<Kind> {
-    match literal {
+/// `None` unless it is a single value.
+fn kind_of(value: &Value) -> Option<Kind> {
+    match value {
         Value::Bool(_) => Some(Kind::Boolean),
         Value::Number(_) => Some(Kind::Number),
         Value::String(_) => Some(Kind::Text),
-        Value::Array(items) => items.first().and_then(kind_of),
-        Value::Null | Value::Object(_) => None,
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

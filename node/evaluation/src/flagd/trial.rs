@@ -55,7 +55,7 @@ impl Chain {
             flags.push(Flag { hashing, ..flag });
         }
         let key = is_flag.then(|| object.name());
-        let mut scope = Scope { key, evaluators: &evaluators, hashings, attributes, weight, steps: 0 };
+        let mut scope = Scope { key, evaluators: &evaluators, hashings, attributes, weight };
         let links = model.rules.iter().map(|rule| Link::new(rule, &mut scope)).collect();
         let is_member = (!is_flag).then(|| scope.condition(json!({"$ref": object.name()})));
         Ok(Self { flags, state: model.state, links, is_member })

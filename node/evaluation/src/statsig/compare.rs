@@ -36,6 +36,8 @@ pub(super) fn holds(condition: &Condition, value: Option<&Value>, fact: &str) ->
             match value {
                 // The legacy SDK for Node matches the name of the missing value.
                 None => (!pattern.is_match("undefined") && !pattern.is_match("null")).then_some(false),
+                // In Python, `$` also matches before a last line break.
+                Some(Value::String(text)) if text.ends_with('\n') => None,
                 // `\w` and `\b` know only ASCII in JavaScript.
                 Some(Value::String(text)) if text.is_ascii() || !pattern.as_str().contains('\\') => {
                     Some(pattern.is_match(text))
@@ -173,13 +175,15 @@ fn versions(operator: &str, value: &Value, target: &Value) -> Option<bool> {
             [Ok(left), Ok(right)] if left == right => {}
             [Ok(left), Ok(right)] => return Some(meets(operator, left.cmp(&right))),
             _ => {
-                return parts
-                    .iter()
-                    .any(|part| !part.is_empty() && part.parse::<f64>().is_err())
-                    .then_some(false);
+                return parts.iter().any(|part| !is_number_elsewhere(part)).then_some(false);
             }
         }
     }
+}
+
+/// Whether JavaScript or Python reads it as a number.
+fn is_number_elsewhere(part: &str) -> bool {
+    part.is_empty() || part.starts_with('0') || part.parse::<f64>().is_ok()
 }
 
 /// The legacy SDK for Python reads only numbers and drops milliseconds. Legacy SDKs take the day of their time zone.

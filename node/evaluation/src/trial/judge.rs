@@ -61,6 +61,17 @@ impl Unknown {
     }
 }
 
+/// Cannot tell for any user.
+impl Judge for Unknown {
+    fn id_attribute(&self) -> &'static str {
+        "id"
+    }
+
+    fn judge(&self, _: &User, _: &Surroundings<'_>, _: &mut Vec<Verdict>) -> Result<Answer, Unknown> {
+        Err(self.clone())
+    }
+}
+
 impl Answer {
     /// The answer of the last of these rules, without its value.
     pub(crate) fn by_last(verdicts: &[Verdict]) -> Self {

@@ -66,11 +66,12 @@ impl User {
             if kind.is_none() && name != "id" && name != id_attribute && !is_part_read() {
                 user.unread.push(name.clone());
             }
-            let kind = if name == id_attribute { Some(Kind::Id) } else { kind.unwrap_or(Some(Kind::Text)) };
-            user.values.insert(name.clone(), typed(value, kind));
-            if name == "id" {
-                user.values.entry(id_attribute).or_insert_with(|| typed(value, Some(Kind::Id)));
-            }
+            user.values.insert(name.clone(), typed(value, kind.unwrap_or(Some(Kind::Text))));
+        }
+        // All SDKs take the id as a text.
+        if let Some(id) = user.values.get(id_attribute).or(user.values.get("id")) {
+            let id = id.as_str().map_or_else(|| id.to_string(), str::to_owned);
+            user.values.insert(id_attribute.to_owned(), id.into());
         }
         Ok(user)
     }
@@ -94,7 +95,6 @@ impl User {
 
 fn typed(value: &Value, kind: Option<Kind>) -> Value {
     let read = match (value, kind) {
-        (Value::Number(number), Some(Kind::Id | Kind::Version)) => Some(number.to_string().into()),
         (Value::String(text), Some(Kind::Number | Kind::Time)) => text.trim().parse().ok().map(Value::Number),
         (Value::String(text), Some(Kind::Boolean) | None) => text.trim().parse().ok().map(Value::Bool),
         (Value::String(text), Some(Kind::List)) => Some(text.split(',').map(str::trim).collect()),

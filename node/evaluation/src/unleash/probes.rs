@@ -12,6 +12,9 @@ use crate::trial::user::{Attributes, User};
 
 const CURRENT_TIME: &str = "currentTime";
 
+/// Each is compiled four times. Unleash allows 30 strategies of 30 constraints.
+const MAX_CONSTRAINTS: usize = 2_000;
+
 pub(super) struct Probes<'a> {
     pub(super) attributes: &'a mut Attributes,
     features: Vec<Value>,
@@ -28,6 +31,8 @@ pub(super) struct Probe {
     opposite: String,
     /// Whether its value has the form that its operator needs. Yggdrasil goes by the form, and not by the operator.
     is_well_formed: bool,
+    /// Whether it is a pattern with a backslash.
+    has_escapes: bool,
 }
 
 impl<'a> Probes<'a> {
@@ -44,6 +49,8 @@ impl<'a> Probes<'a> {
             Some("SEMVER") => (Kind::Version, Version::parse(value).is_ok()),
             // The SDK for Node compares every date with the current time.
             Some("DATE") => (Kind::Time, attribute == CURRENT_TIME && is_time(value)),
+            // The SDK for Node drops an empty text, which is a part of every text.
+            Some("STR") => (Kind::Text, items(&constraint["values"]).iter().all(|value| value != "")),
             _ => (Kind::Text, true),
         };
         self.attributes.add(attribute, Some(if attribute == USER_ID { Kind::Id } else { kind }));
@@ -60,11 +67,12 @@ impl<'a> Probes<'a> {
             as_published: self.feature(constraint),
             opposite: self.feature(&opposite.into()),
             is_well_formed,
+            has_escapes: operator == "REGEX" && value.contains('\\'),
         }
     }
 
     pub(super) fn finish(self) -> Result<Engine, BuildError> {
-        if self.patterns > MAX_PATTERNS {
+        if self.patterns > MAX_PATTERNS || self.features.len() > 2 * MAX_CONSTRAINTS {
             return Err(BuildError::TooLarge);
         }
         Engine::new(&serde_json::to_vec(&json!({"version": 2, "features": self.features}))?)
@@ -94,9 +102,11 @@ impl Probe {
         let is_plain = match value {
             Some(time) if self.operator.starts_with("DATE_") => is_time(text(time)),
             Some(Value::String(text)) if self.operator.starts_with("NUM_") => {
-                text.chars().all(|c| !c.is_ascii_digit()) || text.parse::<f64>().is_ok()
+                text.parse::<f64>().map_or(!text.contains(char::is_numeric), f64::is_finite)
             }
             Some(Value::String(text)) if self.operator.starts_with("SEMVER_") => text.trim() == text,
+            // `\w` knows only ASCII in the SDK for Node.
+            Some(Value::String(text)) if self.has_escapes => text.is_ascii(),
             Some(Value::Array(_) | Value::Object(_)) => false,
             _ => true,
         };

@@ -19,6 +19,9 @@ use crate::trial::{Applies, Kind, Surroundings};
 pub(super) const USER_ID: &str = "userId";
 const SESSION_ID: &str = "sessionId";
 
+/// Yggdrasil evaluates a parent anew for each dependency. Unleash allows one.
+const MAX_DEPENDENCIES: usize = 16;
+
 /// A feature with its parents and their segments. A segment is tried as a feature with only its constraints.
 pub(crate) struct Family {
     subject: Feature,
@@ -67,6 +70,9 @@ impl Family {
         if object.of_type == Type::Segment {
             let strategy = json!({"name": "default", "constraints": subject["constraints"]});
             subject = json!({"name": "", "enabled": true, "strategies": [strategy]});
+        }
+        if items(&subject["dependencies"]).len() > MAX_DEPENDENCIES {
+            return Err(BuildError::TooLarge);
         }
         let mut probes = Probes::new(attributes);
         let subject = Feature::new(subject, &mut probes);
@@ -213,7 +219,6 @@ impl Walk<'_> {
     }
 
     fn unmet_dependency(&mut self, feature: &Value) -> Result<Option<String>, Unknown> {
-        let mut tried = BTreeMap::new();
         for dependency in items(&feature["dependencies"]) {
             let name = text(&dependency["feature"]);
             let unmet = |how: &str| Ok(Some(format!("its parent {} {how}", short(name))));
@@ -222,16 +227,12 @@ impl Walk<'_> {
             if !items(&parent.published["dependencies"]).is_empty() {
                 return unmet("has a parent of its own, which SDKs do not allow");
             }
-            if !tried.contains_key(name) {
-                tried.insert(name, self.feature(parent, &mut Vec::new())?);
-            }
-            let Given { is_on, variant, .. } = &tried[name];
-            if *is_on == (dependency["enabled"] == false) {
-                return unmet(if *is_on { "is on for this user" } else { "is off for this user" });
+            let Given { is_on, variant, .. } = self.feature(parent, &mut Vec::new())?;
+            if is_on == (dependency["enabled"] == false) {
+                return unmet(if is_on { "is on for this user" } else { "is off for this user" });
             }
             let wanted = items(&dependency["variants"]);
-            if *is_on && !wanted.is_empty() && !variant.clone()?.is_some_and(|it| wanted.contains(&it.into()))
-            {
+            if is_on && !wanted.is_empty() && !variant?.is_some_and(|it| wanted.contains(&it.into())) {
                 return unmet("gives this user another variant");
             }
         }

@@ -7,6 +7,9 @@ async function statsig({ source, subjects, users }) {
   const { Statsig, StatsigUser } = require("@statsig/statsig-node-core");
   const sdk = new Statsig(source.key, {
     specsUrl: `http://${source.http}/v2/download_config_specs`,
+    logEventUrl: `http://${source.http}/v1/log_event`,
+    idListsUrl: `http://${source.http}/v1/get_id_lists`,
+    enableIdLists: source.has_id_lists ?? false,
     environment: "staging",
     initTimeoutMs: 30_000,
     disableAllLogging: true,

@@ -19,6 +19,9 @@ def statsig(source, subjects, users):
 
     options = StatsigOptions(
         specs_url=f"http://{source['http']}/v2/download_config_specs",
+        log_event_url=f"http://{source['http']}/v1/log_event",
+        id_lists_url=f"http://{source['http']}/v1/get_id_lists",
+        enable_id_lists=source.get("has_id_lists", False),
         environment="staging",
         init_timeout_ms=30_000,
         disable_all_logging=True,

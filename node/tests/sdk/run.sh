@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|unleash|DOCUMENT.json …]
+# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|unleash|words|DOCUMENT.json …]
 #
 # With documents it only compares what SDKs evaluate from them, with and without Meridian, and from payloads.
+# With `words` it runs only words.py.
 # An SDK that cannot be installed is SKIPPED, or fails the test if MERIDIAN_REQUIRE_SDK=1.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh"
@@ -39,12 +40,13 @@ install() {
 statsig=(statsig{,-legacy}-{python,node} statsig-device-node)
 flagd=(flagd-{python,node} ofrep-{python,node,browser})
 unleash=(unleash-{python,node,browser})
-sdks=() documents=()
+sdks=() documents=() only_words=
 for word in "$@"; do
     case $word in
         statsig) sdks+=("${statsig[@]}") ;;
         flagd) sdks+=("${flagd[@]}") ;;
         unleash) sdks+=("${unleash[@]}") ;;
+        words) only_words=1 ;;
         *.json) documents+=("$word") ;;
         *) fail "unknown SDK $word: use statsig, flagd or unleash" ;;
     esac
@@ -81,6 +83,14 @@ if ! "${isolated[@]}" true 2>"$work/unshare"; then
     echo "SKIPPED isolating the SDKs from the network: $(cat "$work/unshare")" >&2
     isolated=()
 fi
+trials=$target/debug/examples/trials
+if [ ! -x "$trials" ]; then
+    echo "SKIPPED words: $trials is missing (cargo build --workspace --example trials)" >&2
+    [ "${MERIDIAN_REQUIRE_SDK:-0}" = 0 ] || status=1
+elif [ ${#documents[@]} = 0 ] && [ $((${#installed[@]} + ${#of_unleash[@]})) -gt 0 ]; then
+    "${isolated[@]}" python3 "$here/words.py" "$binary" "$trials" "${installed[@]}" "${of_unleash[@]}" || status=1
+fi
+[ -z "$only_words" ] || exit "$status"
 if [ ${#of_unleash[@]} -gt 0 ] && [ ${#documents[@]} = 0 ]; then
     "${isolated[@]}" python3 "$here/unleash.py" "$binary" "${of_unleash[@]}" || status=1
 fi

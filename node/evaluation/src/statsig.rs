@@ -131,11 +131,19 @@ impl<'a> Walk<'a> {
             "public" => return Ok(Fact { holds: true, because: String::new() }),
             "pass_gate" | "fail_gate" => {
                 let name = condition.target_value.as_str().unwrap_or_default();
-                let group = match name.strip_prefix("segment:") {
-                    Some(name) => format!("segment {}", short(name)),
-                    None => format!("gate {}", short(name)),
-                };
-                return Ok(Fact::membership(self.gate(name)?, condition.of_type == "pass_gate", group));
+                let is_on = self.gate(name)?;
+                let is_wanted = condition.of_type == "pass_gate";
+                return Ok(match name.strip_prefix("segment:") {
+                    Some(name) => Fact::membership(is_on, is_wanted, format_args!("segment {}", short(name))),
+                    None => Fact {
+                        holds: is_on == is_wanted,
+                        because: format!(
+                            "{} is {} for the user",
+                            short(name),
+                            if is_on { "on" } else { "off" }
+                        ),
+                    },
+                });
             }
             "current_time" => {
                 let now_ms = self.surroundings.now_ms;
@@ -153,12 +161,9 @@ impl<'a> Walk<'a> {
         let name = condition.attribute.as_deref().ok_or_else(unknown)?;
         let value = user.get(name);
         let because = user.describe(name);
-        let source = match &*condition.of_type {
-            "ip_based" => Some("ip"),
-            "ua_based" => Some("userAgent"),
-            _ => None,
-        };
-        if let Some(source) = source.filter(|source| value.is_none() && user.get(source).is_some()) {
+        if let Some(source) =
+            condition.source().filter(|source| value.is_none() && user.get(source).is_some())
+        {
             return Err(Unknown(format!("SDKs look up {0} from {source}: give {0}", short(name))));
         }
         if value.is_some() && condition.has_rare_spelling() {

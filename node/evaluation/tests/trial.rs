@@ -66,7 +66,7 @@ fn shop() -> Value {
 
 #[test]
 fn trial_explains_each_rule_and_names_what_no_rule_reads() {
-    let user = json!({"id": "u-17", "country": "de", "email": "", "contry": "DE"});
+    let user = json!({"id": "u-17", "country": "de", "ip": "192.0.2.1", "email": "", "contry": "DE"});
     let trial = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();
     let expected = "\
 This user gets off, because this user is outside of the share of rule 2.

@@ -147,6 +147,15 @@ impl Condition {
         self.operator.as_deref().unwrap_or_default()
     }
 
+    /// The attribute from which SDKs look up a missing one.
+    pub(super) fn source(&self) -> Option<&'static str> {
+        match &*self.of_type {
+            "ip_based" => Some("ip"),
+            "ua_based" => Some("userAgent"),
+            _ => None,
+        }
+    }
+
     /// Whether it names a member of the user in a way that the legacy SDK for Node does not find.
     pub(super) fn has_rare_spelling(&self) -> bool {
         let field = self.field.as_deref().filter(|_| self.of_type != "unit_id").unwrap_or_default();
@@ -171,6 +180,7 @@ impl Condition {
                 _ => compare::kind(self),
             };
             attributes.add(name, kind);
+            attributes.sources.extend(self.source());
         }
         if self.operator() == "str_matches" && *patterns < MAX_PATTERNS {
             *patterns += 1;

@@ -1,6 +1,6 @@
 //! The attributes that rules read, and a user whose typed texts have become the values that they expect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -14,9 +14,13 @@ const MAX_ATTRIBUTE_BYTES: usize = 1_000;
 /// Far more than a person types.
 const MAX_ATTRIBUTES: usize = 200;
 
-/// The kind is `None` while the rules only ask whether the attribute is there.
 #[derive(Default)]
-pub(crate) struct Attributes(BTreeMap<String, Option<Kind>>);
+pub(crate) struct Attributes {
+    /// `None` while the rules only ask whether the attribute is there.
+    kinds: BTreeMap<String, Option<Kind>>,
+    /// Those from which SDKs look up others. A form does not ask for them, because a node looks up nothing.
+    pub(crate) sources: BTreeSet<&'static str>,
+}
 
 pub(crate) struct User {
     pub(crate) values: Context,
@@ -26,7 +30,7 @@ pub(crate) struct User {
 impl Attributes {
     /// An attribute that rules take for different things stays a text.
     pub(crate) fn add(&mut self, name: &str, kind: Option<Kind>) {
-        let known = self.0.entry(name.to_owned()).or_default();
+        let known = self.kinds.entry(name.to_owned()).or_default();
         *known = match (*known, kind) {
             (Some(Kind::Id), _) | (_, Some(Kind::Id)) => Some(Kind::Id),
             (Some(known), Some(kind)) if known != kind => Some(Kind::Text),
@@ -40,7 +44,7 @@ impl Attributes {
             name: name.clone(),
             kind: kind.unwrap_or(Kind::Text),
         };
-        let mut list = Vec::from_iter(self.0.iter().map(attribute));
+        let mut list = Vec::from_iter(self.kinds.iter().map(attribute));
         list.sort_by_key(|attribute| attribute.kind != Kind::Id);
         list
     }
@@ -60,10 +64,11 @@ impl User {
             }
             let is_part_read = || {
                 let parts = format!("{name}.");
-                value.is_object() && read.0.keys().any(|read| read.starts_with(&parts))
+                value.is_object() && read.kinds.keys().any(|read| read.starts_with(&parts))
             };
-            let kind = read.0.get(name).copied();
-            if kind.is_none() && name != "id" && name != id_attribute && !is_part_read() {
+            let kind = read.kinds.get(name).copied();
+            let is_id = name == "id" || name == id_attribute;
+            if kind.is_none() && !is_id && !read.sources.contains(&**name) && !is_part_read() {
                 user.unread.push(name.clone());
             }
             user.values.insert(name.clone(), typed(value, kind.unwrap_or(Some(Kind::Text))));

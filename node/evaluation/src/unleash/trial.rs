@@ -288,7 +288,7 @@ impl Walk<'_> {
         Ok(verdict.at(position.into(), position <= percent))
     }
 
-    /// Fails unless all SDKs choose the same variant for a user whom this strategy passes.
+    /// Fails unless all SDKs choose the same variant for a user who passes this strategy.
     fn check_variants(&self, feature: &Value, strategy: &Value) -> Result<(), Unknown> {
         let of_strategy = items(&strategy["variants"]);
         let variants = if of_strategy.is_empty() { items(&feature["variants"]) } else { of_strategy };

@@ -24,6 +24,17 @@ def check(holds, why):
         raise Failed(why)
 
 
+def evaluated(connection, path, key, context):
+    """The node's answer for a context. Asks again while a node on a busy machine sheds evaluations."""
+    while True:
+        connection.request("POST", path, json.dumps({"context": context}).encode(), {"authorization": key})
+        response = connection.getresponse()
+        answer = response.read()
+        if response.status != 429:
+            return json.loads(answer)
+        time.sleep(0.2)
+
+
 def is_ready(log):
     """Asks the HTTP port that the log of an agent or an edge names."""
     found = re.search(r'listener="http" address=(\S+)\n', log)

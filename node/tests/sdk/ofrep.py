@@ -19,7 +19,7 @@ from pathlib import Path
 
 import flagd_testbed
 from application import Application
-from cluster import Cluster, Failed, check
+from cluster import Cluster, Failed, check, evaluated
 from samples import flagd_flags
 from sdks import Sdk
 
@@ -100,19 +100,12 @@ class Evaluator:
     def __init__(self, cluster, name, document):
         cluster.meridian("env", "create", f"demo/{name}")
         cluster.publish(f"demo/{name}", document, "flagd", "--accept", "unknown-evaluator")
-        self.headers = {"authorization": "Bearer " + cluster.meridian("key", "create", f"demo/{name}", "--public").strip()}
+        self.key = cluster.meridian("key", "create", f"demo/{name}", "--public").strip()
         self.connection = http.client.HTTPConnection(cluster.ready["http"]["a"], timeout=WITHIN_S)
 
     def ask(self, context, flag=None):
         path = "/ofrep/v1/evaluate/flags" + (f"/{flag}" if flag else "")
-        while True:
-            self.connection.request("POST", path, json.dumps({"context": context}).encode(), self.headers)
-            response = self.connection.getresponse()
-            answer = response.read()
-            # A node on a busy machine sheds evaluations.
-            if response.status != 429:
-                return json.loads(answer)
-            time.sleep(0.2)
+        return evaluated(self.connection, path, self.key, context)
 
 
 def compare(cluster, work, providers):

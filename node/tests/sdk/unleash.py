@@ -12,18 +12,19 @@ then published, and the frontend API and each server SDK, in both modes, have to
 the delta API are left out.
 """
 
+import http.client
 import json
 import os
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 from application import Application
-from cluster import Cluster, Failed, check
+from cluster import Cluster, Failed, check, evaluated
 from sdks import Sdk
 
 ENVIRONMENT = "demo/unleash"
@@ -107,10 +108,10 @@ def is_expected(answer, expected):
 
 def ask_frontend(address, key, case):
     """Answers as a browser's SDK does, which takes a feature that is not listed as off."""
-    body = json.dumps({"context": case["context"]}).encode()
-    request = urllib.request.Request(f"http://{address}/api/frontend", body, {"authorization": key})
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=WITHIN_S) as response:
-        toggle = next((it for it in json.load(response)["toggles"] if it["name"] == case["toggleName"]), None)
+    # A missing `remoteAddress` is the client's own, and one specification lists 127.0.0.1.
+    with closing(http.client.HTTPConnection(address, timeout=WITHIN_S, source_address=("127.0.0.9", 0))) as connection:
+        answer = evaluated(connection, "/api/frontend", key, case["context"])
+    toggle = next((it for it in answer["toggles"] if it["name"] == case["toggleName"]), None)
     if not case["variant"]:
         return toggle is not None
     return (toggle["variant"] if toggle else {"name": "disabled", "enabled": False}) | {"feature_enabled": toggle is not None}

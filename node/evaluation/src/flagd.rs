@@ -17,7 +17,7 @@ mod rules;
 use operators::Hashing;
 use rules::{Compiler, Rule};
 
-/// Bounds a loop that builds ever longer texts or lists.
+/// Bounds a loop that builds ever longer texts or lists. Each round of a loop counts with the size of its body too.
 const MAX_EVALUATION_BYTES: usize = 16 << 20;
 
 pub struct Engine {

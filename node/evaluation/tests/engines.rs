@@ -37,6 +37,10 @@ fn flagd_rules_select_variants() {
         (json!({"if": [true, "a", {"unknown": []}]}), json!(1), "PARSE_ERROR"),
         (x.clone(), json!(7), "7"),
         (json!({"!=": [x, ""]}), json!(null), "true"),
+        (json!({"==": [x, null]}), json!(""), "false"),
+        (json!({"==": [x, null]}), json!(0), "true"),
+        (json!({"!=": [null, x]}), json!(false), "false"),
+        (json!({"some": [x, {"==": [{"var": ""}, "b"]}]}), json!(["a", "b"]), "true"),
         (json!({"==": [{"cat": ["a", x, 2.0]}, "anull2"]}), json!(null), "true"),
         (json!({"var": ["x", "b"]}), json!(null), "b"),
         (x.clone(), json!("c"), "GENERAL"),
@@ -124,6 +128,9 @@ fn flagd_rules_that_multiply_stay_bounded() {
     assert!(!engine.flag("f").unwrap().is_quick());
     assert_eq!(variant(&engine, &json!({"x": vec![0; 64]})), "GENERAL");
     assert_eq!(variant(&engine, &json!({"x": []})), "a");
+
+    let nested = (0..6).fold(json!(true), |body, _| json!({"all": [vec![0; 100], body]}));
+    assert_eq!(variant(&flag_set(&nested, json!({})).unwrap(), &json!({})), "GENERAL");
 
     let twice = |n: u32| json!({"or": [{"$ref": format!("e{}", n + 1)}, {"$ref": format!("e{}", n + 1)}]});
     let mut evaluators = Context::from_iter((0..30).map(|n| (format!("e{n}"), twice(n))));

@@ -1,12 +1,13 @@
 //! The four operators that flagd adds to JsonLogic. Each gives null for wrong arguments, which selects the default
 //! variant. Those of the library give false or fail instead.
 
+use std::alloc::Layout;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use datalogic_rs::bumpalo::Bump;
 use datalogic_rs::operator::EvalContext;
-use datalogic_rs::{CustomOperator, DataValue, Engine as Interpreter, EvaluationConfig};
+use datalogic_rs::{CustomOperator, DataValue, Engine as Interpreter, Error, EvaluationConfig};
 use semver::Version;
 
 use super::cbor;
@@ -16,8 +17,14 @@ use crate::Context;
 pub(super) const PROPERTIES: &str = "$flagd";
 pub(super) const FLAG_KEY: &str = "flagKey";
 
-/// Stands in for `cat`, because the library's own operators cannot be replaced.
+// These stand in for operators of the library, which cannot be replaced. A published rule cannot name them.
 pub(super) const CAT: &str = "$cat";
+pub(super) const EQUAL: &str = "$==";
+pub(super) const UNEQUAL: &str = "$!=";
+
+/// Takes a value and a price in bytes, and gives the value. The bound on the memory of an evaluation thereby bounds its
+/// time too.
+pub(super) const ROUND: &str = "$round";
 
 /// What `fractional` hashes. Providers disagree, so a flag set or a flag chooses with `metadata.fractionalHash`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +38,9 @@ pub(super) enum Hashing {
 #[derive(Clone, Copy)]
 enum Operator {
     Cat,
+    Equal,
+    Unequal,
+    Round,
     Fractional(Hashing),
     SemVer,
     StartsWith,
@@ -51,6 +61,9 @@ impl Hashing {
                     // Folding would run loops over literals without a bound on their memory.
                     .with_constant_folding(false)
                     .add_operator(CAT, Operator::Cat)
+                    .add_operator(EQUAL, Operator::Equal)
+                    .add_operator(UNEQUAL, Operator::Unequal)
+                    .add_operator(ROUND, Operator::Round)
                     .add_operator("fractional", Operator::Fractional(hashing))
                     .add_operator("sem_ver", Operator::SemVer)
                     .add_operator("starts_with", Operator::StartsWith)
@@ -106,11 +119,34 @@ impl CustomOperator for Operator {
                 return Ok(variant.unwrap_or(&DataValue::Null));
             }
             Self::Cat => return Ok(arena.alloc(DataValue::String(cat(arguments, arena)))),
+            Self::Equal => equal(arguments),
+            Self::Unequal => equal(arguments).map(|is_equal| !is_equal),
+            Self::Round => {
+                return round(arguments, arena)
+                    .ok_or_else(|| Error::custom_message("a loop has too many rounds"));
+            }
             Self::SemVer => sem_ver(arguments),
             Self::StartsWith => texts().map(|(text, part)| text.starts_with(part)),
             Self::EndsWith => texts().map(|(text, part)| text.ends_with(part)),
         };
         Ok(arena.alloc(holds.map_or(DataValue::Null, DataValue::Bool)))
+    }
+}
+
+fn round<'a>(arguments: &[&'a DataValue<'a>], arena: &'a Bump) -> Option<&'a DataValue<'a>> {
+    let [value, price] = arguments else { return None };
+    arena.try_alloc_layout(Layout::array::<u8>(price.as_i64()?.try_into().ok()?).ok()?).ok()?;
+    Some(value)
+}
+
+/// For a comparison with null or the empty text. Providers take null for equal to 0 and false, but not to the empty text.
+fn equal(arguments: &[&DataValue<'_>]) -> Option<bool> {
+    match arguments {
+        [DataValue::Null, other] | [other, DataValue::Null] => {
+            Some(other.is_null() || other.as_i64() == Some(0) || other.as_bool() == Some(false))
+        }
+        [left, right] => Some(left == right),
+        _ => None,
     }
 }
 

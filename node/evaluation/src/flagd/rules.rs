@@ -3,7 +3,7 @@
 use datalogic_rs::Logic;
 use serde_json::Value;
 
-use super::operators::{CAT, Hashing};
+use super::operators::{CAT, EQUAL, Hashing, ROUND, UNEQUAL};
 use crate::{BuildError, Context, Weight};
 
 /// As deep as a document may nest. It also ends a cycle of evaluators.
@@ -25,6 +25,7 @@ pub(super) struct Compiler<'a> {
     evaluators: &'a Context,
     weight: &'a mut Weight,
     work_bytes: usize,
+    has_loop: bool,
 }
 
 enum Fault {
@@ -40,11 +41,12 @@ impl<'a> Compiler<'a> {
         evaluators: &'a Context,
         weight: &'a mut Weight,
     ) -> Result<Option<Rule>, BuildError> {
-        let mut compiler = Self { evaluators, weight, work_bytes: 0 };
+        let mut compiler = Self { evaluators, weight, work_bytes: 0, has_loop: false };
         match compiler.expand(rule, MAX_LEVELS) {
             Ok(rule) => {
                 let logic = Hashing::Text.interpreter().compile(&rule).ok();
-                Ok(logic.map(|logic| Rule { logic, work_bytes: compiler.work_bytes }))
+                let work_bytes = if compiler.has_loop { usize::MAX } else { compiler.work_bytes };
+                Ok(logic.map(|logic| Rule { logic, work_bytes }))
             }
             Err(Fault::Invalid) => Ok(None),
             Err(Fault::Build(error)) => Err(error),
@@ -55,7 +57,7 @@ impl<'a> Compiler<'a> {
         let levels = levels.checked_sub(1).ok_or(Fault::Invalid)?;
         let text_bytes = rule.as_str().map_or(0, str::len);
         self.weight.add(NODE_BYTES + 2 * text_bytes).map_err(Fault::Build)?;
-        self.work_bytes = self.work_bytes.saturating_add(8 + text_bytes);
+        self.work_bytes += 8 + text_bytes;
         let members = match rule {
             Value::Array(items) => return items.iter().map(|item| self.expand(item, levels)).collect(),
             Value::Object(members) => members,
@@ -70,25 +72,44 @@ impl<'a> Compiler<'a> {
             }
             Some((operator, _)) if !is_known(operator) => Err(Fault::Invalid),
             Some((operator, operand)) => {
-                if LOOPS.contains(&operator.as_str()) {
-                    self.work_bytes = usize::MAX;
-                }
-                let operand = self.expand(operand, levels)?;
-                Ok(Value::Object(Context::from_iter([(
-                    as_in_providers(operator, &operand).to_owned(),
-                    operand,
-                )])))
+                let operand = match operand.as_array() {
+                    Some(arguments) if LOOPS.contains(&operator.as_str()) => {
+                        self.expand_loop(arguments, levels)?
+                    }
+                    _ => self.expand(operand, levels)?,
+                };
+                Ok(operation(as_in_providers(operator, &operand), operand))
             }
         }
     }
+
+    /// The second argument is the body. Each round pays for its size, so that nested loops end too.
+    fn expand_loop(&mut self, arguments: &[Value], levels: usize) -> Result<Value, Fault> {
+        self.has_loop = true;
+        let expanded = arguments.iter().enumerate().map(|(index, argument)| {
+            let before = self.work_bytes;
+            let argument = self.expand(argument, levels)?;
+            let price = self.work_bytes - before;
+            Ok(if index == 1 { operation(ROUND, vec![argument, price.into()].into()) } else { argument })
+        });
+        expanded.collect()
+    }
+}
+
+fn operation(operator: &str, operand: Value) -> Value {
+    Value::Object(Context::from_iter([(operator.to_owned(), operand)]))
 }
 
 /// The operator that treats a missing attribute as providers do. The library takes it for the empty text.
 fn as_in_providers<'a>(operator: &'a str, operand: &Value) -> &'a str {
-    let has_nothing = || operand.as_array().into_iter().flatten().any(|it| it.is_null() || it == "");
+    let has_nothing = || {
+        operand
+            .as_array()
+            .is_some_and(|pair| pair.len() == 2 && pair.iter().any(|it| it.is_null() || it == ""))
+    };
     match operator {
-        "==" if has_nothing() => "===",
-        "!=" if has_nothing() => "!==",
+        "==" if has_nothing() => EQUAL,
+        "!=" if has_nothing() => UNEQUAL,
         "cat" => CAT,
         _ => operator,
     }
@@ -98,5 +119,5 @@ fn as_in_providers<'a>(operator: &'a str, operand: &Value) -> &'a str {
 fn is_known(operator: &str) -> bool {
     let interpreter = Hashing::Text.interpreter();
     interpreter.builtin_operator_names().any(|name| name == operator)
-        || interpreter.has_custom_operator(operator)
+        || interpreter.has_custom_operator(operator) && !operator.starts_with('$')
 }

@@ -83,6 +83,10 @@ sdk BINARY="target/release/meridian" *SDKS="statsig flagd unleash":
 any-language BINARY="target/release/meridian":
     node/tests/languages/run.sh {{BINARY}}
 
+# Type the pages about moving from a vendor, against stand-ins.
+vendors BINARY="target/release/meridian":
+    node/tests/vendors/run.sh {{BINARY}}
+
 # Send requests that schemathesis makes from the OpenAPI description, and hold the answers to it. Needs PyPI.
 openapi BINARY="target/release/meridian" *ARGS:
     node/tests/openapi/run.sh {{BINARY}} {{ARGS}}

@@ -46,7 +46,7 @@ pub use network::{ForwardedHeader, IpFilter, Network};
 use parse::TokenHash;
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};
-pub use serving::{Backup, Drain, EventSink, Freshness, Http, SinkFormat};
+pub use serving::{Backup, Drain, EventRelay, EventSink, Freshness, Http, SinkFormat};
 pub use slo::{Objectives, Slo};
 pub use source::Sources;
 pub use telemetry::{Collector, MetricsPush, Protocol, Sampling, Telemetry};
@@ -90,6 +90,7 @@ pub struct Config {
     pub backup: Option<Backup>,
     pub bundle_key_file: Option<PathBuf>,
     pub event_sink: Option<EventSink>,
+    pub event_relays: Vec<EventRelay>,
     pub telemetry: Telemetry,
     /// The initial voters by node id. Either this node is among them, or `join` has seeds.
     pub founders: BTreeMap<u64, Founder>,
@@ -212,10 +213,14 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let objectives = Objectives::read(&mut root);
     let backup = Backup::read(&mut root);
     let bundle_key_file = read_bundle(&mut root, directory);
-    let event_sink = EventSink::read(&mut root);
+    let mut events = root.table("events");
+    let event_sink = EventSink::read(&mut events);
+    let event_relays = EventRelay::read(&mut events, directory);
+    drop(events);
     let telemetry = Telemetry::read(&mut root);
     let log = Log::read(&mut root);
-    let founders = root.each("founders", read_founder);
+    let founders =
+        root.each("founders", "list the first voters, or leave it out and set join.seeds", read_founder);
     drop(root);
 
     rules::identity(reader, node_id, data_dir.as_ref());
@@ -276,6 +281,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         backup,
         bundle_key_file,
         event_sink,
+        event_relays,
         telemetry,
         founders,
     })

@@ -36,6 +36,7 @@ pub mod forward;
 mod metrics;
 mod otlp;
 pub(crate) mod peer_activity;
+pub(crate) mod relay;
 mod spool;
 mod uniques;
 

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use crate::events::Events;
 use crate::events::batch::{self, Batch, BatchError};
 use crate::events::forward::Outbox;
+use crate::events::relay::Relays;
 use crate::render::coding::Coding;
 use crate::uptake::Uptake;
 
@@ -42,6 +43,8 @@ pub(crate) struct Intake {
     uptake: Arc<Uptake>,
     /// Set if a sink is configured.
     pub(crate) outbox: OnceLock<Outbox>,
+    /// Set if a relay is configured.
+    pub(crate) relays: OnceLock<Relays>,
     /// Set on an agent.
     upstream: Option<FreshnessProver>,
 }
@@ -73,7 +76,7 @@ impl Intake {
         };
         let budget = ByteBudget::new(options, RetryAfter::default());
         let parsers = Arc::new(Semaphore::new(MAX_PARSERS));
-        Self { budget, parsers, events, uptake, outbox: OnceLock::new(), upstream }
+        Self { budget, parsers, events, uptake, outbox: OnceLock::new(), relays: OnceLock::new(), upstream }
     }
 
     /// Waits for room for a body that has yet to be read.

@@ -6,6 +6,7 @@
 //! | `pipeline` | the steps of every write: begin here |
 //! | `request`, `answer`, `error` | what goes in and comes out |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
+//! | `mirror` | the writes of mirrors, their looks, and the rule that off wins |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
 //! | `pins` | what a write does to pins, and its warnings about them |
@@ -16,6 +17,7 @@ mod checks;
 mod documents;
 mod error;
 mod lists;
+mod mirror;
 mod objects;
 mod pins;
 mod pipeline;
@@ -36,10 +38,11 @@ pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule
 pub(crate) use error::{Conflict, WriteError};
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
+pub(crate) use mirror::{Look, Overdue, State as MirrorState, must_mirror};
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use request::{
-    Author, ListChange, MAX_OBJECT_CHANGES, Mode, NamedChange, Options, Pace, Sender, To, What, WhenBusy,
-    Write, reason, text,
+    Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,
+    What, WhenBusy, Write, reason, text,
 };
 
 use self::validation::Lane;
@@ -67,6 +70,7 @@ struct Shared {
     waiting_dry_runs: Shares<KeyId>,
     /// Changes of objects take turns, so that they do not conflict in the log.
     turns: turns::Turns<EnvironmentRef>,
+    looks: mirror::Looks,
 }
 
 impl Writes {
@@ -78,11 +82,16 @@ impl Writes {
             dry_runs: Lane::new(MAX_DRY_RUNS),
             waiting_dry_runs: Shares::new(),
             turns: turns::Turns::new(MAX_WAITING_CHANGES),
+            looks: mirror::Looks::default(),
         }))
     }
 
     pub(crate) fn handle(&self) -> &Handle {
         &self.0.handle
+    }
+
+    pub(crate) fn looks(&self) -> &mirror::Looks {
+        &self.0.looks
     }
 
     pub(crate) fn access(&self) -> &Arc<Access> {

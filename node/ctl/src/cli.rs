@@ -8,8 +8,8 @@ use clap::Subcommand;
 use crate::commands::drain::Goal;
 use crate::commands::{
     contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, issuers, journal, keys,
-    login, members, objects, operators, outcome, pins, placement, projects, publish, queue, quota, rollout,
-    slo, status, upgrade,
+    login, members, mirror, objects, operators, outcome, pins, placement, projects, publish, queue, quota,
+    rollout, slo, status, upgrade,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -186,6 +186,12 @@ pub enum Command {
     #[command(after_help = examples!("meridian drift configs"))]
     Drift(gitops::Configs),
 
+    /// Keep an environment at the flags of Statsig, Unleash or flagd
+    ///
+    /// `meridian help mirrors` says what happens when both sides change a flag, or when the source fails.
+    #[command(subcommand)]
+    Mirror(mirror::MirrorCommand),
+
     /// Look up a change whose outcome is unknown
     ///
     /// Exits with 0 if the change is committed, with 1 if it never will be, and with 8 if it is undecided.
@@ -315,6 +321,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Plan(args) => gitops::plan(client, args, output).await,
         Command::Apply(args) => gitops::apply(client, args, output).await,
         Command::Drift(args) => gitops::drift(client, args, output).await,
+        Command::Mirror(command) => mirror::run(client, command, output).await,
         Command::Outcome(args) => outcome::run(client, args, output).await,
         Command::Status(args) => status::run(client, args, output).await,
         Command::Slo(args) => slo::run(client, args, output).await,

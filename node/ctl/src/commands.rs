@@ -19,6 +19,7 @@ pub(crate) mod keys;
 mod last_use;
 pub(crate) mod login;
 pub(crate) mod members;
+pub(crate) mod mirror;
 pub(crate) mod objects;
 pub(crate) mod operators;
 pub(crate) mod outcome;

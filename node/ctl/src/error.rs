@@ -20,7 +20,7 @@ pub(crate) const SETTLED_HINT: &str = "the request made no version: either it fo
 pub(crate) struct CommandError {
     pub(crate) code: Kind,
     reason: Box<str>,
-    message: String,
+    pub(crate) message: String,
     hint: String,
     findings: Box<[FindingView]>,
     request_id: Option<Box<str>>,
@@ -254,6 +254,7 @@ impl From<Error> for CommandError {
                 let hint = match reason.as_str() {
                     "nothing-published" => "publish something with `meridian publish`",
                     "unknown-id-list" => "`meridian list show PROJECT/ENV` shows what there is",
+                    "not-mirrored" => "`meridian mirror status` shows what there is",
                     "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-issuer" => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
                     "unknown-key" => "`meridian key list` shows what there is",

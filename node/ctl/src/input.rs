@@ -24,14 +24,15 @@ const MAX_PLAN_BYTES: u64 = 256 << 20;
 
 /// The document in this file, or on stdin for `-`, as the cluster will store it.
 pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, CommandError> {
-    let refused = |message| CommandError::new(Kind::DocumentRefused, message).reason("invalid-document");
-    let too_large = || {
-        refused(format!(
-            "{path:?} holds more than {MAX_DOCUMENT_BYTES} bytes, which is the limit of a document"
-        ))
-        .hint("split it over several projects or environments")
-    };
-    let document = file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(too_large)?;
+    converted(path, file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(|| too_large(path))?, format)
+}
+
+/// Converts YAML and Kubernetes resources, if the format takes them. `path` names the document in errors.
+pub(crate) fn converted(
+    path: &str,
+    document: Vec<u8>,
+    format: DocumentFormat,
+) -> Result<Bytes, CommandError> {
     let ([_, ..], Ok(text)) = (format.yaml_endings(), std::str::from_utf8(&document)) else {
         return Ok(document.into());
     };
@@ -44,7 +45,16 @@ pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, Comm
         Ok(found) => found.unwrap_or(json),
         Err(error) => return Err(refused(format!("{path:?} {error}")).hint(error.hint())),
     };
-    (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(too_large)
+    (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(|| too_large(path))
+}
+
+fn refused(message: String) -> CommandError {
+    CommandError::new(Kind::DocumentRefused, message).reason("invalid-document")
+}
+
+fn too_large(path: &str) -> CommandError {
+    refused(format!("{path:?} holds more than {MAX_DOCUMENT_BYTES} bytes, which is the limit of a document"))
+        .hint("split it over several projects or environments")
 }
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.

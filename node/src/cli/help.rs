@@ -11,7 +11,7 @@ use clap::{Arg, Command};
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start here", &["publish", "flag", "status", "get", "rollback", "dev"]),
     ("Releases", &["history", "diff", "rollout", "pin", "queue", "list", "outcome"]),
-    ("Configs in git", &["plan", "apply", "drift"]),
+    ("Configs in git or at a vendor", &["plan", "apply", "drift", "mirror"]),
     ("Serving applications", &["watch", "follow", "agent", "bundle", "events"]),
     ("Projects and access", &["project", "env", "key", "operator", "whoami", "expired", "limit", "audit"]),
     ("Signing in", &["login", "logout", "context", "issuer"]),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::reader::Reader;
-use super::{Config, ConfigError, Loaded, Sources, edge, rules};
+use super::{Config, ConfigError, EventRelay, Loaded, Sources, edge, rules};
 
 pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
     super::load_as(sources, read, |reader, config| {
@@ -21,8 +21,9 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let serving = edge::read_serving(&mut root, directory);
     let region = root.or("region", serving.region.clone());
     let data_dir = root.required("data_dir");
+    let event_relays = EventRelay::read(&mut root.table("events"), directory);
     drop(root);
 
     edge::check_listeners(reader, &serving);
-    Some(Config { region, data_dir: data_dir?, ..serving })
+    Some(Config { region, data_dir: data_dir?, event_relays, ..serving })
 }

@@ -13,8 +13,9 @@ use meridian_replication::Profile;
 use super::parse::ListItem;
 use super::reader::{Reader, Table};
 use super::{
-    Advertise, Config, ConfigError, Drain, EventSink, Freshness, Http, Join, Limits, Listen, Loaded, Log,
-    MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,
+    Advertise, Config, ConfigError, Drain, EventRelay, EventSink, Freshness, Http, Join, Limits, Listen,
+    Loaded, Log, MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth,
+    read_bundle, rules,
 };
 
 #[derive(Clone, Debug)]
@@ -42,7 +43,10 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     let serving = read_serving(&mut root, directory);
     let upstream = read_upstream(&mut root, directory);
     let super::AuthTable { operator_token_hashes, hides_names } = read_auth(&mut root);
-    let event_sink = EventSink::read(&mut root);
+    let mut events = root.table("events");
+    let event_sink = EventSink::read(&mut events);
+    let event_relays = EventRelay::read(&mut events, directory);
+    drop(events);
     let bundle_key_file = read_bundle(&mut root, directory);
     drop(root);
 
@@ -62,6 +66,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
         operator_token_hashes,
         hides_names,
         event_sink,
+        event_relays,
         bundle_key_file,
         ..serving
     };
@@ -94,6 +99,7 @@ pub(super) fn read_serving(root: &mut Table<'_>, directory: &Path) -> Config {
         data_dir: PathBuf::new(),
         operator_token_hashes: Vec::new(),
         event_sink: None,
+        event_relays: Vec::new(),
         bundle_key_file: None,
         peer_tls: None,
         console_is_open: false,

@@ -146,6 +146,7 @@ impl Table<'_> {
     pub(super) fn each<T>(
         &mut self,
         key: &'static str,
+        remedy_if_empty: &str,
         mut read: impl FnMut(&mut Table<'_>) -> Option<T>,
     ) -> Option<Vec<T>> {
         let path = self.path_of(key);
@@ -155,8 +156,7 @@ impl Table<'_> {
             return None;
         };
         if items.is_empty() {
-            let remedy = "is empty: list the first voters, or leave it out and set join.seeds";
-            self.reader.report(&path, Some(&found), remedy);
+            self.reader.report(&path, Some(&found), format!("is empty: {remedy_if_empty}"));
             return None;
         }
         let tables = items.iter().enumerate().map(|(index, item)| {

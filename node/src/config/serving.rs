@@ -1,7 +1,11 @@
 //! The tables `[freshness]`, `[drain]`, `[http]`, `[backup]` and `[events]`.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use meridian_model::EnvironmentRef;
 
 use super::parse::Word;
 use super::reader::{self, Table};
@@ -71,6 +75,14 @@ pub struct EventSink {
     pub token: Option<Secret>,
     /// Disk space for events while the sink is unavailable.
     pub spool_bytes: u64,
+}
+
+/// The vendor that gets the reports of one environment's SDKs too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventRelay {
+    pub environment: EnvironmentRef,
+    pub url: String,
+    pub key_file: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -159,14 +171,13 @@ impl Backup {
 
 impl EventSink {
     /// Without a sink, events are counted and dropped.
-    pub(super) fn read(root: &mut Table<'_>) -> Option<Self> {
-        let mut table = root.table("events");
+    pub(super) fn read(table: &mut Table<'_>) -> Option<Self> {
         let url = table.find::<String>("sink_url");
         let format = table.or("sink_format", SinkFormat::default());
         let token = table.find("sink_token");
         let spool_bytes = table.number("spool_bytes", 256 << 20, SPOOL_BYTES, "bytes");
         let url = url?;
-        if !is_url(&url) || !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
+        if !is_http_url(&url) {
             table.refuse(
                 "sink_url",
                 "is not a URL for events: write http://host:port/path or https://…; a credential belongs in events.sink_token",
@@ -176,9 +187,43 @@ impl EventSink {
     }
 }
 
+impl EventRelay {
+    pub(super) fn read(events: &mut Table<'_>, directory: &Path) -> Vec<Self> {
+        let mut seen = BTreeSet::new();
+        let relays = events.each("relay", "leave it out", |table| {
+            let environment = table.required::<String>("environment");
+            let url = table.required::<String>("url");
+            let key_file = table.required::<PathBuf>("key_file");
+            if url.as_ref().is_some_and(|url| !is_http_url(url)) {
+                table.refuse(
+                    "url",
+                    "is not the URL of an API: write https://host/api; the key belongs in key_file",
+                );
+            }
+            let environment = environment?;
+            let parsed = environment
+                .split_once('/')
+                .and_then(|(project, name)| EnvironmentRef::parse(project, name).ok());
+            match &parsed {
+                None => table.refuse("environment", "is not an environment: write PROJECT/ENV"),
+                Some(at) if !seen.insert(at.clone()) => {
+                    table.refuse("environment", "has a relay already: keep one")
+                }
+                Some(_) => {}
+            }
+            Some(Self { environment: parsed?, url: url?, key_file: directory.join(key_file?) })
+        });
+        relays.unwrap_or_default()
+    }
+}
+
 impl Word for SinkFormat {
     const WORDS: &'static [(&'static str, Self)] = &[("lines", Self::Lines), ("otlp", Self::Otlp)];
     const PROBLEM: &'static str = "is not an event format: write lines or otlp";
+}
+
+fn is_http_url(text: &str) -> bool {
+    is_url(text) && ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme))
 }
 
 /// Refuses URLs with credentials, because URLs appear in logs and output.

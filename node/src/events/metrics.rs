@@ -15,6 +15,17 @@ pub struct Metrics {
     pub(super) forwarded: Counter,
     dropped: CounterBy<DropReason>,
     spooled_bytes: Gauge,
+    relayed: CounterBy<Relayed>,
+}
+
+/// What becomes of a report for a vendor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
+pub(super) enum Relayed {
+    Sent,
+    /// The vendor refused it permanently.
+    Refused,
+    /// The queue was full, or all attempts failed.
+    Dropped,
 }
 
 /// Why the sink does not get an event.
@@ -40,11 +51,16 @@ impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         show(&metrics.dropped, DropReason::ALL.map(|reason| [("reason", reason)]));
+        show(
+            &metrics.relayed,
+            [Relayed::Sent, Relayed::Refused, Relayed::Dropped].map(|it| [("result", it)]),
+        );
         let registry = registry.sub_registry_with_prefix("meridian_events");
         registry.register("batches", "Batches of events that SDKs sent, by status", metrics.batches.clone());
         registry.register("received", "Events in the accepted batches", metrics.received.clone());
         registry.register("forwarded", "Events that the sink accepted", metrics.forwarded.clone());
         registry.register("dropped", "Events that the sink never got, by reason", metrics.dropped.clone());
+        registry.register("relayed", "Reports of SDKs for a vendor, by result", metrics.relayed.clone());
         registry.register_with_unit(
             "spooled",
             "Compressed size of the events that wait on disk for the sink",
@@ -56,6 +72,10 @@ impl Metrics {
 
     pub(super) fn dropped(&self, reason: DropReason, events: u64) {
         self.dropped.get_or_create(&[("reason", reason)]).inc_by(events);
+    }
+
+    pub(super) fn relayed(&self, result: Relayed) {
+        self.relayed.get_or_create(&[("result", result)]).inc();
     }
 
     pub(super) fn spooled(&self, bytes: u64) {

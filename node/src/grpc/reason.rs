@@ -24,6 +24,7 @@ meridian_model::names! {
     LIMIT_REACHED = "limit-reached";
     MASS_REMOVAL = "mass-removal";
     MEMBER_RULES = "member-rules";
+    MIRRORED = "mirrored";
     NAME_RESERVED = "name-reserved";
     NO_EARLIER_VERSION = "no-earlier-version";
     NO_MAJORITY = "no-majority";
@@ -32,6 +33,7 @@ meridian_model::names! {
     NONE_WOULD_SERVE = "none-would-serve";
     NOT_DELETED = "not-deleted";
     NOT_EXPIRED = "not-expired";
+    NOT_MIRRORED = "not-mirrored";
     NOTHING_PUBLISHED = "nothing-published";
     OBJECT_CONFLICT = "object-conflict";
     OBJECT_REFERENCED = "object-referenced";

@@ -100,6 +100,7 @@ impl Controller {
                     self.metrics.follow(&directory, &mut audited);
                 }
                 let leads = self.handle.check_leader().is_ok();
+                self.metrics.set_mirrors(self.writes.looks().sweep(&directory, leads, self.handle.now_ms()));
                 let holds = if leads && directory.running_rollouts().next().is_some() {
                     self.round(&directory, &mut memory).await
                 } else {

@@ -1,4 +1,4 @@
-//! The metrics of rollouts. Every member counts from its audit log, so a change of the leader loses nothing.
+//! The metrics of rollouts and mirrors. Every member counts from its audit log, so a change of the leader loses nothing.
 
 use meridian_model::audit::{DONE, action};
 use meridian_model::rollout::{RolloutState, Signal};
@@ -11,6 +11,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::observability::metrics::show;
 use crate::uptake;
+use crate::writes::Overdue;
 
 const ENDS: [(&str, RolloutState); 4] = [
     (action::FINISH_ROLLOUT, RolloutState::Done),
@@ -28,6 +29,8 @@ pub(crate) struct Metrics {
     longest_hold: Gauge,
     ended: Family<Labels, Counter>,
     bypassed: Counter,
+    mirror_behind: Gauge,
+    mirror_paused: Gauge,
 }
 
 impl Metrics {
@@ -36,6 +39,11 @@ impl Metrics {
         show(&metrics.ended, ENDS.map(|(_, state)| labels(state, None)));
         let reverting = Signal::ALL.into_iter().filter(|signal| signal.reverts());
         show(&metrics.ended, reverting.map(|signal| labels(RolloutState::Reverted, Some(signal))));
+        let mirrors = registry.sub_registry_with_prefix("meridian_mirrors");
+        let help = "Longest time for which a mirror has been neither current nor waiting, on the leader";
+        mirrors.register_with_unit("behind", help, Unit::Seconds, metrics.mirror_behind.clone());
+        let help = "Age of the oldest pause of a mirror, on the leader";
+        mirrors.register_with_unit("paused", help, Unit::Seconds, metrics.mirror_paused.clone());
         let registry = registry.sub_registry_with_prefix("meridian_rollouts");
         registry.register("running", "Rollouts that bake or are paused", metrics.running.clone());
         registry.register("held", "Rollouts that this node holds as the leader", metrics.held.clone());
@@ -66,6 +74,11 @@ impl Metrics {
                 self.ended.get_or_create(&labels(state, signal)).inc();
             }
         }
+    }
+
+    pub(super) fn set_mirrors(&self, Overdue { behind, paused }: Overdue) {
+        self.mirror_behind.set(behind.as_secs().cast_signed());
+        self.mirror_paused.set(paused.as_secs().cast_signed());
     }
 
     pub(super) fn set_holds(&self, holds: &[RolloutHold]) {

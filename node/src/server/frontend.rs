@@ -12,6 +12,7 @@ use crate::admission::{self, Admission, quotas};
 use crate::auth::{Auth, Denials};
 use crate::config::{Config, IpFilter};
 use crate::console::Console;
+use crate::events::relay::Relays;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
 use crate::http::cors::Cors;
@@ -254,6 +255,12 @@ impl Frontend {
                 events::forward::spawn(sink, resource, &directory, self.event_metrics.clone())?;
             tasks.spawn("event forwarder", Policy::Dispensable, forwarder);
             access.intake.outbox.get_or_init(|| outbox);
+        }
+        if !config.event_relays.is_empty() {
+            let (relays, sending) = Relays::new(&config.event_relays, &self.event_metrics, stopping.clone())
+                .context("cannot create an HTTP client for events.relay")?;
+            tasks.spawn("event relays", Policy::Dispensable, sending);
+            access.intake.relays.get_or_init(|| relays);
         }
         let metrics = self.http_metrics.clone();
         let heads = Heads::new(&config.http);

@@ -7,6 +7,8 @@ use meridian_model::pin::Met;
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 
+use super::Look;
+
 pub(crate) struct Answer {
     pub(crate) effect: Effect,
     /// For a switch during a rollout, the lowest version that a region serves with it.
@@ -24,6 +26,8 @@ pub(crate) struct Answer {
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,
     pub(crate) git_revert: Option<GitRevert>,
+    /// Why a mirror's document is not taken. The other fields then describe the switches that have passed.
+    pub(crate) hold: Option<Look>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,6 +89,7 @@ impl Answer {
             diff: String::new(),
             targets: Vec::new(),
             git_revert: None,
+            hold: None,
         }
     }
 }

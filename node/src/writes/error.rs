@@ -3,7 +3,7 @@
 use meridian_model::formats::Finding;
 use meridian_model::objects::{Id, ObjectError, Shown};
 use meridian_model::pin::Met;
-use meridian_model::{EnvironmentRef, Name, Refusal, RequestId, Version};
+use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Version};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
 
 use crate::objects;
@@ -109,6 +109,24 @@ pub(crate) enum Conflict {
         "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
+    #[error(
+        "{0} follows a mirror: take it out of the directory, or let an admin run `meridian mirror remove {0}`"
+    )]
+    Mirrored(EnvironmentRef),
+    #[error("{0} has no mirror: an admin adds one with `meridian mirror add {0} --from SOURCE`")]
+    NotMirrored(EnvironmentRef),
+    #[error(
+        "{at} mirrors a source of the format {format}, and this one has another {differs}: use that source, or let an \
+         admin run `meridian mirror add {at}` with this one"
+    )]
+    OtherSource { at: EnvironmentRef, format: Format, differs: &'static str },
+    /// `ids` is never empty.
+    #[error(
+        "the mirror keeps {}{} off: switch it on at the source, or first run `meridian mirror pause {at} --reason TEXT`",
+        Shown(&.ids[0]),
+        and_more(.ids.len() - 1)
+    )]
+    OffAtSource { at: EnvironmentRef, ids: Vec<Id> },
 }
 
 impl WriteError {

@@ -66,7 +66,7 @@ impl Job<'_> {
         self.complete(Answer::new(Effect::ListChanged(ListChanged::default()), 0), first)
     }
 
-    fn list_mutation(&self, name: &IdListName, change: &ListChange) -> Mutation {
+    pub(super) fn list_mutation(&self, name: &IdListName, change: &ListChange) -> Mutation {
         let Write { at, options, .. } = self.write;
         let list = IdListRef { environment: at.clone(), name: name.clone() };
         let accept_removal = options.accepted.has(REMOVAL) || options.accepted.has(rule::CHANGE_REMOVED);

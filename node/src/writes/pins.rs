@@ -16,6 +16,7 @@ use meridian_model::{Document, EnvironmentRef, Version};
 use meridian_replication::failpoint::planted;
 
 use super::error::as_argument;
+use super::mirror::switched_on;
 use super::pipeline::Job;
 use super::validation::run;
 use super::{Answer, Mode, Pace, WriteError};
@@ -45,6 +46,8 @@ pub(super) struct Verdict {
     pub(super) is_all_kept: bool,
     /// The documents could not be compared.
     pub(super) is_unchecked: bool,
+    /// The objects that the write would switch on, and that a mirror keeps off.
+    pub(super) off_at_source: Vec<Id>,
 }
 
 impl Verdict {
@@ -82,6 +85,7 @@ pub(super) struct Meeting {
     /// The cause of the pins that the write makes, if it makes any.
     pub(super) makes: Option<(Cause, Maker)>,
     pub(super) head: Version,
+    pub(super) follows_mirror: bool,
 }
 
 impl Job<'_> {
@@ -111,6 +115,7 @@ impl Job<'_> {
             keeps: self.write.options.keep_pins,
             makes: makes.map(|cause| (cause, self.maker(origin))),
             head: directory.environment(&self.write.at).map_or(0, |environment| environment.head),
+            follows_mirror: directory.follows_mirror(&self.write.at),
         }
     }
 
@@ -138,6 +143,9 @@ impl Job<'_> {
     }
 
     pub(super) fn refuse_pinned(&self, verdict: &Verdict) -> Result<(), WriteError> {
+        if !self.write.options.keep_pins && (verdict.kept.is_none() || verdict.is_all_kept) {
+            self.refuse_off_at_source(&verdict.off_at_source)?;
+        }
         let pins = Vec::from_iter(verdict.met.iter().filter(|met| met.effect == Effect::Stops).cloned());
         if pins.is_empty() || self.write.options.mode == Mode::Plan {
             return Ok(());
@@ -152,7 +160,7 @@ impl Job<'_> {
         verdict: Verdict,
         answer: &mut Answer,
     ) -> Option<Facts> {
-        let Verdict { facts, met, new, is_unchecked, .. } = verdict;
+        let Verdict { facts, met, new, is_unchecked, off_at_source, .. } = verdict;
         let mut facts = facts?;
         let at = &self.write.at;
         let warnings = warnings(at, &met, &facts.principal);
@@ -161,6 +169,21 @@ impl Job<'_> {
         facts.undid = undid.map(|warning| warning.message.clone()).collect();
         facts.ended_pins = met.iter().filter(|met| met.effect.ends_pin()).map(|met| met.number).collect();
         answer.warnings.extend(warnings);
+        answer.warnings.extend(off_at_source.iter().take(MAX_WARNINGS).map(|id| Finding {
+            path: Shown(id).to_string(),
+            ..warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
+        }));
+        let is_full = !new.pins.is_empty()
+            && directory.pins(at).count() + new.pins.len() > MAX_PINS + facts.ended_pins.len();
+        facts.pauses_mirror = (is_unchecked || is_full || new.left_out > 0)
+            && directory.follows_mirror(at)
+            && self.write.options.mirror.is_none();
+        if facts.pauses_mirror {
+            let text = format!(
+                "the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin"
+            );
+            answer.warnings.push(warning(rule::PIN_FULL, text));
+        }
         if is_unchecked {
             let text = format!(
                 "the documents could not be compared, so this write was not held against pins and made none: look at \
@@ -173,9 +196,7 @@ impl Job<'_> {
                 format!("{} changed objects get no pin, because one write makes only so many", new.left_out);
             answer.warnings.push(warning(rule::PIN_FULL, text));
         }
-        if !new.pins.is_empty()
-            && directory.pins(at).count() + new.pins.len() > MAX_PINS + facts.ended_pins.len()
-        {
+        if is_full {
             let text = format!(
                 "{at} keeps {MAX_PINS} pins, so its oldest end: remove those that are settled with `meridian pin remove`"
             );
@@ -246,6 +267,7 @@ impl Meeting {
     fn hold(self, served: &[Arc<Index>], mut next: Arc<Index>, mut verdict: Verdict) -> Verdict {
         let indexes = Vec::from_iter(served.iter().map(Arc::as_ref));
         verdict.met = self.writer.meet_document(&self.pins, &indexes, &next);
+        let sent = next.clone();
         let mut stopping = Vec::new();
         for _ in 0..if self.keeps { KEEP_ROUNDS } else { 0 } {
             let Some(kept) = keep(&verdict.met, served, &next) else { break };
@@ -255,6 +277,21 @@ impl Meeting {
         }
         if !stopping.is_empty() {
             verdict.met = after_keeping(stopping, verdict.met);
+        }
+        if self.follows_mirror
+            && let Some(newest) = served.last()
+        {
+            // Off wins over what a pin keeps, too.
+            let (off, met) = match self.writer.origin {
+                Origin::Mirror => (&sent, &[][..]),
+                _ => (newest, &verdict.met[..]),
+            };
+            verdict.off_at_source = switched_on(off, &next, met);
+            let switch = |id: &Id| (id.clone(), Change::Switch(false));
+            let switches = verdict.off_at_source.iter().filter(|_| self.keeps).map(switch);
+            next = edited(&next, &Vec::from_iter(switches)).map_or(next, Arc::new);
+        }
+        if !Arc::ptr_eq(&sent, &next) {
             verdict.kept = Some(Document::seal(next.format(), next.document().clone()));
         }
         let Some(newest) = served.last() else {
@@ -290,14 +327,21 @@ fn keep(met: &[Met], served: &[Arc<Index>], next: &Index) -> Option<Index> {
         let change = if is_switch { Change::Switch(false) } else { Change::AsIn(from?.clone()) };
         Some((id.clone(), change))
     });
-    let changes: Vec<_> = changes.collect::<Option<_>>().filter(|changes: &Vec<_>| !changes.is_empty())?;
+    edited(next, &changes.collect::<Option<Vec<_>>>()?)
+}
+
+/// `None` without changes, or if they give no valid document.
+fn edited(next: &Index, changes: &[(Id, Change)]) -> Option<Index> {
+    if changes.is_empty() {
+        return None;
+    }
     let options = meridian_model::formats::Options {
         accepted: &Default::default(),
         id_lists: &[],
         is_cancelled: &|| false,
     };
     let (kept, _warnings) =
-        objects::check(next, &changes, objects::edit(next, &changes).ok()?, options).ok()?;
+        objects::check(next, changes, objects::edit(next, changes).ok()?, options).ok()?;
     Some(kept)
 }
 

@@ -27,7 +27,7 @@ use super::{Answer, Author, Conflict, Effect, Mode, Sender, Shared, To, What, Wr
 use crate::auth::Reason;
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
-const MAX_ATTEMPTS: usize = 8;
+pub(super) const MAX_ATTEMPTS: usize = 8;
 
 /// The outcome of a request that changed nothing.
 const SETTLED: Outcome = Outcome::Refused(Refusal::Abandoned);
@@ -57,6 +57,9 @@ impl Writes {
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Answer, WriteError> {
         self.check_overrides(sender, write)?;
         write.check()?;
+        if let Some(mirror) = write.options.mirror {
+            return Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await;
+        }
         Job::new(&self.0, sender, write)
             .run()
             .await
@@ -135,6 +138,10 @@ impl<'a> Job<'a> {
         if self.write.options.keep_pins && view.directory.state_version() < PINS_STATE_VERSION {
             return Err(Conflict::PinsOff.into());
         }
+        if self.write.options.source == Some(Origin::Apply) && view.directory.mirror(&self.write.at).is_some()
+        {
+            return Err(Conflict::Mirrored(self.write.at.clone()).into());
+        }
         match (&self.write.what, valid) {
             (What::Document { .. }, Some(valid)) => self.prepare_publish(view, valid).await,
             (What::Document { .. }, None) => Err(WriteError::Interrupted),
@@ -146,7 +153,10 @@ impl<'a> Job<'a> {
         }
     }
 
-    async fn commit(&self, Prepared { mutation, facts, answer }: Prepared) -> Result<Answer, WriteError> {
+    pub(super) async fn commit(
+        &self,
+        Prepared { mutation, facts, answer }: Prepared,
+    ) -> Result<Answer, WriteError> {
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
         let committed = self.propose(self.write.id, mutation, facts).await?;
         self.complete(answer, committed)

@@ -39,6 +39,8 @@ impl Job<'_> {
             let is_by_hand = options.source.is_none()
                 && directory.pinning(at).is_some_and(|pinning| pinning.source.is_some())
                 && (options.pace == Pace::Now
+                    // A mirror would undo any publish at its next look.
+                    || directory.mirror(at).is_some()
                     || overrides.replace && directory.running_rollout(at).is_some());
             self.meet_pins(directory, &valid.document, is_by_hand.then_some(Cause::ByHand), &mut verdict)
                 .await?;
@@ -47,7 +49,8 @@ impl Job<'_> {
             self.bounds(directory).check(kept)?;
         }
         let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
-        overrides.again |= verdict.lifts_take_back();
+        // Pins decide for a mirror, which a take-back pauses if it leaves an object without one.
+        overrides.again |= verdict.lifts_take_back() || origin == Origin::Mirror;
         let plan = self.plan(directory, &document, &overrides);
         if let Err(pinned) = self.refuse_pinned(&verdict) {
             // A pin tells more about a take-back than the log does.

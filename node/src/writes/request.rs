@@ -8,6 +8,7 @@ use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::Origin;
 use meridian_model::formats::change::Accepted;
 use meridian_model::id_list::{IdHashes, IdListName};
+use meridian_model::mirror;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version};
@@ -36,6 +37,7 @@ pub(crate) struct Write {
     pub(crate) options: Options,
 }
 
+#[derive(Clone)]
 pub(crate) enum What {
     Document {
         format: Format,
@@ -68,6 +70,7 @@ pub(crate) enum To {
     Revert(Version, Signal),
 }
 
+#[derive(Clone)]
 pub(crate) enum ListChange {
     Ids { added: IdHashes, removed: IdHashes, replace: bool, expect_checksum: Option<u64> },
     Delete,
@@ -90,6 +93,15 @@ pub(crate) struct Options {
     pub(crate) over: Vec<String>,
     pub(crate) keep_pins: bool,
     pub(crate) mode: Mode,
+    /// Set exactly if `source` is [`Origin::Mirror`].
+    pub(crate) mirror: Option<MirrorOptions>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct MirrorOptions {
+    pub(crate) source: mirror::Source,
+    /// The mirror has yet to copy the source's ID lists.
+    pub(crate) lists_pending: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -173,6 +185,7 @@ impl Options {
             based_on: _,
             keep_pins: _,
             mode: _,
+            mirror: _,
         } = self;
         [
             ("--now", *pace == Pace::Now),
@@ -220,10 +233,26 @@ impl Write {
                     .to_owned(),
             );
         }
+        if self.options.mirror.is_some() && !self.fits_mirror() {
+            let text =
+                "a mirror sends a document with expect_version, or single ids of a list: leave out all else";
+            return invalid(text.to_owned());
+        }
         match self.misplaced_option() {
             Some(option) => invalid(format!("{option} does not apply to this kind of write: leave it out")),
             None => Ok(()),
         }
+    }
+
+    fn fits_mirror(&self) -> bool {
+        let options = &self.options;
+        let has_subject = match &self.what {
+            What::Document { .. } => options.expect_version.is_some(),
+            What::List(_, ListChange::Ids { replace, .. }) => !replace,
+            What::List(_, ListChange::Delete) => true,
+            What::Objects { .. } | What::Rollback(_) => false,
+        };
+        has_subject && options.mode == Mode::Commit && options.overriding_flag().is_none()
     }
 
     fn misplaced_option(&self) -> Option<&'static str> {

@@ -38,6 +38,7 @@ mod id_lists;
 mod init;
 mod large;
 mod members;
+mod mirrors;
 mod objects;
 mod pins;
 mod publish_and_read;

@@ -126,6 +126,9 @@ pub struct Options {
     pub keep_pins: bool,
     #[prost(enumeration = "Mode", tag = "13")]
     pub mode: i32,
+    /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
+    #[prost(message, optional, tag = "20")]
+    pub mirror: ::core::option::Option<MirrorOptions>,
     /// Absent: by the policy of the environment.
     #[prost(oneof = "options::Pace", tags = "6, 7")]
     pub pace: ::core::option::Option<options::Pace>,
@@ -143,6 +146,105 @@ pub mod options {
         #[prost(string, tag = "7")]
         Policy(::prost::alloc::string::String),
     }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorOptions {
+    #[prost(message, optional, tag = "1")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// The mirror has yet to copy the source's ID lists, so a document waits if it begins to name a missing one.
+    #[prost(bool, tag = "2")]
+    pub lists_pending: bool,
+}
+/// Tells one source from another.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorSource {
+    /// The name of a format.
+    #[prost(string, tag = "1")]
+    pub format: ::prost::alloc::string::String,
+    /// The SHA-256 of `mirror:` and the source's key, which may be empty.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key_digest: ::prost::bytes::Bytes,
+}
+/// The result of a look at a source.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Look {
+    #[prost(enumeration = "MirrorState", tag = "1")]
+    pub state: i32,
+    /// For people: why the environment does not have the source's state, and the way out. At most 1 KiB is kept.
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Mirror {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub format: ::prost::alloc::string::String,
+    /// The last look, or the pause.
+    #[prost(message, optional, tag = "4")]
+    pub look: ::core::option::Option<Look>,
+    /// The time since that. Absent without a report.
+    #[prost(uint64, optional, tag = "5")]
+    pub look_age_ms: ::core::option::Option<u64>,
+    /// It has been neither current nor waiting for five minutes, or has been paused for an hour.
+    #[prost(bool, tag = "6")]
+    pub is_overdue: bool,
+    /// The time of the mirror's newest release. 0: none is kept.
+    #[prost(uint64, tag = "7")]
+    pub changed_at_ms: u64,
+    #[prost(uint32, tag = "8")]
+    pub pin_count: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMirrorsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// Both empty: all that the token may read.
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMirrorsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLookRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// Absent before the look.
+    #[prost(message, optional, tag = "5")]
+    pub look: ::core::option::Option<Look>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLookResponse {
+    /// The version for `expect_version`.
+    #[prost(uint64, tag = "1")]
+    pub newest_version: u64,
+    /// Changes when the leader may treat the same document in another way.
+    #[prost(fixed64, tag = "2")]
+    pub stamp: u64,
+    /// Set while the mirror is paused.
+    #[prost(message, optional, tag = "3")]
+    pub pause: ::core::option::Option<Look>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -191,6 +293,9 @@ pub struct WriteResponse {
     /// With `reverts_rollout`: the document is the one that the abort brings back, so the abort is all that is needed.
     #[prost(bool, tag = "15")]
     pub abort_suffices: bool,
+    /// Why the leader has not taken a mirror's document. The other fields then describe the switches that have passed.
+    #[prost(message, optional, tag = "22")]
+    pub hold: ::core::option::Option<Look>,
 }
 /// The rollout that a write begins or joins.
 #[non_exhaustive]
@@ -444,11 +549,14 @@ pub struct AmendRequest {
     pub environment: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub request_id: ::prost::alloc::string::String,
-    /// For the audit log. Required for `remove_pins`.
+    /// For the audit log. Required for `remove_pins` and `pause_mirror`.
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
     /// A name that is not pinned or queued is refused as `unknown-object`.
-    #[prost(oneof = "amend_request::Amendment", tags = "10, 11, 12, 13, 25")]
+    #[prost(
+        oneof = "amend_request::Amendment",
+        tags = "10, 11, 12, 13, 25, 32, 33, 34, 35"
+    )]
     pub amendment: ::core::option::Option<amend_request::Amendment>,
 }
 /// Nested message and enum types in `AmendRequest`.
@@ -470,7 +578,25 @@ pub mod amend_request {
         /// Needs an admin. Turning it off leaves the served documents as they are.
         #[prost(bool, tag = "25")]
         SetLargeDocuments(bool),
+        /// Needs an admin. Marks the environment as mirrored, or changes its source.
+        #[prost(message, tag = "32")]
+        AddMirror(super::MirrorSource),
+        /// Needs an admin. This and the next two are refused as `not-mirrored` for another environment.
+        #[prost(bool, tag = "33")]
+        RemoveMirror(bool),
+        #[prost(bool, tag = "34")]
+        PauseMirror(bool),
+        /// Also lets an older document pass.
+        #[prost(message, tag = "35")]
+        ResumeMirror(super::ResumeMirror),
     }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResumeMirror {
+    /// The checks to override until the mirror is current, as in `Options.accept`.
+    #[prost(string, repeated, tag = "1")]
+    pub accept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1061,6 +1187,57 @@ pub struct SignInResponse {
     #[prost(string, repeated, tag = "3")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirrorState {
+    /// This leader has had no report.
+    Unspecified = 0,
+    /// The environment has the source's state, apart from what is pinned.
+    Current = 1,
+    /// The document waits for a rollout, for ID lists or for its turn.
+    Waiting = 2,
+    /// The document or a list is invalid, or has failed a check.
+    Held = 3,
+    /// The source has sent a newer document before.
+    Older = 4,
+    /// The source gives no document.
+    Failing = 5,
+    KeyRefused = 6,
+    Paused = 7,
+}
+impl MirrorState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRROR_STATE_UNSPECIFIED",
+            Self::Current => "MIRROR_STATE_CURRENT",
+            Self::Waiting => "MIRROR_STATE_WAITING",
+            Self::Held => "MIRROR_STATE_HELD",
+            Self::Older => "MIRROR_STATE_OLDER",
+            Self::Failing => "MIRROR_STATE_FAILING",
+            Self::KeyRefused => "MIRROR_STATE_KEY_REFUSED",
+            Self::Paused => "MIRROR_STATE_PAUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRROR_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRROR_STATE_CURRENT" => Some(Self::Current),
+            "MIRROR_STATE_WAITING" => Some(Self::Waiting),
+            "MIRROR_STATE_HELD" => Some(Self::Held),
+            "MIRROR_STATE_OLDER" => Some(Self::Older),
+            "MIRROR_STATE_FAILING" => Some(Self::Failing),
+            "MIRROR_STATE_KEY_REFUSED" => Some(Self::KeyRefused),
+            "MIRROR_STATE_PAUSED" => Some(Self::Paused),
+            _ => None,
+        }
+    }
+}
 /// What a staged write does while another rollout runs.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1143,6 +1320,7 @@ pub enum Origin {
     Abort = 6,
     /// By a guard.
     Revert = 7,
+    Mirror = 14,
 }
 impl Origin {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1159,6 +1337,7 @@ impl Origin {
             Self::Rollback => "ORIGIN_ROLLBACK",
             Self::Abort => "ORIGIN_ABORT",
             Self::Revert => "ORIGIN_REVERT",
+            Self::Mirror => "ORIGIN_MIRROR",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1172,6 +1351,7 @@ impl Origin {
             "ORIGIN_ROLLBACK" => Some(Self::Rollback),
             "ORIGIN_ABORT" => Some(Self::Abort),
             "ORIGIN_REVERT" => Some(Self::Revert),
+            "ORIGIN_MIRROR" => Some(Self::Mirror),
             _ => None,
         }
     }
@@ -1575,6 +1755,59 @@ pub mod admin_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "Amend"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the mirrored environments. Only the leader answers, because only its memory has the looks.
+        pub async fn list_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ListMirrors",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ListMirrors"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// A mirror calls this before and after each look at its source. Refused as `not-mirrored`, or as `mirrored` if the
+        /// environment follows another source.
+        pub async fn report_look(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportLookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLookResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ReportLook",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "ReportLook"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the state version to the newest one that the leader allows. Older programs cannot run the cluster afterwards.
@@ -2107,6 +2340,27 @@ pub mod admin_service_server {
         ) -> std::result::Result<tonic::Response<super::AmendResponse>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lists the mirrored environments. Only the leader answers, because only its memory has the looks.
+        async fn list_mirrors(
+            &self,
+            request: tonic::Request<super::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// A mirror calls this before and after each look at its source. Refused as `not-mirrored`, or as `mirrored` if the
+        /// environment follows another source.
+        async fn report_look(
+            &self,
+            request: tonic::Request<super::ReportLookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLookResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Raises the state version to the newest one that the leader allows. Older programs cannot run the cluster afterwards.
         /// Refused as `upgrade-needed` while a member or an edge is older.
         async fn finish_upgrade(
@@ -2570,6 +2824,96 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AmendSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ListMirrors" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListMirrorsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListMirrorsRequest>
+                    for ListMirrorsSvc<T> {
+                        type Response = super::ListMirrorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMirrorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_mirrors(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListMirrorsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ReportLook" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportLookSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ReportLookRequest>
+                    for ReportLookSvc<T> {
+                        type Response = super::ReportLookResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportLookRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::report_look(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportLookSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

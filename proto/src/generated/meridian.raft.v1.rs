@@ -264,6 +264,10 @@ pub struct Facts {
     pub drops: ::prost::alloc::vec::Vec<DroppedChange>,
     #[prost(string, repeated, tag = "9")]
     pub undid: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "16")]
+    pub order: ::core::option::Option<u64>,
+    #[prost(bool, tag = "17")]
+    pub pauses_mirror: bool,
 }
 /// Nested message and enum types in `Facts`.
 pub mod facts {
@@ -274,6 +278,14 @@ pub mod facts {
         #[prost(uint64, optional, tag = "2")]
         pub rollout: ::core::option::Option<u64>,
     }
+}
+/// See `model::mirror::Source`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorSource {
+    #[prost(int32, tag = "1")]
+    pub format: i32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
 }
 /// See `model::facts::ChangedIds`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -426,7 +438,10 @@ pub struct Amend {
     pub environment: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
-    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9, 21")]
+    #[prost(
+        oneof = "amend::Amendment",
+        tags = "4, 5, 6, 7, 8, 9, 21, 28, 29, 30, 31, 32"
+    )]
     pub amendment: ::core::option::Option<amend::Amendment>,
 }
 /// Nested message and enum types in `Amend`.
@@ -453,6 +468,17 @@ pub mod amend {
         ResumeQueue(bool),
         #[prost(bool, tag = "21")]
         LargeDocuments(bool),
+        #[prost(message, tag = "28")]
+        AddMirror(super::MirrorSource),
+        #[prost(bool, tag = "29")]
+        RemoveMirror(bool),
+        #[prost(bool, tag = "30")]
+        PauseMirror(bool),
+        /// The names of the accepted checks.
+        #[prost(message, tag = "31")]
+        ResumeMirror(Selection),
+        #[prost(bool, tag = "32")]
+        EndAcceptance(bool),
     }
 }
 /// See `model::rollout::Overrides`.
@@ -1163,6 +1189,32 @@ pub struct PinningRow {
     pub mode: u32,
     #[prost(string, optional, tag = "4")]
     pub last_publisher: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "11")]
+    pub mirror: ::core::option::Option<MirrorRow>,
+}
+/// See `model::mirror::Mirror`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorRow {
+    #[prost(message, optional, tag = "1")]
+    pub source: ::core::option::Option<MirrorSource>,
+    #[prost(message, optional, tag = "2")]
+    pub pause: ::core::option::Option<mirror_row::Pause>,
+    #[prost(uint64, tag = "3")]
+    pub order: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub accepted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `MirrorRow`.
+pub mod mirror_row {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Pause {
+        #[prost(string, tag = "1")]
+        pub by: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub reason: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "3")]
+        pub time_ms: u64,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRow {

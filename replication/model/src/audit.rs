@@ -33,6 +33,7 @@ pub const DONE: &str = "done";
 pub mod action {
     crate::names! {
         ABORT_ROLLOUT = "abort-rollout";
+        ADD_MIRROR = "add-mirror";
         ADVANCE_ROLLOUT = "advance-rollout";
         AMEND_PINS = "amend-pins";
         BEGIN_STAGE = "begin-stage";
@@ -47,12 +48,14 @@ pub mod action {
         DELETE_PROJECT = "delete-project";
         DRAIN = "drain";
         DROP_QUEUED = "drop-queued";
+        END_ACCEPTANCE = "end-acceptance";
         END_PIN = "end-pin";
         EXPIRE_KEY = "expire-key";
         EXPIRE_OPERATOR = "expire-operator";
         FINISH_ROLLOUT = "finish-rollout";
         MOVE_POINTER = "move-pointer";
         NOTE = "note";
+        PAUSE_MIRROR = "pause-mirror";
         PAUSE_QUEUE = "pause-queue";
         PAUSE_ROLLOUT = "pause-rollout";
         PUBLISH = "publish";
@@ -63,12 +66,14 @@ pub mod action {
         RAISE_STATE_VERSION = "raise-state-version";
         REINSTATE = "reinstate";
         RELEASE_QUEUED = "release-queued";
+        REMOVE_MIRROR = "remove-mirror";
         REMOVE_PINS = "remove-pins";
         REMOVE_ISSUER = "remove-issuer";
         REMOVE_ISSUER_RULE = "remove-issuer-rule";
         REMOVE_QUEUED = "remove-queued";
         REMOVE_ROLLOUT_POLICY = "remove-rollout-policy";
         REPEAT_REFUSAL = "repeat-refusal";
+        RESUME_MIRROR = "resume-mirror";
         RESUME_QUEUE = "resume-queue";
         RESUME_ROLLOUT = "resume-rollout";
         RETIRE = "retire";

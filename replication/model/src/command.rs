@@ -8,6 +8,7 @@ use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::issuer::{Issuer, Rule, SignIn};
+use crate::mirror::MirrorChange;
 use crate::pin::PinMode;
 use crate::queue::QueuedChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
@@ -245,6 +246,7 @@ pub enum Amendment {
     RemoveQueued(Vec<String>),
     ResumeQueue,
     SetLargeDocuments(bool),
+    Mirror(MirrorChange),
 }
 
 impl Mutation {

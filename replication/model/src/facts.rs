@@ -25,6 +25,10 @@ pub struct Facts {
     /// The numbers of the queued changes that the release contains.
     pub takes: Vec<u64>,
     pub drops: Vec<DroppedChange>,
+    /// The [order](crate::objects::Index::order) of a mirror's document.
+    pub order: Option<u64>,
+    /// A change has no pin, so a mirror would undo it.
+    pub pauses_mirror: bool,
 }
 
 impl Facts {
@@ -39,6 +43,8 @@ impl Facts {
             undid: Vec::new(),
             takes: Vec::new(),
             drops: Vec::new(),
+            order: None,
+            pauses_mirror: false,
         }
     }
 }
@@ -70,16 +76,25 @@ pub enum Origin {
     Abort = 5,
     /// By a guard.
     Revert = 6,
+    Mirror = 7,
 }
 
 impl Origin {
-    pub const ALL: [Self; 7] =
-        [Self::Publish, Self::Apply, Self::Objects, Self::Queue, Self::Rollback, Self::Abort, Self::Revert];
+    pub const ALL: [Self; 8] = [
+        Self::Publish,
+        Self::Apply,
+        Self::Objects,
+        Self::Queue,
+        Self::Rollback,
+        Self::Abort,
+        Self::Revert,
+        Self::Mirror,
+    ];
 
-    /// Whether its documents come from files outside the cluster, which do not know of changes by hand.
+    /// Whether its documents come from outside the cluster, and so do not know of changes by hand.
     pub fn is_source(self) -> bool {
         match self {
-            Self::Apply => true,
+            Self::Apply | Self::Mirror => true,
             Self::Publish | Self::Objects | Self::Queue | Self::Rollback | Self::Abort | Self::Revert => {
                 false
             }

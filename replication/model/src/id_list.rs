@@ -3,6 +3,7 @@
 //! A list is stored as a *file* of entries, each of which adds or removes one id. A file only grows, so that a
 //! client fetches only the entries that it lacks. The cluster sees the hashes of ids, never the ids.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -97,6 +98,11 @@ impl IdHashes {
         let hashes = Self(packed);
         let is_valid = hashes.0.len().is_multiple_of(HASH_BYTES) && hashes.iter().is_sorted_by(|a, b| a < b);
         if is_valid { Ok(hashes) } else { Err(IdListError::Hashes) }
+    }
+
+    pub fn without(&self, others: &BTreeSet<IdHash>) -> Self {
+        let kept = self.0.as_chunks().0.iter().filter(|packed| !others.contains(&unpack(**packed)));
+        Self(kept.flatten().copied().collect())
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = IdHash> {

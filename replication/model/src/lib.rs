@@ -10,6 +10,7 @@
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
+//! | [`mirror`] | the environments that follow a source outside the cluster |
 //! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
@@ -37,6 +38,7 @@ mod holdings;
 pub mod id_list;
 pub mod ids;
 pub mod issuer;
+pub mod mirror;
 mod names;
 pub mod objects;
 pub mod outcome;

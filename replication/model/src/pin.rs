@@ -17,7 +17,8 @@ use crate::bounds::MAX_PINNED_IDS;
 use crate::facts::Origin;
 use crate::id_list::{HASH_BYTES, IdHash};
 use crate::ids::Version;
-use crate::objects::{Field, Id, Shown, ValueHash};
+use crate::mirror::Mirror;
+use crate::objects::{Field, Id, Shown, Type, ValueHash};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
@@ -80,7 +81,7 @@ pub enum Pinned {
     WholeList,
 }
 
-/// The row of an environment that its pins and its queue share.
+/// The row of an environment that its pins, its queue and its mirror share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pinning {
     /// The number of the newest pin or queued change. A number is never reused.
@@ -90,6 +91,7 @@ pub struct Pinning {
     pub mode: PinMode,
     /// The principal of the last whole publish. Its files stand in for a source.
     pub last_publisher: Option<String>,
+    pub mirror: Option<Mirror>,
 }
 
 /// What a pin does to a publish or a rollback. The numbers are stored.
@@ -123,6 +125,14 @@ pub fn names(word: &str, id: &str) -> bool {
 impl Pin {
     pub fn is_of_list(&self) -> bool {
         matches!(self.pinned, Pinned::Ids { .. } | Pinned::WholeList)
+    }
+
+    /// Whether the switch of the object is among what is pinned.
+    pub fn has_switch(&self) -> bool {
+        let Pinned::Object { fields, .. } = &self.pinned else { return false };
+        let switch = Type::split(&self.id).and_then(|(of_type, _)| of_type.switch()).map(|it| it.member);
+        self.cause == Cause::Off
+            || fields.iter().any(|field| field.path.first().is_none_or(|first| Some(&**first) == switch))
     }
 
     /// At least the length of its encoding.

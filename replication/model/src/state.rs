@@ -28,6 +28,7 @@ mod history;
 mod id_lists;
 mod issuers;
 mod keys;
+mod mirrors;
 mod pins;
 mod policies;
 mod projects;
@@ -264,6 +265,7 @@ impl State {
             Mutation::Reinstate { id, valid_for_ms } => self.reinstate(id, valid_for_ms, time_ms, changes),
             Mutation::SkipVersions { floor } => {
                 self.pause_rollouts(&by, changes);
+                self.pause_mirrors(time_ms, changes);
                 for at in self.directory.queues() {
                     self.pause_queue(&at, true, changes);
                 }
@@ -286,8 +288,8 @@ impl State {
                 let edit = self.edit(environment, by, facts, changes)?;
                 self.rollback(edit, to_version, kept, Terms { expect_version, message, overrides })
             }
-            Mutation::Amend { environment, amendment, .. } => {
-                self.amend(&environment, amendment, &by, changes)
+            Mutation::Amend { environment, amendment, reason } => {
+                self.amend(&environment, amendment, reason, &by, changes)
             }
             Mutation::MovePointer { environment, version, regions } => {
                 self.move_pointer(self.edit(environment, by, facts, changes)?, version, regions)

@@ -54,7 +54,8 @@ impl IdSet {
         packed.collect::<Vec<_>>().into_flattened().into()
     }
 
-    fn replay(&mut self, entries: &[u8]) {
+    /// Applies the entries of a list's file. Each is `+` or `-`, and the first 6 bytes of an id's SHA-256.
+    pub fn replay(&mut self, entries: &[u8]) {
         for &[sign, hash @ ..] in entries.as_chunks::<{ 1 + HASH_BYTES }>().0 {
             match sign {
                 b'+' => self.0.insert(unpack(hash)),

@@ -67,6 +67,7 @@ impl OldNode {
         }
         match what {
             _ if terms.options.when_busy() == WhenBusy::Queue => Err(upgrade_needed("the queue")),
+            _ if terms.options.mirror.is_some() => Err(upgrade_needed("mirrors")),
             _ if terms.options.keep_pins => Err(upgrade_needed("keeping pins")),
             What::Document(document) => self.publish(terms, document).await,
             What::Objects(objects) => self.change_objects(terms, objects).await,

@@ -4,7 +4,8 @@ use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{
     AmendRequest, AmendResponse, DescribeClusterRequest, DescribeClusterResponse, FinishUpgradeRequest,
     FinishUpgradeResponse, GetProjectsRequest, GetProjectsResponse, HistoryRequest, HistoryResponse,
-    ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
+    ListEnvironmentsRequest, ListEnvironmentsResponse, ListMirrorsRequest, ListMirrorsResponse, Mode,
+    ReportLookRequest, ReportLookResponse, WriteRequest, WriteResponse,
 };
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;
@@ -106,10 +107,28 @@ impl Client {
                     .admin_v2()
                     .amend(request)
                     .await
-                    .map_err(|status| if_old(status, "pins, queues and large documents"))
+                    .map_err(|status| if_old(status, "pins, queues, mirrors and large documents"))
             };
             self.caller.change(Effect::Change(&id), message, send).await
         })
+    }
+
+    /// The mirrored environments with their last looks, from the leader. An older node refuses it as `upgrade-needed`.
+    pub fn mirrors(&self, mut message: ListMirrorsRequest) -> Answer<'_, ListMirrorsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().list_mirrors(request).await.map_err(|status| if_old(status, "mirrors"))
+        };
+        Box::pin(self.caller.change(Effect::None, message, send))
+    }
+
+    /// Tells the leader of a mirror's look at its source. An older node refuses it as `upgrade-needed`.
+    pub fn report_look(&self, mut message: ReportLookRequest) -> Answer<'_, ReportLookResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().report_look(request).await.map_err(|status| if_old(status, "mirrors"))
+        };
+        Box::pin(self.caller.change(Effect::None, message, send))
     }
 
     /// The edges, and the keys and tokens that expire soon. An older node refuses it as `upgrade-needed`.

@@ -166,14 +166,14 @@ impl Follower<'_> {
     }
 }
 
-struct Stop([Signal; 2]);
+pub(super) struct Stop([Signal; 2]);
 
 impl Stop {
-    fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         Ok(Self([signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?]))
     }
 
-    async fn requested(&mut self) {
+    pub(super) async fn requested(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => {}

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use self::outlook::Outlook;
 use super::environments::{self, Environment, GLANCE_TIME};
+use super::mirror;
 use crate::error::CommandError;
 use crate::exit;
 use crate::flags::up_to_an_hour;
@@ -87,9 +88,12 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
     };
     let status = status.map_err(status_error)?;
     let described = tokio::time::timeout(GLANCE_TIME, client.describe_cluster());
-    let (environments, described) = tokio::join!(environments::glance(client, None), described);
+    let is_led = status.nodes.iter().any(|node| node.is_leader);
+    let mirrors = async { if is_led { mirror::status::glance(client).await } else { Vec::new() } };
+    let (environments, mirrors, described) =
+        tokio::join!(environments::glance(client, None), mirrors, described);
     let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
-    output.show(&Status { environments, outlook, ..status })?;
+    output.show(&Status { environments, mirrors, outlook, ..status })?;
     match (is_healthy, wait.is_some(), check) {
         (true, _, _) | (false, false, false) => Ok(()),
         (false, true, _) => Err(Exit::Code(exit::NOT_IN_TIME)),
@@ -119,6 +123,9 @@ pub(crate) struct Status {
     /// Those with pins or queued changes. They do not make the cluster unhealthy either.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     environments: Vec<Environment>,
+    /// Those that need an operator. The cluster is healthy without them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    mirrors: Vec<mirror::status::Mirror>,
     placement: Placement,
     /// `None` if the node is old or slow.
     #[serde(flatten)]
@@ -178,6 +185,7 @@ impl From<ClusterStatusResponse> for Status {
             problems,
             held_rollouts,
             environments: Vec::new(),
+            mirrors: Vec::new(),
             placement: placement.unwrap_or_default(),
             outlook: None,
         }
@@ -263,6 +271,9 @@ impl View for Status {
         }
         for hold in &self.held_rollouts {
             writeln!(to, "HELD: {}", clean(hold))?;
+        }
+        for mirror in &self.mirrors {
+            writeln!(to, "MIRROR: {}", clean(&mirror.problem_line()))?;
         }
         write_table(STATUS_COLUMNS, &self.nodes, now_ms, to)?;
         for node in self.nodes.iter().filter(|node| !node.problem.is_empty()) {

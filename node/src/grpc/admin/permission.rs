@@ -11,8 +11,8 @@ use meridian_proto::admin_v2::{
     self, AmendRequest, DeleteRequest, DescribeClusterRequest, DescribeOperatorsRequest,
     DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest, GetProjectsRequest, HistoryRequest,
     IssueKeyRequest, IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest,
-    ListKeyKindsRequest, PassCheckRequest, PurgeRequest, SetIssuerRequest, SetIssuerRuleRequest,
-    SetPolicyRequest, SignOutRequest, UndeleteRequest, WriteRequest,
+    ListKeyKindsRequest, ListMirrorsRequest, PassCheckRequest, PurgeRequest, ReportLookRequest,
+    SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -173,9 +173,14 @@ table! {
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {
         Some(Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(_)) => Environment(Admin, project, environment),
+        Some(Amendment::AddMirror(_) | Amendment::RemoveMirror(_)) => Environment(Admin, project, environment),
+        Some(Amendment::PauseMirror(_)) => Override { command: "`mirror pause`", project, environment },
+        Some(Amendment::ResumeMirror(_)) => Override { command: "`mirror resume`", project, environment },
         Some(Amendment::RemovePins(_)) => Override { command: "`pin remove`", project, environment },
         Some(_) | None => Environment(Publisher, project, environment),
     };
+    ListMirrorsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
+    ReportLookRequest => |request| Environment(Publisher, &request.project, &request.environment);
     FinishUpgradeRequest => |_| Cluster(Admin);
     RollbackRequest => |request| Environment(Publisher, &request.project, &request.environment);
     ListReleasesRequest => |request| Environment(Reader, &request.project, &request.environment);

@@ -14,6 +14,7 @@ mod environments;
 mod history;
 mod in_use;
 pub(super) mod issuers;
+mod mirrors;
 mod projects;
 pub(super) mod tokens;
 mod wire;
@@ -39,6 +40,8 @@ calls! {
     get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
+    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    report_look(ReportLookRequest) -> ReportLookResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse;

@@ -74,6 +74,10 @@ pub(in crate::grpc) fn pinned(text: String, pins: &[Met]) -> Status {
 fn conflict(conflict: Conflict, text: String) -> Status {
     let reason = match conflict {
         Conflict::NothingPublished(_) => return because(Code::NotFound, reason::NOTHING_PUBLISHED, text),
+        Conflict::NotMirrored(_) => return because(Code::NotFound, reason::NOT_MIRRORED, text),
+        Conflict::Mirrored(_) | Conflict::OtherSource { .. } | Conflict::OffAtSource { .. } => {
+            reason::MIRRORED
+        }
         Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
         Conflict::Objects { ids, problem } => {
             let findings =

@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use meridian_model::EnvironmentRef;
 use meridian_model::objects::Type;
 use meridian_replication::platform::offload;
 use serde::Deserialize;
@@ -25,6 +26,9 @@ use crate::render::coding::Coding;
 /// Fits the counts of 10,000 features. A larger report is dropped with 202, because 413 ends the Node SDK's reports
 /// for good.
 const MAX_REPORT_BYTES: usize = 1 << 20;
+
+/// A registration has a few names. It takes no room in the budget of events, so it must be small.
+const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 
 /// Each event repeats the application's name.
 const MAX_APPLICATION_BYTES: usize = 64;
@@ -55,10 +59,11 @@ struct Counts {
 /// Keeps nothing, because an SDK counts from its first poll on. The Python SDK waits for this answer before it asks
 /// for features, so an agent must not wait for its upstream.
 pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
-    identify(call).await?;
+    let at = identify(call).await?.environment;
     // An unread body would cost the client its connection.
-    let mut body = Limited::new(body, MAX_REPORT_BYTES);
-    while let Some(Ok(_)) = body.frame().await {}
+    if let Ok(body) = Limited::new(body, MAX_REGISTRATION_BYTES).collect().await {
+        relay(call, &at, "/client/register", &body.to_bytes());
+    }
     Ok(accepted())
 }
 
@@ -74,6 +79,7 @@ pub(super) async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refu
         Err(error) if error.is::<LengthLimitError>() => return Ok(accepted()),
         Err(_) => return Err(Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_A_REPORT)),
     };
+    let sent = body.clone();
     // The room moves along, because the work continues if the client disconnects.
     let converted = offload(move || (coding.open(body).and_then(|report| batch(&report)), room)).await;
     let (body, room) = match converted.map_err(|_| IntakeError::Interrupted)? {
@@ -86,8 +92,16 @@ pub(super) async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refu
         (Err(error), _) => return Err(error.into()),
     };
     let session_id = headers.get("unleash-connection-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
-    intake.take(at, Upload { body, coding: Coding::Identity, session_id, room }).await?;
+    intake.take(at.clone(), Upload { body, coding: Coding::Identity, session_id, room }).await?;
+    // Comes last, because an SDK sends the counts of a refused report again.
+    relay(call, &at, "/client/metrics", &sent);
     Ok(accepted())
+}
+
+fn relay(call: &Call<'_>, at: &EnvironmentRef, path: &'static str, body: &[u8]) {
+    if let Some(relays) = call.context.access.intake.relays.get() {
+        relays.put(at, path, &call.head.headers, "unleash-", body);
+    }
 }
 
 /// The Python SDK takes no other status.

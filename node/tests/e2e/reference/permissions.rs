@@ -66,6 +66,8 @@ type Fields = &'static [(&'static str, &'static str)];
 
 /// Further requests of a method, with the fields that differ from those of [`usual`].
 const VARIANTS: &[(&str, &str, Fields)] = &[
+    ("Amend", "to add a mirror", &[("add_mirror", "")]),
+    ("Amend", "to pause a mirror", &[("pause_mirror", "1")]),
     ("Amend", "to remove pins", &[("remove_pins", "")]),
     ("Amend", "to set the pin mode", &[("set_pin_mode", "1")]),
     ("ChangeObjects", "as a dry run", &[("validate_only", "1")]),
@@ -85,6 +87,7 @@ const VARIANTS: &[(&str, &str, Fields)] = &[
     ("ListKeyKinds", "of all projects", EVERYWHERE),
     ("ListKeyTargets", "of all projects", EVERYWHERE),
     ("ListKeys", "of all projects", EVERYWHERE),
+    ("ListMirrors", "of all projects", EVERYWHERE),
     ("ListRollouts", "of a project", &[("environment", ABSENT)]),
     ("ListRollouts", "of all projects", EVERYWHERE),
     ("Publish", "as a dry run", &[("validate_only", "1")]),

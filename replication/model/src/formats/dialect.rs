@@ -24,6 +24,8 @@ pub(crate) struct Dialect {
     pub(crate) scan: for<'a> fn(&mut Scan<'a>, &Members<'a>) -> Result<(), TooManyObjects>,
     /// The members of an object that do not count when its values are compared.
     pub(crate) volatile: fn(Type) -> &'static [&'static str],
+    /// The path of a number that rises with each change at the vendor.
+    pub(crate) order: Option<&'static [&'static str]>,
     pub(crate) conditions: Option<SharedConditions>,
     /// What still names the objects among these ids that were deleted, and is not a reference of the index.
     pub(crate) leftovers: fn(&Index, &[&str]) -> Vec<Reference>,

@@ -38,6 +38,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     scan: objects::scan,
     // Only a list of flags has it.
     volatile: |of_type| if of_type == Type::Flag { &["key"] } else { &[] },
+    order: None,
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| {

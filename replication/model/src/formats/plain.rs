@@ -18,6 +18,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     top_level: None,
     scan,
     volatile: |_| &[],
+    order: None,
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| format!("applications read \"enabled\": {is_on}"),

@@ -39,6 +39,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     scan: objects::scan,
     // Each download from Statsig has new ones.
     volatile: |_| &["time", "checksum"],
+    order: Some(&["time"]),
     conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
     leftovers: objects::left_overrides,
     effect: objects::effect,

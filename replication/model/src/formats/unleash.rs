@@ -32,6 +32,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     }),
     scan: objects::scan,
     volatile: |of_type| if of_type == Type::Rest { &ABOUT_DOWNLOAD } else { &["lastSeenAt"] },
+    order: Some(&["meta", "revisionId"]),
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| if is_on { "its strategies apply" } else { "all users get false" }.to_owned(),

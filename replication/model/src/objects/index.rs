@@ -88,6 +88,12 @@ impl Index {
         &self.document
     }
 
+    /// The place of a vendor's document among its others, if the document tells it.
+    pub fn order(&self) -> Option<u64> {
+        let mut path = dialect(self.format).order?.iter();
+        path.try_fold(Node::of(&self.rest_source), |node, key| node.member(key))?.integer()?.try_into().ok()
+    }
+
     /// An estimate of its memory, with the document.
     pub fn size_bytes(&self) -> usize {
         self.size_bytes

@@ -144,6 +144,8 @@ impl Writer {
                 mode != PinMode::Warn
                     || !pin.is_of_list() && matches!(pin.origin, Origin::Objects | Origin::Queue)
             }
+            // In every mode, because no operator reads a mirror's warnings.
+            (Origin::Mirror, _) => true,
             (Origin::Publish, Cause::Off) => is_guarded && !is_seen && (is_whole || mode == PinMode::Strict),
             (Origin::Publish, Cause::TakenBack) => is_guarded && !is_seen && is_whole,
             (Origin::Rollback, Cause::Off) => is_guarded && !is_seen,

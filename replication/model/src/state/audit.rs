@@ -10,6 +10,7 @@ use crate::command::{Amendment, Command, Mutation};
 use crate::credential::{Grant, KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
+use crate::mirror::MirrorChange;
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
 use crate::rollout::{Pace, Policy, Signal, Step};
@@ -269,6 +270,13 @@ impl State {
                     }
                     Amendment::RemoveQueued(names) => (action::REMOVE_QUEUED, selection(names)),
                     Amendment::ResumeQueue => (action::RESUME_QUEUE, String::new()),
+                    Amendment::Mirror(change) => match change {
+                        MirrorChange::Add(source) => (action::ADD_MIRROR, source.format.to_string()),
+                        MirrorChange::Remove => (action::REMOVE_MIRROR, String::new()),
+                        MirrorChange::Pause => (action::PAUSE_MIRROR, String::new()),
+                        MirrorChange::Resume { accepted } => (action::RESUME_MIRROR, accepted.join(", ")),
+                        MirrorChange::EndAcceptance => (action::END_ACCEPTANCE, String::new()),
+                    },
                     Amendment::SetLargeDocuments(is_on) => {
                         (action::SET_LARGE_DOCUMENTS, if *is_on { "on" } else { "off" }.to_owned())
                     }

@@ -21,6 +21,7 @@ impl State {
         let rollout = || directory.running_rollout(at).map(|running| running.version);
         let head = || directory.environment(at).map(|environment| environment.head);
         match (&command.mutation, &command.facts) {
+            (mutation, Some(facts)) if directory.is_stale_for_mirror(at, mutation, facts) => true,
             (Mutation::Amend { amendment: Amendment::Enqueue(_), .. }, _) => rollout().is_none(),
             // A write that changes nothing expects no version. Without this, a kill switch would pin a flag as off
             // that a publish has just switched on.
@@ -69,6 +70,7 @@ impl State {
             .running_rollout(at)
             .map(|running| running.version)
             .filter(|it| Some(*it) == version);
+        self.take_mirror_facts(at, &facts, time_ms, changes);
         for number in facts.ended_pins {
             match begun {
                 Some(rollout) => self.edit_pin(at, number, changes, |pin| pin.ends_with = Some(rollout)),
@@ -102,6 +104,7 @@ impl State {
         &mut self,
         at: &EnvironmentRef,
         amendment: Amendment,
+        reason: String,
         by: &By,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
@@ -113,6 +116,7 @@ impl State {
             Amendment::Enqueue(change) => self.enqueue(at, *change, by.time_ms, changes)?,
             Amendment::RemoveQueued(names) => self.remove_queued(at, &names, by, changes)?,
             Amendment::ResumeQueue => self.pause_queue(at, false, changes),
+            Amendment::Mirror(change) => self.change_mirror(at, change, reason, by, changes),
             Amendment::SetLargeDocuments(is_on) => {
                 environment.takes_large_documents = is_on;
                 self.put_environment(at.clone(), environment, changes);

@@ -1,4 +1,4 @@
-//! Protobuf conversions of facts, pins and queued changes, in commands and in rows.
+//! Protobuf conversions of facts, pins, queued changes and mirrors, in commands and in rows.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +7,12 @@ use meridian_proto::raft as pb;
 use prost::Message as _;
 
 use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
-use super::{DecodeError, array};
+use super::{DecodeError, array, format_from_proto};
 use crate::command::Amendment;
 use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
 use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
 use crate::ids::{Digest, KeyHash, RequestId};
+use crate::mirror::{Mirror, MirrorChange, Pause, Source};
 use crate::objects::{Field, ObjectEdit, ValueHash};
 use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning};
 use crate::queue::{ObjectChange, QueuedChange, QueuedObject};
@@ -33,6 +34,8 @@ pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
         undid: facts.undid.clone(),
         takes: facts.takes.clone(),
         drops: facts.drops.iter().cloned().map(dropped).collect(),
+        order: facts.order,
+        pauses_mirror: facts.pauses_mirror,
     }
 }
 
@@ -46,6 +49,8 @@ pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
         ended_pins: facts.ended_pins,
         undid: facts.undid,
         takes: facts.takes,
+        order: facts.order,
+        pauses_mirror: facts.pauses_mirror,
         drops: facts
             .drops
             .into_iter()
@@ -86,6 +91,13 @@ pub(super) fn amendment_to_proto(amendment: &Amendment) -> pb::amend::Amendment 
         Amendment::RemoveQueued(names) => To::RemoveQueued(Selection { names: names.clone() }),
         Amendment::ResumeQueue => To::ResumeQueue(true),
         Amendment::SetLargeDocuments(is_on) => To::LargeDocuments(*is_on),
+        Amendment::Mirror(change) => match change {
+            MirrorChange::Add(source) => To::AddMirror(source_to_proto(source)),
+            MirrorChange::Remove => To::RemoveMirror(true),
+            MirrorChange::Pause => To::PauseMirror(true),
+            MirrorChange::Resume { accepted } => To::ResumeMirror(Selection { names: accepted.clone() }),
+            MirrorChange::EndAcceptance => To::EndAcceptance(true),
+        },
     }
 }
 
@@ -101,7 +113,35 @@ pub(super) fn amendment_from_proto(
         From::RemoveQueued(selection) => Amendment::RemoveQueued(selection.names),
         From::ResumeQueue(_) => Amendment::ResumeQueue,
         From::LargeDocuments(is_on) => Amendment::SetLargeDocuments(is_on),
+        From::AddMirror(source) => Amendment::Mirror(MirrorChange::Add(source_from_proto(&source)?)),
+        From::RemoveMirror(_) => Amendment::Mirror(MirrorChange::Remove),
+        From::PauseMirror(_) => Amendment::Mirror(MirrorChange::Pause),
+        From::ResumeMirror(selection) => {
+            Amendment::Mirror(MirrorChange::Resume { accepted: selection.names })
+        }
+        From::EndAcceptance(_) => Amendment::Mirror(MirrorChange::EndAcceptance),
     })
+}
+
+fn source_to_proto(source: &Source) -> pb::MirrorSource {
+    pb::MirrorSource { format: source.format.number(), key: Bytes::copy_from_slice(&source.key.0) }
+}
+
+fn source_from_proto(source: &pb::MirrorSource) -> Result<Source, DecodeError> {
+    Ok(Source { format: format_from_proto(source.format)?, key: Digest(array(&source.key, "key")?) })
+}
+
+fn mirror_to_proto(Mirror { source, pause, order, accepted }: Mirror) -> pb::MirrorRow {
+    let pause = pause.map(|Pause { by, reason, time_ms }| pb::mirror_row::Pause { by, reason, time_ms });
+    pb::MirrorRow { source: Some(source_to_proto(&source)), pause, order, accepted }
+}
+
+fn mirror_from_proto(
+    pb::MirrorRow { source, pause, order, accepted }: pb::MirrorRow,
+) -> Result<Mirror, DecodeError> {
+    let source = source_from_proto(&source.ok_or(DecodeError::Field("source"))?)?;
+    let pause = pause.map(|pb::mirror_row::Pause { by, reason, time_ms }| Pause { by, reason, time_ms });
+    Ok(Mirror { source, pause, order, accepted })
 }
 
 pub(crate) fn pinning_row(pinning: &Pinning) -> Vec<u8> {
@@ -110,17 +150,19 @@ pub(crate) fn pinning_row(pinning: &Pinning) -> Vec<u8> {
         source: pinning.source.map(|source| source as u32),
         mode: pinning.mode as u32,
         last_publisher: pinning.last_publisher.clone(),
+        mirror: pinning.mirror.clone().map(mirror_to_proto),
     }
     .encode_to_vec()
 }
 
 pub(crate) fn read_pinning_row(row: &[u8]) -> Result<Pinning, DecodeError> {
-    let pb::PinningRow { counter, source, mode, last_publisher } = pb::PinningRow::decode(row)?;
+    let pb::PinningRow { counter, source, mode, last_publisher, mirror } = pb::PinningRow::decode(row)?;
     Ok(Pinning {
         counter,
         source: source.map(origin).transpose()?,
         mode: nth(&PinMode::ALL, mode, "mode")?,
         last_publisher,
+        mirror: mirror.map(mirror_from_proto).transpose()?,
     })
 }
 

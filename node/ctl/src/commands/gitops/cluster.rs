@@ -158,7 +158,7 @@ impl ClusterState {
 
     /// Whether the cluster pins each change by hand in this environment.
     pub(super) fn has_source(&self, name: &str) -> bool {
-        self.pinning.get(name).is_some_and(|it| it.source() != Origin::Unspecified)
+        self.pinning.get(name).is_some_and(|it| it.source() == Origin::Apply)
     }
 
     pub(super) fn has_pins(&self, name: &str) -> bool {

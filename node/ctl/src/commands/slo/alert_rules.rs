@@ -261,6 +261,17 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "a rollout has been held for 15 minutes, and blocks other changes of its environment",
         ),
         alert(
+            "MeridianMirrorBehind",
+            &format!(
+                "{} >= 300\nor {} >= 3600",
+                aggregate("max", &[], "meridian_mirrors_behind_seconds"),
+                aggregate("max", &[], "meridian_mirrors_paused_seconds")
+            ),
+            "0m",
+            TICKET,
+            "an environment does not follow its source, so a kill switch there may not arrive",
+        ),
+        alert(
             "MeridianRolloutReverted",
             &format!("{} > 0", aggregate("max", &["signal"], REVERTS)),
             "0m",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::command::Amendment;
+use meridian_model::mirror::MirrorChange;
 use meridian_model::pin::PinMode;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation};
@@ -14,7 +15,7 @@ use meridian_proto::admin_v2::{
 use meridian_proto::formats::PINS_STATE_VERSION;
 use tonic::Status;
 
-use super::wire;
+use super::{mirrors, wire, write};
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::change;
 use crate::grpc::{lookup, status};
@@ -53,7 +54,7 @@ impl Caller {
         let change = self.change(&request.request_id)?;
         let at = lookup::environment_name(&request.project, &request.environment)?;
         let reason = match request.amendment {
-            Some(Given::RemovePins(_)) => change::reason(request.reason)?,
+            Some(Given::RemovePins(_) | Given::PauseMirror(_)) => change::reason(request.reason)?,
             _ => change::text("reason", request.reason)?,
         };
         let amendment = match request.amendment {
@@ -61,6 +62,14 @@ impl Caller {
             Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
             Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
             Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
+            Some(Given::AddMirror(source)) => {
+                Amendment::Mirror(MirrorChange::Add(mirrors::source(Some(source))?))
+            }
+            Some(Given::RemoveMirror(true)) => Amendment::Mirror(MirrorChange::Remove),
+            Some(Given::PauseMirror(true)) => Amendment::Mirror(MirrorChange::Pause),
+            Some(Given::ResumeMirror(resume)) => {
+                Amendment::Mirror(MirrorChange::Resume { accepted: write::accepted(resume.accept)?.0 })
+            }
             Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
                 Ok(pb::PinMode::Unspecified) => PinMode::Default,
                 Ok(pb::PinMode::Strict) => PinMode::Strict,
@@ -68,13 +77,18 @@ impl Caller {
                 _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
             }),
             Some(_) | None => {
-                let text = "the amendment is empty: set remove_pins, set_pin_mode, remove_queued, resume_queue or set_large_documents";
+                let text = "the amendment is empty: set one of its fields, such as remove_pins";
                 return Err(Status::invalid_argument(text));
             }
         };
-        let (_, mut revision) = self.outcome(change.id).await?;
+        let (decided, mut revision) = self.outcome(change.id).await?;
         let directory = self.view()?.directory.clone();
-        let is_setting = matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
+        let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
+        if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
+            mirrors::must_exist(&directory, &at)?;
+        }
+        let is_setting =
+            adds_mirror || matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
         let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
         // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
         let is_below = directory.state_version() < PINS_STATE_VERSION;

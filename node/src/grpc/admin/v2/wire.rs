@@ -18,6 +18,7 @@ pub(super) fn origin(origin: Option<Origin>) -> pb::Origin {
         Some(Origin::Rollback) => pb::Origin::Rollback,
         Some(Origin::Abort) => pb::Origin::Abort,
         Some(Origin::Revert) => pb::Origin::Revert,
+        Some(Origin::Mirror) => pb::Origin::Mirror,
     }
 }
 

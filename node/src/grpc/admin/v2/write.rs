@@ -8,7 +8,7 @@ use meridian_model::id_list::IdHashes;
 use meridian_proto::admin_v2::{self as pb, WriteRequest, WriteResponse, write_request};
 use tonic::Status;
 
-use super::wire;
+use super::{mirrors, wire};
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::change::parse_request_id;
 use crate::grpc::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to};
@@ -68,8 +68,12 @@ fn list_change(list: pb::ListChange) -> Result<ListChange, Status> {
 fn options(given: pb::Options) -> Result<Options, Status> {
     let unknown =
         |field: &str| Status::invalid_argument(format!("{field} has a value that this node does not take"));
+    let mirror = given.mirror.map(mirrors::options).transpose()?;
     Ok(Options {
+        mirror,
         source: match pb::Origin::try_from(given.origin) {
+            Ok(pb::Origin::Unspecified | pb::Origin::Mirror) if mirror.is_some() => Some(Origin::Mirror),
+            Ok(_) if mirror.is_some() => return Err(unknown("origin")),
             Ok(pb::Origin::Unspecified) => None,
             Ok(pb::Origin::Apply) => Some(Origin::Apply),
             _ => return Err(unknown("origin")),
@@ -103,7 +107,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
     })
 }
 
-fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
+pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
     let is_check =
         |name: &str| name == "removal" || rule::ALL.iter().any(|rule| rule.rsplit('/').next() == Some(name));
     let mut accepted = Vec::new();
@@ -150,6 +154,7 @@ fn response(answer: Answer) -> WriteResponse {
         message.everywhere_in_ms = schedule.everywhere_in_s * 1_000;
         message.blocks_for_ms = schedule.blocks_for_s * 1_000;
     }
+    response.hold = answer.hold.map(mirrors::look);
     response.has_no_policy = answer.has_no_policy;
     response.changed = answer.changed;
     response.diff = answer.diff;

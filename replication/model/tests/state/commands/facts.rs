@@ -3,11 +3,12 @@
 use meridian_model::command::Amendment;
 use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
 use meridian_model::id_list::IdListChange;
+use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::objects::{Field, ObjectEdit};
 use meridian_model::pin::{Cause, Pin, PinMode, Pinned};
 use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
-use meridian_model::{Command, Digest, KeyHash, Mutation, RequestId, State};
+use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -60,6 +61,8 @@ fn facts() -> impl Strategy<Value = Facts> {
             // `aim` gives these the numbers of queued changes.
             takes: Vec::from_iter((n == 2).then_some(0)),
             drops: Vec::from_iter((n == 3).then(|| DroppedChange { number: 0, why: "it is old".into() })),
+            order: (origin == Origin::Mirror).then_some(n),
+            pauses_mirror: n == 4,
             ..Facts::new(origin, format!("operator {}", n % 2))
         },
     )
@@ -103,6 +106,14 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         1 => names().prop_map(Amendment::RemoveQueued),
         1 => Just(Amendment::ResumeQueue),
         1 => any::<bool>().prop_map(Amendment::SetLargeDocuments),
+        2 => select(vec![
+            MirrorChange::Add(Source { format: Format::Flagd, key: Digest([7; 32]) }),
+            MirrorChange::Remove,
+            MirrorChange::Pause,
+            MirrorChange::Resume { accepted: vec!["removed".into()] },
+            MirrorChange::EndAcceptance,
+        ])
+        .prop_map(Amendment::Mirror),
     ];
     let list = meridian_model::id_list::IdListRef { environment: at(), name: "blocked".parse().unwrap() };
     prop_oneof![

@@ -1,0 +1,100 @@
+//! Fetches a flag set from the sources that flagd itself reads: a file, HTTP, or a sync server.
+
+use std::time::Duration;
+
+use meridian_client::proto::flagd::{SyncFlagsRequest, SyncFlagsResponse};
+use meridian_client::proto::formats::MAX_LARGE_DOCUMENT_BYTES;
+use prost::Message as _;
+use reqwest::header::{CONTENT_TYPE, TE};
+use reqwest::{Method, RequestBuilder, Url};
+
+use super::Vendor;
+use crate::commands::mirror::source::{Download, Failure, Visit, send};
+use crate::format::DocumentFormat;
+use crate::input;
+
+pub(super) const VENDOR: Vendor = Vendor {
+    default_url: None,
+    schemes: &["file", "grpc", "grpcs"],
+    needs_key: false,
+    interval: Duration::from_secs(5),
+    fetch: |visit, etag| Box::pin(fetch(visit, etag)),
+    fetch_lists: None,
+};
+
+/// Half of a YAML file is valid too, so a file counts only if it has stayed the same for this long.
+const SETTLE_TIME: Duration = Duration::from_millis(100);
+
+/// The flag for compression, and the length of a gRPC message.
+const PREFIX_BYTES: usize = 5;
+
+async fn fetch(visit: &Visit<'_>, etag: Option<&str>) -> Result<Option<Download>, Failure> {
+    let url = visit.url();
+    let download = match url.scheme() {
+        "file" => Some(read_file(url).await?),
+        "grpc" | "grpcs" => Some(first_message(visit).await?),
+        _ => visit.get_if_changed(authorized(visit, Method::GET, url.clone()), etag).await?,
+    };
+    let Some(Download { content, validator }) = download else { return Ok(None) };
+    // The rest of a path may be a secret.
+    let name =
+        if url.path().ends_with(".yaml") || url.path().ends_with(".yml") { "source.yaml" } else { "source" };
+    let content = input::converted(name, content.into(), DocumentFormat::Flagd);
+    Ok(Some(Download { content: content.map_err(|error| Failure::new(error.message))?, validator }))
+}
+
+fn authorized(visit: &Visit<'_>, method: Method, url: Url) -> RequestBuilder {
+    let request = visit.request(method, url);
+    if visit.key.is_empty() { request } else { request.bearer_auth(visit.key) }
+}
+
+async fn read_file(url: &Url) -> Result<Download, Failure> {
+    let path = url.to_file_path().map_err(|()| Failure::new("the URL names no file: write file:///PATH"))?;
+    let read = || {
+        let bytes = input::file(&path.to_string_lossy(), MAX_LARGE_DOCUMENT_BYTES as u64);
+        bytes.map_err(|error| Failure::new(error.message))?.ok_or_else(Failure::too_large)
+    };
+    let content = read()?;
+    tokio::time::sleep(SETTLE_TIME).await;
+    if read()? != content {
+        return Err(Failure::new("the file is being written"));
+    }
+    Ok(Download { content: content.into(), validator: None })
+}
+
+/// Opens `SyncFlags` for each look. A message on a lasting stream could be older than the version that the mirror has read.
+async fn first_message(visit: &Visit<'_>) -> Result<Download, Failure> {
+    let address = visit.url().as_str().replacen("grpc", "http", 1);
+    let url = Url::parse(&address).and_then(|url| url.join("/flagd.sync.v1.FlagSyncService/SyncFlags"));
+    let request = authorized(visit, Method::POST, url.map_err(Failure::new)?);
+    // Older servers read the selector only from the message.
+    let selector =
+        visit.headers.get("flagd-selector").and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let message =
+        SyncFlagsRequest { provider_id: "meridian-mirror".to_owned(), selector: selector.to_owned() };
+    let body = [&[0][..], &(message.encoded_len() as u32).to_be_bytes(), &message.encode_to_vec()].concat();
+    let request = request.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers").body(body);
+    let mut response = send(request).await?;
+    match response.headers().get("grpc-status").and_then(|code| code.to_str().ok()?.parse::<u32>().ok()) {
+        None | Some(0) => {}
+        Some(7 | 16) => return Err(Failure::key_refused()),
+        Some(code) => {
+            return Err(Failure::new(format_args!("the source answers with the gRPC status {code}")));
+        }
+    }
+    let not_grpc = || Failure::new("the source sends no flag set over gRPC");
+    let mut bytes = Vec::new();
+    loop {
+        if let Some(([is_compressed, length @ ..], rest)) = bytes.split_first_chunk::<PREFIX_BYTES>() {
+            let length = u32::from_be_bytes(*length) as usize;
+            if *is_compressed != 0 || length > MAX_LARGE_DOCUMENT_BYTES {
+                return Err(not_grpc());
+            }
+            if let Some(message) = rest.get(..length) {
+                let flags = SyncFlagsResponse::decode(message).map_err(|_| not_grpc())?.flag_configuration;
+                return Ok(Download { content: flags.into(), validator: None });
+            }
+        }
+        bytes.extend_from_slice(&response.chunk().await?.ok_or_else(not_grpc)?);
+    }
+}

@@ -1,0 +1,153 @@
+//! Fetches a project and its ID lists from Statsig, its forward proxy, or another Meridian.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use reqwest::header::{CONTENT_TYPE, RANGE};
+use reqwest::{Method, StatusCode, Url};
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::Vendor;
+use crate::commands::mirror::lists::{File, Files};
+use crate::commands::mirror::source::{Download, Failure, Visit, body, checked, send};
+
+const CDN: &str = "https://api.statsigcdn.com/";
+
+pub(super) const VENDOR: Vendor = Vendor {
+    default_url: Some(CDN),
+    schemes: &[],
+    needs_key: true,
+    interval: Duration::from_secs(10),
+    fetch: |visit, since| Box::pin(fetch(visit, since)),
+    fetch_lists: Some(|visit, files| Box::pin(fetch_lists(visit, files))),
+};
+
+/// The address of an SDK may end with one of these.
+const VERSIONS: [&str; 2] = ["v1", "v2"];
+
+const API_KEY: &str = "statsig-api-key";
+
+/// Ten times the file of the longest list that a cluster takes, because a file also has the removed ids.
+const MAX_FILE_BYTES: usize = 100 << 20;
+
+/// No further download begins after this time, because the source's kill switches wait meanwhile.
+const LISTS_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Deserialize)]
+struct Envelope {
+    has_updates: Option<bool>,
+    time: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    url: Option<String>,
+    #[serde(rename = "fileID")]
+    file_id: Option<String>,
+    #[serde(rename = "creationTime")]
+    created_ms: Option<u64>,
+    size: usize,
+}
+
+async fn fetch(visit: &Visit<'_>, since: Option<&str>) -> Result<Option<Download>, Failure> {
+    let mut url = visit.below(&VERSIONS, &["v2", "download_config_specs", &format!("{}.json", visit.key)]);
+    if let Some(since) = since {
+        url.query_pairs_mut().append_pair("sinceTime", since);
+    }
+    let response = send(visit.request(Method::GET, url)).await?;
+    if response.status() == StatusCode::NO_CONTENT && since.is_some() {
+        return Ok(None);
+    }
+    let content = body(response, None).await?;
+    Ok(match serde_json::from_slice(&content) {
+        Ok(Envelope { has_updates: Some(false), .. }) => None,
+        Ok(Envelope { time, .. }) => Some(Download { content, validator: time.map(|time| time.to_string()) }),
+        Err(_) => Some(Download { content, validator: None }),
+    })
+}
+
+async fn fetch_lists(visit: &Visit<'_>, files: &mut Files) -> Result<bool, Failure> {
+    let began = Instant::now();
+    // The CDN takes the key only in the path, and the forward proxy only in the header.
+    let request = if visit.url().as_str().starts_with(CDN) {
+        visit.request(
+            Method::GET,
+            visit.below(&VERSIONS, &["v1", "get_id_lists", &format!("{}.json", visit.key)]),
+        )
+    } else {
+        let request = visit.request(Method::POST, visit.below(&VERSIONS, &["v1", "get_id_lists"]));
+        request.header(API_KEY, visit.key).header(CONTENT_TYPE, "application/json").body("{}")
+    };
+    let response = request.send().await?;
+    if response.status() == StatusCode::NOT_FOUND {
+        return Ok(false);
+    }
+    let index = serde_json::from_slice::<BTreeMap<String, Listed>>(&body(checked(response)?, None).await?);
+    let index = index.map_err(|_| Failure::new("the source's answer is not an index of lists"))?;
+    files.retain(|name, _| index.contains_key(name));
+    for (name, listed) in index {
+        let file = files.entry(name).or_default();
+        file.failure = update(visit, file, listed, began).await.err();
+    }
+    Ok(true)
+}
+
+/// Changes the file only when all announced bytes have arrived.
+async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed, began: Instant) -> Result<(), Failure> {
+    let Listed { url: Some(url), file_id: Some(id), created_ms, size } = listed else { return Ok(()) };
+    let created_ms = created_ms.unwrap_or_default();
+    let is_new = file.id.as_ref() != Some(&id);
+    let offset = if is_new { 0 } else { file.size_bytes };
+    // The index is from a replica that lags.
+    if created_ms < file.created_ms || size < offset {
+        return Ok(());
+    }
+    let entries = match size - offset {
+        0 => Vec::new(),
+        _ if began.elapsed() > LISTS_TIME => {
+            return Err(Failure::new("other lists have taken the time of this look"));
+        }
+        _ => entries(&download(visit, &url, offset, size).await?)?,
+    };
+    if is_new {
+        *file = File { id: Some(id), created_ms, ..File::default() };
+    }
+    file.ids.replay(&entries);
+    file.size_bytes = size;
+    Ok(())
+}
+
+async fn download(visit: &Visit<'_>, url: &str, offset: usize, size: usize) -> Result<bytes::Bytes, Failure> {
+    let url = Url::parse(url).map_err(|_| Failure::new("its address is not a URL"))?;
+    // Other hosts get neither the key nor the operator's headers.
+    let request = match url.origin() == visit.url().origin() {
+        true => visit.request(Method::GET, url).header(API_KEY, visit.key),
+        false => visit.request_elsewhere(url)?,
+    };
+    let response = send(request.header(RANGE, format!("bytes={offset}-"))).await?;
+    // A server may ignore the range.
+    let start = if response.status() == StatusCode::PARTIAL_CONTENT { 0 } else { offset };
+    let bytes = body(response, Some(MAX_FILE_BYTES)).await?;
+    let end = start.saturating_add(size - offset);
+    if bytes.len() < end {
+        return Err(Failure::new("its file is shorter than the index says"));
+    }
+    Ok(bytes.slice(start..end))
+}
+
+/// A line is `+` or `-`, and the first six bytes of a hash in base64. SDKs match no user with an id of another form.
+fn entries(lines: &[u8]) -> Result<Vec<u8>, Failure> {
+    let mut entries = Vec::new();
+    for line in lines.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty()) {
+        let [sign @ (b'+' | b'-'), id @ ..] = line else {
+            return Err(Failure::new("its file is not a list of ids"));
+        };
+        if let Ok(hash @ [_, _, _, _, _, _]) = BASE64_STANDARD.decode(id).as_deref() {
+            entries.push(*sign);
+            entries.extend_from_slice(hash);
+        }
+    }
+    Ok(entries)
+}

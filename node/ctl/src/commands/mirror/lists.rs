@@ -1,0 +1,136 @@
+//! Copies a source's ID lists. The leader leaves out what is pinned, and deletes only lists that no rule names.
+
+use std::collections::BTreeMap;
+
+use meridian_client::proto::admin::{GetIdListRequest, ListIdListsRequest};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Effect, ListChange, MirrorState};
+use meridian_client::{Error, IdSet};
+
+use super::formats::Vendor;
+use super::look::Target;
+use super::source::{Failure, Visit};
+
+/// The source's lists by name.
+pub(super) type Files = BTreeMap<String, File>;
+
+/// What the mirror has read of a list's file.
+#[derive(Default)]
+pub(super) struct File {
+    /// `None` before the first download.
+    pub(super) id: Option<String>,
+    pub(super) created_ms: u64,
+    pub(super) size_bytes: usize,
+    pub(super) ids: IdSet,
+    /// Why the last download has failed.
+    pub(super) failure: Option<Failure>,
+    /// The checksum with which the leader has last heard that both sides agree.
+    pub(super) agreed: Option<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct Copied {
+    pub(super) changed: Vec<String>,
+    /// The environment has each list of the source.
+    pub(super) is_complete: bool,
+    /// The first one.
+    pub(super) failure: Option<Failure>,
+}
+
+pub(super) async fn copy(
+    target: &Target<'_>,
+    vendor: &Vendor,
+    visit: &Visit<'_>,
+    files: &mut Files,
+) -> Result<Copied, Error> {
+    let mut copied = Copied::default();
+    let Some(fetch) = vendor.fetch_lists else { return Ok(copied) };
+    // The checksums are read before the source is asked, so that a slow mirror cannot undo the change of a fast one.
+    let (project, environment) = target.at.parts();
+    let own = target.client.id_lists(ListIdListsRequest { project, environment }).await?;
+    let own = BTreeMap::from_iter(own.into_iter().map(|list| (list.name, list.checksum)));
+    match fetch(visit, files).await {
+        Ok(true) => copied.is_complete = true,
+        Ok(false) => return Ok(copied),
+        Err(failure) => return Ok(Copied { failure: Some(about("the ID lists", failure)), ..copied }),
+    }
+    for (name, file) in files.iter_mut() {
+        let sent = match &file.failure {
+            Some(failure) => Err(failure.clone()),
+            None => match send(target, name, file, own.get(name).copied()).await {
+                Ok(has_changed) => Ok(has_changed),
+                Err(error) => Err(refusal(target, error)?),
+            },
+        };
+        match sent {
+            Ok(has_changed) => copied.changed.extend(has_changed.then(|| name.clone())),
+            Err(failure) => {
+                copied.is_complete = false;
+                copied.failure.get_or_insert(about(&format!("list {name:.128}"), failure));
+            }
+        }
+    }
+    for name in own.into_keys().filter(|name| !files.contains_key(name)) {
+        let mut change = ListChange::default();
+        change.name.clone_from(&name);
+        change.delete = true;
+        match target.write(What::List(change), None, false).await {
+            Ok(answer) => copied.changed.extend((answer.effect() == Effect::ListChanged).then_some(name)),
+            // Another mirror was faster.
+            Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(copied)
+}
+
+/// Returns whether the list has changed. An agreement is sent once too, because it ends a pin.
+async fn send(
+    target: &Target<'_>,
+    name: &str,
+    file: &mut File,
+    own_checksum: Option<u64>,
+) -> Result<bool, Error> {
+    let checksum = Some(file.ids.checksum());
+    if file.id.is_none() || own_checksum == checksum && file.agreed == checksum {
+        return Ok(false);
+    }
+    let mut change = ListChange::default();
+    change.name = name.to_owned();
+    change.expect_checksum = Some(own_checksum.unwrap_or(0));
+    if own_checksum != checksum {
+        let (project, environment) = target.at.parts();
+        let own = match own_checksum {
+            Some(_) => {
+                target
+                    .client
+                    .id_list(GetIdListRequest { project, environment, name: name.to_owned() })
+                    .await?
+            }
+            None => IdSet::default(),
+        };
+        change.added = file.ids.without(&own).to_bytes();
+        change.removed = own.without(&file.ids).to_bytes();
+    }
+    let answer = target.write(What::List(change), None, false).await?;
+    file.agreed = checksum.filter(|_| own_checksum == checksum);
+    Ok(answer.effect() == Effect::ListChanged)
+}
+
+/// Turns the refusal of one list into a hold, so that the others go on.
+fn refusal(target: &Target<'_>, error: Error) -> Result<Failure, Error> {
+    let text = match &error {
+        Error::Refused { reason, .. } if reason == "id-list-conflict" => return Err(error),
+        Error::Refused { reason, .. } if reason == "mass-removal" => {
+            let command = format!("meridian mirror resume {} --accept removed", target.at);
+            format!("more than half of its ids are gone at the source: if that is intended, run `{command}`")
+        }
+        Error::Refused { .. } | Error::Invalid { .. } => error.to_string(),
+        _ => return Err(error),
+    };
+    Ok(Failure { state: MirrorState::Held, ..Failure::new(text) })
+}
+
+fn about(subject: &str, failure: Failure) -> Failure {
+    Failure { text: format!("{subject}: {}", failure.text), ..failure }
+}

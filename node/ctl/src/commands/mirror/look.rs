@@ -1,0 +1,219 @@
+//! One look of a mirror.
+//!
+//! The mirror reads the newest version, then asks the source, and then writes with that version as `expect_version`.
+//! Two mirrors therefore need no lease: the slow one gets a conflict, and looks again.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{
+    Document, Effect, Look, MirrorSource, MirrorState, ReportLookRequest, ReportLookResponse, WriteRequest,
+    WriteResponse,
+};
+use meridian_client::{Client, Error};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+
+use super::lists::{self, Files};
+use super::source::{Download, Failure, Source, Visit, identity};
+use crate::error::{CommandError, FindingView};
+use crate::names::EnvironmentName;
+
+/// The times after which the mirror asks for the whole document, although nothing seems to have changed. A source that
+/// was restored says "nothing newer", and some holds end with time.
+const RECHECK: Duration = Duration::from_secs(300);
+const RECHECK_OF_HOLD: Duration = Duration::from_secs(30);
+
+/// The interval of the source's own SDKs.
+const LISTS_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Mirror {
+    pub(super) client: Client,
+    pub(super) at: EnvironmentName,
+    pub(super) source: Source,
+    pub(super) memory: Memory,
+}
+
+#[derive(Default)]
+pub(super) struct Memory {
+    sent: Option<Sent>,
+    files: Files,
+    lists_at: Option<Instant>,
+    lists_failure: Option<Failure>,
+}
+
+/// The last document that the leader has judged.
+struct Sent {
+    stamp: u64,
+    validator: Option<String>,
+    digest: [u8; 32],
+    at: Instant,
+    hold: Option<Look>,
+}
+
+/// The environment, with the calls of one look.
+pub(super) struct Target<'a> {
+    pub(super) client: &'a Client,
+    pub(super) at: &'a EnvironmentName,
+    source: MirrorSource,
+}
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) look: Look,
+    /// The newest version afterwards.
+    pub(super) version: u64,
+    pub(super) has_released: bool,
+    /// The objects that were switched off ahead of their document.
+    pub(super) switched_off: Vec<String>,
+    pub(super) changed_lists: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// Set if the source has given no document.
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl Mirror {
+    /// An error is about the cluster or about a local file. A failure of the source is an outcome.
+    pub(super) async fn look(&mut self) -> Result<Outcome, CommandError> {
+        let Self { client, at, source, memory } = self;
+        let key = source.args.key(source.format)?;
+        let visit = source.visit(&key)?;
+        let target = Target { client, at, source: identity(source.format, &key) };
+        let begun = target.report(None).await?;
+        let mut outcome = Outcome { version: begun.newest_version, ..Outcome::default() };
+        if let Some(pause) = begun.pause {
+            memory.sent = None;
+            return Ok(Outcome { look: pause, ..outcome });
+        }
+        memory.sent.take_if(|sent| {
+            sent.stamp != begun.stamp
+                || sent.at.elapsed() >= if sent.hold.is_some() { RECHECK_OF_HOLD } else { RECHECK }
+        });
+        let validator = memory.sent.as_ref().and_then(|sent| sent.validator.clone());
+        outcome.look = match visit.fetch(validator.as_deref()).await {
+            Ok(download) => memory.copy(&target, source, &visit, download, begun.stamp, &mut outcome).await?,
+            Err(failure) => {
+                outcome.retry_after = Some(failure.retry_after);
+                look(failure.state, failure.text)
+            }
+        };
+        // A finding quotes the document, in which a source may repeat the key.
+        if !visit.key.is_empty() {
+            for text in outcome.warnings.iter_mut().chain([&mut outcome.look.problem]) {
+                *text = text.replace(visit.key, "…");
+            }
+        }
+        target.report(Some(outcome.look.clone())).await?;
+        Ok(outcome)
+    }
+}
+
+impl Memory {
+    async fn copy(
+        &mut self,
+        target: &Target<'_>,
+        source: &Source,
+        visit: &Visit<'_>,
+        download: Option<Download>,
+        stamp: u64,
+        outcome: &mut Outcome,
+    ) -> Result<Look, Error> {
+        let digest = |download: &Download| <[u8; 32]>::from(Sha256::digest(&download.content));
+        let news = download.filter(|new| self.sent.as_ref().is_none_or(|sent| sent.digest != digest(new)));
+        let mut hold = self.sent.as_ref().and_then(|sent| sent.hold.clone());
+        let has_lists = source.vendor.fetch_lists.is_some();
+        // The document goes before the lists, so that a long download delays none of its switches.
+        if let Some(new) = &news {
+            self.sent = None;
+            hold = target.offer(&new.content, has_lists, outcome).await?;
+        }
+        let waits =
+            |hold: &Option<Look>| hold.as_ref().is_some_and(|hold| hold.state() == MirrorState::Waiting);
+        if has_lists && (news.is_some() || self.lists_at.is_none_or(|at| at.elapsed() >= LISTS_INTERVAL)) {
+            let copied = lists::copy(target, source.vendor, visit, &mut self.files).await?;
+            self.lists_at = Some(Instant::now());
+            self.lists_failure = copied.failure;
+            outcome.changed_lists = copied.changed;
+            if let Some(new) = news.as_ref().filter(|_| waits(&hold)) {
+                hold = target.offer(&new.content, !copied.is_complete, outcome).await?;
+            }
+        }
+        if let Some(new) = news {
+            let digest = digest(&new);
+            self.sent = Some(Sent {
+                stamp,
+                validator: new.validator,
+                digest,
+                at: Instant::now(),
+                hold: hold.clone(),
+            });
+        }
+        Ok(match self.lists_failure.clone() {
+            Some(failure) if hold.is_none() || waits(&hold) => look(failure.state, failure.text),
+            _ => hold.unwrap_or_else(|| look(MirrorState::Current, String::new())),
+        })
+    }
+}
+
+impl Target<'_> {
+    pub(super) async fn write(
+        &self,
+        what: What,
+        expect_version: Option<u64>,
+        lists_pending: bool,
+    ) -> Result<WriteResponse, Error> {
+        let mut request = WriteRequest::default();
+        (request.project, request.environment) = self.at.parts();
+        request.what = Some(what);
+        let options = request.options.get_or_insert_default();
+        options.message = format!("from {}", self.source.format);
+        options.expect_version = expect_version;
+        let mirror = options.mirror.get_or_insert_default();
+        mirror.source = Some(self.source.clone());
+        mirror.lists_pending = lists_pending;
+        self.client.write(request).await
+    }
+
+    /// Sends a document, and again if its switches have gone ahead. Returns why the leader has not taken it.
+    async fn offer(
+        &self,
+        content: &Bytes,
+        lists_pending: bool,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Look>, Error> {
+        let mut document = Document::default();
+        document.format.clone_from(&self.source.format);
+        document.content = content.clone();
+        let mut may_repeat = true;
+        loop {
+            let answer =
+                self.write(What::Document(document.clone()), Some(outcome.version), lists_pending).await?;
+            let has_released = answer.effect() == Effect::Released;
+            outcome.version = answer.newest_version;
+            outcome.has_released |= has_released;
+            outcome.switched_off.extend(answer.changed.into_iter().map(|changed| changed.id));
+            outcome
+                .warnings
+                .extend(answer.warnings.into_iter().map(|finding| FindingView::from(finding).text()));
+            if !has_released || answer.hold.is_none() || !std::mem::take(&mut may_repeat) {
+                return Ok(answer.hold);
+            }
+        }
+    }
+
+    async fn report(&self, look: Option<Look>) -> Result<ReportLookResponse, Error> {
+        let mut request = ReportLookRequest::default();
+        (request.project, request.environment) = self.at.parts();
+        request.source = Some(self.source.clone());
+        request.look = look;
+        self.client.report_look(request).await
+    }
+}
+
+fn look(state: MirrorState, problem: String) -> Look {
+    let mut look = Look::default();
+    look.set_state(state);
+    look.problem = problem;
+    look
+}

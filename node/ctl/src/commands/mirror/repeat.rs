@@ -1,0 +1,161 @@
+//! Repeats the looks of mirrors, and tells what is new.
+
+use std::time::Duration;
+
+use meridian_client::Client;
+use meridian_client::proto::admin_v2::MirrorState;
+use serde::Serialize;
+use tokio::task::JoinSet;
+
+use super::look::{Memory, Mirror, Outcome};
+use super::source::Source;
+use super::status::state_name;
+use crate::commands::follow::Stop;
+use crate::error::{CommandError, Kind};
+use crate::exit;
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::view::line;
+
+/// Each conflict means that another writer has got on.
+const MAX_CONFLICTS: usize = 8;
+
+/// The longest delay after failures, and the longest that a source may ask for.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
+
+#[derive(Serialize)]
+struct Report {
+    project: String,
+    environment: String,
+    state: String,
+    version: u64,
+    released: bool,
+    switched_off: Vec<String>,
+    changed_lists: Vec<String>,
+}
+
+/// Ends at a signal, or when all mirrors have ended. The exit code is that of the last one which has failed.
+pub(super) async fn run(
+    client: &Client,
+    sources: Vec<(EnvironmentName, Source)>,
+    once: bool,
+    output: Output,
+) -> Result<(), Exit> {
+    let mut stop =
+        Stop::new().map_err(|error| CommandError::local(format!("cannot handle signals: {error}")))?;
+    let mut mirrors = JoinSet::new();
+    for (at, source) in sources {
+        mirrors.spawn(repeat(
+            Mirror { client: client.clone(), at, source, memory: Memory::default() },
+            once,
+            output,
+        ));
+    }
+    let mut result = Ok(());
+    loop {
+        let ended = tokio::select! {
+            () = stop.requested() => return if once { Err(Exit::Code(exit::FAILED)) } else { Ok(()) },
+            ended = mirrors.join_next() => ended,
+        };
+        match ended {
+            None => return result,
+            Some(Ok(exit::OK)) => {}
+            Some(code) => result = Err(Exit::Code(code.unwrap_or(exit::FAILED))),
+        }
+    }
+}
+
+/// Returns an exit code. After its first look, a mirror ends only if its environment is no longer mirrored.
+async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
+    // The error that the operator has seen last. `None` before the first look.
+    let mut told: Option<String> = None;
+    let mut warned = Vec::new();
+    let mut backoff = mirror.source.interval;
+    loop {
+        let mut result = mirror.look().await;
+        for _ in 0..MAX_CONFLICTS {
+            if !result.as_ref().is_err_and(|error| error.code == Kind::VersionConflict) {
+                break;
+            }
+            result = mirror.look().await;
+        }
+        let mut delay = mirror.source.interval;
+        let (error, is_final) = match result {
+            Ok(mut outcome) => {
+                if let Some(retry_after) = outcome.retry_after {
+                    // Two mirrors must not meet a recovering source at the same moment.
+                    let spread = backoff.mul_f64(0.75 + fastrand::f64() / 4.0);
+                    delay = spread.max(retry_after.min(MAX_RETRY_AFTER));
+                    backoff = (backoff * 2).min(MAX_BACKOFF).max(mirror.source.interval);
+                } else {
+                    backoff = delay;
+                }
+                if !outcome.warnings.is_empty() && outcome.warnings != warned {
+                    warned = std::mem::take(&mut outcome.warnings);
+                    warned.iter().for_each(|warning| output.note(warning));
+                }
+                let error = error_of(&mirror.at, &outcome);
+                let has_recovered = error.is_none() && told.as_deref() != Some("");
+                show(&mirror.at, outcome, has_recovered, output);
+                (error, false)
+            }
+            Err(error) => {
+                let may_pass = matches!(
+                    error.code,
+                    Kind::Unavailable | Kind::Busy | Kind::OutcomeUnknown | Kind::VersionConflict
+                );
+                let is_final = error.code == Kind::NotFound || told.is_none() && !may_pass;
+                (Some(error), is_final)
+            }
+        };
+        let text = error.as_ref().map(|error| error.message.clone()).unwrap_or_default();
+        if let Some(error) = error.as_ref().filter(|_| told.as_ref() != Some(&text)) {
+            output.error(error);
+        }
+        if once || is_final {
+            return error.map_or(exit::OK, |error| error.exit_code());
+        }
+        told = Some(text);
+        tokio::time::sleep(delay).await;
+    }
+}
+
+fn error_of(at: &EnvironmentName, Outcome { look, .. }: &Outcome) -> Option<CommandError> {
+    let kind = match look.state() {
+        MirrorState::Current => return None,
+        MirrorState::Waiting | MirrorState::Paused => Kind::VersionConflict,
+        MirrorState::Held | MirrorState::Older => Kind::DocumentRefused,
+        MirrorState::KeyRefused => Kind::NotAllowed,
+        _ => Kind::Unavailable,
+    };
+    let state = state_name(look.state());
+    let subject = format!("{at} ({})", state.replace('_', " "));
+    Some(CommandError::new(kind, &*look.problem).reason(&state.replace('_', "-")).about(&subject))
+}
+
+/// Prints nothing about a look that has changed nothing, unless `always`. A closed stdout does not end a mirror.
+fn show(at: &EnvironmentName, outcome: Outcome, always: bool, output: Output) {
+    let Outcome { look, version, has_released, switched_off, changed_lists, .. } = outcome;
+    if !always && !has_released && changed_lists.is_empty() {
+        return;
+    }
+    let (project, environment) = at.parts();
+    let state = state_name(look.state());
+    let report =
+        Report { project, environment, state, version, released: has_released, switched_off, changed_lists };
+    let _ = output.show(&line(report, |report, _| {
+        let mut text = match report.released {
+            true => format!("published {at} version {version}"),
+            false => format!("{at} is unchanged at version {version}"),
+        };
+        for (what, names) in
+            [("switched off", &report.switched_off), ("changed lists", &report.changed_lists)]
+        {
+            if !names.is_empty() {
+                text += &format!("; {what}: {}", names.join(", "));
+            }
+        }
+        text
+    }));
+}

@@ -1,0 +1,134 @@
+//! The writes of a mirror (ADR 0035). They keep every pin, make none, and leave no trace in the log if they change nothing.
+//!
+//! A mirror never needs the first answer to a repeated request, because it expects a version and begins anew after a
+//! conflict.
+
+mod document;
+mod list;
+mod looks;
+
+use meridian_model::EnvironmentRef;
+use meridian_model::Refusal;
+use meridian_model::formats::change::Accepted;
+use meridian_model::mirror::{Mirror, Source};
+use meridian_model::objects::{Id, Index};
+use meridian_model::pin::Met;
+use meridian_model::state::Directory;
+
+pub(crate) use self::looks::{Look, Looks, Overdue, State};
+use super::pipeline::{Job, MAX_ATTEMPTS, Prepared};
+use super::{Answer, Conflict, Effect, MirrorOptions, Options, Sender, Shared, What, Write, WriteError};
+use crate::objects::draft::Edited;
+
+pub(super) async fn submit(
+    shared: &Shared,
+    sender: &Sender,
+    write: &Write,
+    asked: MirrorOptions,
+) -> Result<Answer, WriteError> {
+    let job = Job::new(shared, sender, write);
+    job.check_leader()?;
+    job.handle().barrier(job.time_left()).await?;
+    let options =
+        with_acceptance(&write.options, must_mirror(&job.view().directory, &write.at, asked.source)?);
+    let write = Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options };
+    let job = Job::new(shared, sender, &write);
+    let sent = match &write.what {
+        What::Document { format, content } => Some(job.read_sent(*format, content).await?),
+        What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
+    };
+    for _ in 0..MAX_ATTEMPTS {
+        let view = job.view();
+        let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
+        let prepared = match (Look::of_pause(&write.at, mirror), &write.what, &sent) {
+            (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
+            (None, What::List(name, change), _) => {
+                job.prepare_mirrored_list(&view.directory, name, change).await?
+            }
+            (None, _, Some(sent)) => job.prepare_mirrored(&view, mirror, sent).await?,
+            (None, _, None) => return Err(WriteError::Interrupted),
+        };
+        let answer = match prepared {
+            Prepared { mutation: Some(_), .. } => job.commit(prepared).await,
+            Prepared { facts: Some(facts), answer, .. }
+                if job.changes_pins(&facts) || facts.order > Some(mirror.order) =>
+            {
+                job.amend(facts).await.map(|()| answer)
+            }
+            Prepared { answer, .. } => Ok(answer),
+        };
+        if !matches!(answer, Err(WriteError::Refused(Refusal::Stale))) {
+            return answer;
+        }
+    }
+    Err(WriteError::Busy(Refusal::Stale.to_string()))
+}
+
+/// The mirror of an environment, if it follows this source.
+pub(crate) fn must_mirror<'d>(
+    directory: &'d Directory,
+    at: &EnvironmentRef,
+    source: Source,
+) -> Result<&'d Mirror, WriteError> {
+    directory.find_environment(at)?;
+    let mirror = directory.mirror(at).ok_or_else(|| Conflict::NotMirrored(at.clone()))?;
+    let format = mirror.source.format;
+    if mirror.source == source {
+        return Ok(mirror);
+    }
+    let differs = if format == source.format { "key" } else { "format" };
+    Err(Conflict::OtherSource { at: at.clone(), format, differs }.into())
+}
+
+/// The objects that are off in `off` and not in `next`. A switch with one of these pins was set here, and is left out.
+pub(super) fn switched_on(off: &Index, next: &Index, met: &[Met]) -> Vec<Id> {
+    let is_pinned = |id: &Id| met.iter().any(|met| met.pin.id == *id && met.pin.has_switch());
+    let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
+    let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
+    ids.filter(|id| is_on(id) && !is_pinned(id)).cloned().collect()
+}
+
+impl Job<'_> {
+    /// Refuses a change of objects that switches on what a mirror has switched off. It needs no source, so it also holds
+    /// while that is down.
+    pub(super) fn must_leave_off(
+        &self,
+        directory: &Directory,
+        newest: &Edited,
+        met: &[Met],
+    ) -> Result<(), WriteError> {
+        if !directory.follows_mirror(&self.write.at) {
+            return Ok(());
+        }
+        self.refuse_off_at_source(&switched_on(&newest.old, &newest.new, met))
+    }
+
+    pub(super) fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        Err(Conflict::OffAtSource { at: self.write.at.clone(), ids: ids.to_vec() }.into())
+    }
+}
+
+impl Prepared {
+    fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
+        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        Self { mutation: None, facts: None, answer: Answer::new(Effect::Unchanged, head) }
+    }
+
+    fn held(mut self, hold: Look) -> Self {
+        self.answer.hold = Some(hold);
+        self
+    }
+}
+
+/// The options that a mirror's write really has. An operator who accepts a removal accepts that of all objects too.
+fn with_acceptance(options: &Options, mirror: &Mirror) -> Options {
+    let mut accepted = mirror.accepted.clone();
+    if accepted.iter().any(|name| name == "removed") {
+        accepted.push("emptied".to_owned());
+    }
+    let reason = if accepted.is_empty() { "" } else { "accepted with `meridian mirror resume`" };
+    Options { accepted: Accepted(accepted), reason: reason.to_owned(), keep_pins: true, ..options.clone() }
+}

@@ -1,0 +1,257 @@
+//! Decides what becomes of a mirror's document: it is released, it changes nothing, or it is held and only its
+//! switches pass.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use meridian_model::facts::Origin;
+use meridian_model::formats::{self, rule};
+use meridian_model::mirror::Mirror;
+use meridian_model::objects::{Connection, Index, Object, Shown};
+use meridian_model::queue::ObjectChange;
+use meridian_model::state::Directory;
+use meridian_model::{Document, Format, Refusal};
+use meridian_proto::formats::without_byte_order_mark;
+use meridian_replication::reads::catalog::View;
+
+use super::{Look, State};
+use crate::writes::pins::Verdict;
+use crate::writes::pipeline::{Job, Prepared};
+use crate::writes::validation::{Valid, run};
+use crate::writes::{NamedChange, Options, Pace, What, Write, WriteError};
+
+/// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
+const OLDER_PATIENCE: Duration = Duration::from_secs(600);
+
+/// A small project may lose this many objects at once, although they are more than half.
+const MAX_FREE_REMOVALS: usize = 3;
+
+/// After this many releases in an hour, a document waits a minute. The 1,000 kept releases then last 16 hours, even if
+/// the source changes at each look.
+const RELEASES_PER_HOUR: usize = 60;
+const MINUTE_MS: u64 = 60_000;
+
+/// A source's document.
+pub(super) enum Sent {
+    Valid(Valid, Arc<Index>),
+    /// It has an index if it is JSON.
+    Invalid(Look, Option<Arc<Index>>),
+}
+
+impl Job<'_> {
+    pub(super) async fn read_sent(&self, format: Format, content: &Bytes) -> Result<Sent, WriteError> {
+        let hold = match self.validate(format, content).await {
+            Ok(valid) => {
+                return Ok(match self.index(&valid.document).await? {
+                    Ok(index) => Sent::Valid(valid, index),
+                    Err(too_many) => Sent::Invalid(Look::new(State::Held, too_many), None),
+                });
+            }
+            Err(error) => self.hold_for(error)?,
+        };
+        let content = content.slice_ref(without_byte_order_mark(content));
+        let index = run(self.turn().await?, move || {
+            let is_json = formats::check(Format::Json, &content).is_accepted();
+            Ok(is_json.then(|| Index::new(format, content).ok()).flatten())
+        });
+        Ok(Sent::Invalid(hold, index.await?.map(Arc::new)))
+    }
+
+    pub(super) async fn prepare_mirrored(
+        &self,
+        view: &View,
+        mirror: &Mirror,
+        sent: &Sent,
+    ) -> Result<Prepared, WriteError> {
+        let Write { at, options, .. } = self.write;
+        let directory = &view.directory;
+        let current = directory.find_environment(at)?.head;
+        if let Some(expected) = options.expect_version.filter(|expected| *expected != current) {
+            return Err(Refusal::VersionConflict { environment: at.to_string(), current, expected }.into());
+        }
+        let index = match sent {
+            Sent::Valid(_, index) | Sent::Invalid(_, Some(index)) => index,
+            Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
+        };
+        let served = self.served_indexes(directory).await?;
+        let switches = switches(index, &served);
+        let order = index.order();
+        if order.is_some_and(|order| order < mirror.order) {
+            let text = format!(
+                "the source gives an older document than before: if it was restored, run `meridian mirror resume {at}`"
+            );
+            let is_restored = self.shared.looks.lasted(at, State::Older) >= OLDER_PATIENCE;
+            let switches = if is_restored { switches } else { Vec::new() };
+            return Ok(self.prepare_switches(view, switches).await?.held(Look::new(State::Older, text)));
+        }
+        let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages());
+        let taken = match sent {
+            Sent::Invalid(hold, _) => Err(hold.clone()),
+            // The stages would delay them.
+            Sent::Valid(..) if is_staged && !switches.is_empty() => {
+                Err(Look::new(State::Waiting, "switches go first"))
+            }
+            Sent::Valid(valid, _) => match self.prepare_whole(view, valid, index, &served).await {
+                Ok(taken) => taken,
+                Err(error) => Err(self.hold_for(error)?),
+            },
+        };
+        let mut prepared = match taken {
+            Ok(prepared) => prepared,
+            Err(hold) => self.prepare_switches(view, switches).await?.held(hold),
+        };
+        if let Some(facts) = &mut prepared.facts {
+            facts.order = order;
+        }
+        Ok(prepared)
+    }
+
+    async fn prepare_whole(
+        &self,
+        view: &View,
+        valid: &Valid,
+        sent: &Index,
+        served: &[Arc<Index>],
+    ) -> Result<Result<Prepared, Look>, WriteError> {
+        let directory = &view.directory;
+        if let Some(unchanged) = self.prepare_unchanged(directory, &valid.document).await? {
+            return Ok(Ok(unchanged));
+        }
+        let newest = served.last().map(Arc::as_ref);
+        let hold = self.hold_removal(directory, sent, newest);
+        let hold = hold.or_else(|| self.wait_for_lists(directory, sent, newest));
+        match hold.or_else(|| self.wait_for_turn(directory)) {
+            Some(hold) => Ok(Err(hold)),
+            None => self.prepare_publish(view, valid).await.map(Ok),
+        }
+    }
+
+    /// `None` if an object differs from the newest release, once the pins are kept. Layout and order do not count.
+    async fn prepare_unchanged(
+        &self,
+        directory: &Directory,
+        document: &Document,
+    ) -> Result<Option<Prepared>, WriteError> {
+        let at = &self.write.at;
+        let mut verdict = Verdict::new(self.facts(directory, Origin::Mirror), directory, at);
+        self.meet_pins(directory, document, None, &mut verdict).await?;
+        self.refuse_pinned(&verdict)?;
+        let changed = verdict.facts.as_ref().and_then(|facts| facts.changed.as_ref());
+        // After a restore, clients may hold lost versions, which only a new version replaces.
+        if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
+            return Ok(None);
+        }
+        // An abort would need the pins that the running rollout makes needless.
+        if directory.running_rollout(at).is_some() {
+            verdict.met.retain(|met| !met.effect.ends_pin());
+        }
+        let mut prepared = Prepared::nothing(directory, at);
+        prepared.facts = self.record(directory, verdict, &mut prepared.answer);
+        Ok(Some(prepared))
+    }
+
+    /// Holds under every policy, because a broken source often looks like an empty one.
+    fn hold_removal(&self, directory: &Directory, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+        let Write { at, options, .. } = self.write;
+        let pinned = BTreeSet::from_iter(directory.pins(at).map(|(_, pin)| &pin.id));
+        let before = newest.map_or(&[][..], Index::objects);
+        // The source never had an object that was added by hand.
+        let is_gone = |object: &&Object| sent.get(&object.id).is_none() && !pinned.contains(&object.id);
+        let gone = before.iter().filter(is_gone).count();
+        let is_filled = |objects: &[Object]| objects.iter().any(|object| object.of_type.is_evaluated());
+        let problem = if !is_filled(sent.objects()) && (newest.is_none() || is_filled(before)) {
+            "the source has no flags".to_owned()
+        } else if gone > MAX_FREE_REMOVALS.max(before.len() / 2) {
+            format!("{gone} of {} objects are gone at the source", before.len())
+        } else {
+            return None;
+        };
+        (!options.accepted.has(rule::CHANGE_REMOVED)).then(|| self.held_until_accepted(&problem, "removed"))
+    }
+
+    /// SDKs take a missing list as empty, so "not in this list" would pass all users.
+    fn wait_for_lists(&self, directory: &Directory, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+        self.write.options.mirror.filter(|mirror| mirror.lists_pending)?;
+        let lists = self.id_lists(directory);
+        let mut named = sent.references().iter().filter(|reference| reference.connection == Connection::List);
+        let missing = named.find(|reference| {
+            !lists.iter().any(|list| Some(list.as_str()) == reference.to.strip_prefix("list/"))
+                && newest.is_none_or(|newest| newest.references_to(&reference.to).next().is_none())
+        })?;
+        Some(Look::new(State::Waiting, format_args!("the document waits for {}", Shown(&missing.to))))
+    }
+
+    fn wait_for_turn(&self, directory: &Directory) -> Option<Look> {
+        let at = &self.write.at;
+        let is_within = |back: usize, span_ms: u64| {
+            let release = directory.releases(at, 0..u64::MAX).nth_back(back);
+            release.is_some_and(|release| self.handle().now_ms().abs_diff(release.time_ms) < span_ms)
+        };
+        let text = match directory.running_rollout(at) {
+            Some(running) => format!("the document waits for the rollout of version {}", running.version),
+            None if directory.due_changes(at).next().is_some() => "the queued changes go first".to_owned(),
+            None if is_within(0, MINUTE_MS) && is_within(RELEASES_PER_HOUR - 1, 60 * MINUTE_MS) => {
+                format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} releases")
+            }
+            None => return None,
+        };
+        Some(Look::new(State::Waiting, text))
+    }
+
+    /// Switches objects off in all regions, as `flag disable --now` does, but without pins.
+    async fn prepare_switches(&self, view: &View, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
+        let Write { at, id, options, .. } = self.write;
+        if changes.is_empty() {
+            return Ok(Prepared::nothing(&view.directory, at));
+        }
+        let reason = "off at the source".to_owned();
+        let options = Options { pace: Pace::Now, reason, mirror: options.mirror, ..Options::default() };
+        let what = What::Objects { changes: changes.clone(), format: None };
+        let write = Write { at: at.clone(), id: *id, what, options };
+        let mut prepared =
+            Job::new(self.shared, self.sender, &write).prepare_objects(view, &changes, None).await?;
+        if let Some(facts) = &mut prepared.facts {
+            facts.origin = Origin::Mirror;
+            facts.new_pins.clear();
+        }
+        prepared.answer.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
+        Ok(prepared)
+    }
+
+    /// Turns a refusal into a hold. Other errors say nothing about the document.
+    fn hold_for(&self, error: WriteError) -> Result<Look, WriteError> {
+        let at = &self.write.at;
+        Ok(match &error {
+            WriteError::Unaccepted { findings, .. } => {
+                let names =
+                    Vec::from_iter(findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()));
+                self.held_until_accepted(&error.to_string(), &names.join(","))
+            }
+            WriteError::Pinned { .. } => Look::new(
+                State::Held,
+                format_args!(
+                    "{error}; the source's document is invalid with that: see `meridian pin list {at}`"
+                ),
+            ),
+            _ if error.is_refusal() => Look::new(State::Held, error),
+            _ => return Err(error),
+        })
+    }
+
+    fn held_until_accepted(&self, problem: &str, checks: &str) -> Look {
+        let command = format!("meridian mirror resume {} --accept {checks}", self.write.at);
+        Look::new(State::Held, format_args!("{problem}: if that is intended, run `{command}`"))
+    }
+}
+
+/// The objects that are off at the source, and on in a region.
+fn switches(sent: &Index, served: &[Arc<Index>]) -> Vec<NamedChange> {
+    let off = sent.objects().iter().filter(|object| object.enabled == Some(false)).filter(|object| {
+        let states = || served.iter().filter_map(|index| index.get(&object.id)).map(|here| here.enabled);
+        states().any(|state| state == Some(true)) && states().all(|state| state.is_some())
+    });
+    off.map(|object| NamedChange { name: object.id.to_string(), change: ObjectChange::Switch(false) })
+        .collect()
+}

@@ -1,0 +1,53 @@
+//! An HTTP server in the place of a vendor. It gives the same answer on every path, except that it has no ID lists.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+#[derive(Clone, Default)]
+pub(super) struct StandIn {
+    response: Arc<Mutex<String>>,
+    /// The heads of all requests, in lower case.
+    pub(super) requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl StandIn {
+    pub(super) fn serve(&self, body: impl ToString) {
+        let body = body.to_string();
+        self.respond(&format!("200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()));
+    }
+
+    /// `response` begins with the status.
+    pub(super) fn respond(&self, response: &str) {
+        *self.response.lock().unwrap() = format!("HTTP/1.1 {response}");
+    }
+
+    /// Returns a URL at which each answer is as old as `delay`.
+    #[expect(clippy::disallowed_methods, reason = "the delay is what the test is about")]
+    pub(super) fn listen(&self, delay: Duration) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let Self { response, requests } = self.clone();
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().flatten() {
+                let mut reader = BufReader::new(&socket);
+                let mut head = String::new();
+                while reader.read_line(&mut head).is_ok_and(|bytes| bytes > 2) {}
+                let response = match head.contains("get_id_lists") {
+                    true => {
+                        "HTTP/1.1 404 Not Found\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".to_owned()
+                    }
+                    false => response.lock().unwrap().clone(),
+                };
+                requests.lock().unwrap().push(head.to_lowercase());
+                std::thread::sleep(delay);
+                let _ = socket.write_all(response.as_bytes());
+                // Closing with an unread body would reset the connection.
+                let _ = socket.shutdown(std::net::Shutdown::Write);
+                let _ = std::io::copy(&mut socket, &mut std::io::sink());
+            }
+        });
+        url
+    }
+}

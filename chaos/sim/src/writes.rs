@@ -1,4 +1,4 @@
-//! The model test of writes: two operators take random steps, and a reference model judges each answer and what
+//! The model test of writes: two operators and a mirror take random steps, and a reference model judges each answer and what
 //! each region serves.
 //!
 //! To add a writer, give it a method in `operators.rs` that draws its writes. If it needs a new kind of write, add
@@ -25,6 +25,7 @@ use crate::{Args, machine, nodes, run};
 mod calls;
 mod driver;
 mod journal;
+mod mirror;
 mod model;
 mod operators;
 mod pins;

@@ -7,12 +7,13 @@ mod document;
 mod list;
 mod looks;
 
-use meridian_model::EnvironmentRef;
-use meridian_model::Refusal;
+use std::sync::Arc;
+
+use meridian_model::{EnvironmentRef, Refusal};
 use meridian_model::formats::change::Accepted;
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::objects::{Id, Index};
-use meridian_model::pin::Met;
+use meridian_model::pin::Pin;
 use meridian_model::state::Directory;
 
 pub(crate) use self::looks::{Look, Looks, Overdue, State};
@@ -80,9 +81,9 @@ pub(crate) fn must_mirror<'d>(
     Err(Conflict::OtherSource { at: at.clone(), format, differs }.into())
 }
 
-/// The objects that are off in `off` and not in `next`. A switch with one of these pins was set here, and is left out.
-pub(super) fn switched_on(off: &Index, next: &Index, met: &[Met]) -> Vec<Id> {
-    let is_pinned = |id: &Id| met.iter().any(|met| met.pin.id == *id && met.pin.has_switch());
+/// The objects that are off in `off`, and on in `next`. A switch with one of these pins was set here, and is left out.
+pub(super) fn switched_on(off: &Index, next: &Index, pins: &[(u64, Arc<Pin>)]) -> Vec<Id> {
+    let is_pinned = |id: &Id| pins.iter().any(|(_, pin)| pin.id == *id && pin.has_switch());
     let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
     let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
     ids.filter(|id| is_on(id) && !is_pinned(id)).cloned().collect()
@@ -91,16 +92,11 @@ pub(super) fn switched_on(off: &Index, next: &Index, met: &[Met]) -> Vec<Id> {
 impl Job<'_> {
     /// Refuses a change of objects that switches on what a mirror has switched off. It needs no source, so it also holds
     /// while that is down.
-    pub(super) fn must_leave_off(
-        &self,
-        directory: &Directory,
-        newest: &Edited,
-        met: &[Met],
-    ) -> Result<(), WriteError> {
+    pub(super) fn must_leave_off(&self, directory: &Directory, newest: &Edited) -> Result<(), WriteError> {
         if !directory.follows_mirror(&self.write.at) {
             return Ok(());
         }
-        self.refuse_off_at_source(&switched_on(&newest.old, &newest.new, met))
+        self.refuse_off_at_source(&switched_on(&newest.old, &newest.new, &self.pins(directory)))
     }
 
     pub(super) fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {

@@ -282,11 +282,11 @@ impl Meeting {
             && let Some(newest) = served.last()
         {
             // Off wins over what a pin keeps, too.
-            let (off, met) = match self.writer.origin {
+            let (off, pins) = match self.writer.origin {
                 Origin::Mirror => (&sent, &[][..]),
-                _ => (newest, &verdict.met[..]),
+                _ => (newest, &self.pins[..]),
             };
-            verdict.off_at_source = switched_on(off, &next, met);
+            verdict.off_at_source = switched_on(off, &next, pins);
             let switch = |id: &Id| (id.clone(), Change::Switch(false));
             let switches = verdict.off_at_source.iter().filter(|_| self.keeps).map(switch);
             next = edited(&next, &Vec::from_iter(switches)).map_or(next, Arc::new);

@@ -250,6 +250,12 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     it.once().ok();
     assert!(it.is_on("a"));
 
+    // The source has no say in a flag that it lacks.
+    it.write("own", &project(1, &["a"])["feature_gates"]["a"].to_string());
+    it.run("flag set ENV gate/own DIR/own").ok();
+    it.run("flag enable ENV own").ok();
+    it.once().says(&["unchanged"]);
+
     it.run("mirror pause ENV --reason wrong").ok();
     it.run("flag enable ENV b").ok();
     vendor.serve(project(4, &["b", "c"]));

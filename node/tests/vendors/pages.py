@@ -126,6 +126,10 @@ def flag_is_on():
     return " checkout" not in shell("meridian flag list shop/flagd --off").replace("flag/", " ")
 
 
+def list_is_copied():
+    assert "yes" in shell("meridian list check shop/live staff u7")
+
+
 def relay_outlasts_an_outage_within_its_bound():
     headers = {"authorization": shell("meridian key create shop/flags").strip(), "unleash-appname": "shop"}
     report = b'{ "appName": "shop", "bucket": {"toggles": {"checkout": {"yes": 3, "no": 1}}} }'
@@ -151,7 +155,7 @@ threading.Thread(target=ThreadingHTTPServer((host, int(port)), Vendor).serve_for
 for name, content in [("statsig.key", STATSIG_KEY), ("unleash.key", UNLEASH_KEY), ("flags.yaml", FLAGS)]:
     Path(name).write_text(content + "\n")
 shell("meridian project create shop")
-follow("from-statsig.md", "shop/live", gate_is_on, lambda: shell("meridian list check shop/live staff u7"))
+follow("from-statsig.md", "shop/live", gate_is_on, list_is_copied)
 follow("from-unleash-edge.md", "shop/flags", feature_is_on, relay_outlasts_an_outage_within_its_bound)
 follow("from-flagd.md", "shop/flagd", flag_is_on, config_of_the_manual_runs)
 assert json.loads(Path("flags.json").read_text())["flags"]["checkout"]["state"] == "ENABLED"

@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
 use super::words::{
-    Answer, Cause, Done, Field, IDS, LIST, Mode, OBJECTS, PRICE, Pace, SWITCH, Seen, Ticket, Values, What,
-    Write,
+    Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, PRICE, Pace, SWITCH, Seen, Ticket,
+    Values, What, Write,
 };
 use crate::nodes::{TOKEN, endpoint};
 use crate::plan::Plan;
@@ -64,7 +64,7 @@ impl Calls {
         Ok(Self {
             admin: client(TOKEN, 0..plan.nodes())?,
             application: client(SECRET, 0..1)?,
-            operators: OPERATORS.into_iter().map(operator).collect::<Result<_>>()?,
+            operators: OPERATORS.into_iter().chain([MIRROR]).map(operator).collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
         })
     }
@@ -86,7 +86,7 @@ impl Calls {
             ..Default::default()
         };
         self.admin.create_key(key).await?;
-        for name in OPERATORS {
+        for name in OPERATORS.into_iter().chain([MIRROR]) {
             let role = v1::Role::Publisher.into();
             let operator = v1::CreateOperatorRequest {
                 name: name.into(),
@@ -116,6 +116,9 @@ impl Calls {
     pub(super) async fn write(&self, write: &Write, request_id: &str) -> Result<Answer> {
         let mut request = request(write);
         request.request_id = request_id.to_owned();
+        if write.is_mirror() {
+            self.as_mirror(write, &mut request);
+        }
         let response = match patiently(|| self.operators[write.by].write(request.clone())).await {
             Ok(response) => response,
             Err(Error::Refused { reason, findings, .. }) => {
@@ -127,6 +130,7 @@ impl Calls {
             Err(error) => return Err(error).with_context(|| format!("`{write}` failed")),
         };
         let mut done = match response.effect() {
+            Effect::Unchanged if response.hold.is_some() => return Ok(Answer::Held),
             Effect::Unchanged => return Ok(Answer::Unchanged),
             Effect::Queued => {
                 return Ok(Answer::Queued { ticket: response.queued.context("no ticket")?.ticket });
@@ -138,6 +142,10 @@ impl Calls {
 
         let kept = response.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
         done.kept = kept.flat_map(|met| &met.pin).map(|pin| object(&pin.id)).collect::<Result<_>>()?;
+        for warning in response.warnings.iter().filter(|warning| warning.rule == "pin/kept") {
+            done.kept.push(object(&warning.path)?);
+        }
+        done.is_held = response.hold.is_some();
         let ended = response.warnings.into_iter().filter(|warning| warning.rule == "pin/ended");
         done.ended = ended.map(|warning| warning.message).collect();
         Ok(Answer::Done(done))
@@ -275,6 +283,38 @@ impl Calls {
             Mode::Warn => v2::PinMode::Warn,
         };
         self.amend(Amendment::SetPinMode(mode.into())).await
+    }
+
+    pub(super) async fn set_mirror(&self, before: Mirror, after: Mirror) -> Result<()> {
+        self.amend(match (before, after) {
+            (_, Mirror::Absent) => Amendment::RemoveMirror(true),
+            (_, Mirror::Paused) => Amendment::PauseMirror(true),
+            (Mirror::Absent, Mirror::Following) => Amendment::AddMirror(self.mirror_source()),
+            (_, Mirror::Following) => Amendment::ResumeMirror(Default::default()),
+        })
+        .await
+    }
+
+    fn mirror_source(&self) -> v2::MirrorSource {
+        let mut source = v2::MirrorSource::default();
+        source.format = "json".into();
+        source.key_digest = vec![7; 32].into();
+        source
+    }
+
+    /// Turns the request of an `apply` into that of the mirror, which sends only the differences of a list.
+    fn as_mirror(&self, write: &Write, request: &mut v2::WriteRequest) {
+        let options = request.options.insert(Default::default());
+        options.expect_version = write.options.expect_version;
+        options.mirror.get_or_insert_default().source = Some(self.mirror_source());
+        if let (What::List { ids, expected }, Some(write_request::What::List(list))) =
+            (&write.what, &mut request.what)
+        {
+            let [ids, expected] = [ids, expected].map(|list| id_set(list.keys()));
+            list.added = ids.without(&expected).to_bytes();
+            list.removed = expected.without(&ids).to_bytes();
+            list.replace = false;
+        }
     }
 
     /// A refusal does not matter, because the next step works with any leader.

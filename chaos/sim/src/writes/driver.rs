@@ -16,7 +16,7 @@ use super::calls::{Application, Calls, new_id};
 use super::journal::Journal;
 use super::model::Model;
 use super::operators::{Operators, Step};
-use super::words::{Answer, OBJECTS, Options, What, Write};
+use super::words::{Answer, Mirror, OBJECTS, Options, What, Write};
 use crate::nodes;
 use crate::plan::Plan;
 
@@ -119,6 +119,11 @@ impl Driver {
                 self.change(|model| model.mode = mode);
                 self.calls.set_mode(mode).await
             }
+            Step::SetMirror(mirror) => {
+                self.calls.set_mirror(self.model().mirror, mirror).await?;
+                self.change(|model| model.set_mirror(mirror));
+                Ok(())
+            }
             Step::Backup => {
                 std::fs::write(self.plan.directory.join("backup"), self.calls.backup().await?)?;
                 self.backed_up = Some(self.known.clone());
@@ -206,6 +211,9 @@ impl Driver {
         self.calls = Calls::new(&self.plan)?;
         self.known = known;
         self.change(|model| model.pause_queue(true));
+        if self.model().mirror == Mirror::Following {
+            self.change(|model| model.set_mirror(Mirror::Paused));
+        }
         Ok(())
     }
 
@@ -230,9 +238,11 @@ impl Driver {
         let request_id = new_id();
         let answer = self.calls.write(&write, &request_id).await?;
         self.note(format!("  {write}\n    {answer:?}"));
-        self.count("writes");
+        self.count(if write.is_mirror() { "looks" } else { "writes" });
         match &answer {
             Answer::Refused { stops, .. } if !stops.is_empty() => self.count("stopped"),
+            Answer::Refused { reason, .. } if reason == "mirrored" => self.count("refused for the mirror"),
+            Answer::Done(done) if done.is_held => self.count("switched by the mirror"),
             Answer::Done(done) if !done.kept.is_empty() => self.count("kept"),
             Answer::Done(done) if !done.ended.is_empty() => self.count("warned"),
             _ => {}
@@ -243,7 +253,8 @@ impl Driver {
     /// Tries one write, or both orders of two.
     fn judge(&mut self, sent: &[Sent]) -> Result<()> {
         let made = sent.iter().filter(|sent| matches!(sent.answer, Answer::Done(_) | Answer::Queued { .. }));
-        self.known.made.extend(made.cloned());
+        // A mirror repeats no request, because it begins anew after a conflict.
+        self.known.made.extend(made.filter(|sent| !sent.write.is_mirror()).cloned());
         let mut results = Vec::new();
         for before in &self.known.models {
             for (position, first) in sent.iter().enumerate() {

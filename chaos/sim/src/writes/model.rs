@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::pins::{Duty, Maker, Pin};
 use super::words::{
-    Answer, Cause, Done, Field, LIST, Mode, OBJECTS, Pace, STAGES, SWITCH, Seen, Ticket, Values, What, Write,
-    differences, part, with,
+    Answer, Cause, Done, Field, LIST, Mirror, Mode, OBJECTS, Pace, STAGES, SWITCH, Seen, Ticket, Values,
+    What, Write, differences, part, with,
 };
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,10 +27,11 @@ pub(super) struct Model {
     pub(super) pins: Vec<Pin>,
     pub(super) queue: Vec<Queued>,
     pub(super) mode: Mode,
-    has_source: bool,
+    pub(super) mirror: Mirror,
+    pub(super) has_source: bool,
     last_publisher: Option<&'static str>,
     /// The newest release that an operator has made, and that operator.
-    last_release: Option<(&'static str, u64)>,
+    pub(super) last_release: Option<(&'static str, u64)>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -38,7 +39,7 @@ pub(super) struct Queued {
     pub(super) ticket: String,
     pub(super) is_paused: bool,
     by: &'static str,
-    field: Field,
+    pub(super) field: Field,
     value: u64,
     /// The object when the change was queued.
     made_on: Values,
@@ -75,6 +76,19 @@ impl Model {
     /// `read` is the state that the leader has compared the write with. In a race it may be from before the other
     /// write. That decides what the write pins and keeps, and never which pins it must heed.
     pub(super) fn write(&mut self, write: &Write, answer: &Answer, read: &Self) -> Result<()> {
+        match answer {
+            _ if write.is_mirror() => return self.look(write, answer, read),
+            Answer::Refused { .. } => {}
+            Answer::Done(done) if done.version > 0 => {
+                self.judge_beside_mirror(write, &done.document, read)?
+            }
+            _ => self.judge_beside_mirror(write, &self.newest(), read)?,
+        }
+        self.write_as_any(write, answer, read)
+    }
+
+    /// The rules that all writers share.
+    pub(super) fn write_as_any(&mut self, write: &Write, answer: &Answer, read: &Self) -> Result<()> {
         match (answer, &write.what) {
             (Answer::Refused { reason, stops }, _) => return self.judge_refusal(write, reason, stops),
             (Answer::Queued { ticket }, &What::Set(field, value)) if write.pace == Pace::Queue => {
@@ -101,7 +115,9 @@ impl Model {
                 self.last_release =
                     (done.version > 0).then_some((write.by, done.version)).or(self.last_release);
             }
-            (Answer::Queued { .. } | Answer::Unchanged, _) => bail!("that is not an answer to `{write}`"),
+            (Answer::Queued { .. } | Answer::Unchanged | Answer::Held, _) => {
+                bail!("that is not an answer to `{write}`")
+            }
         }
         self.has_source |= write.is_source;
         Ok(())
@@ -143,8 +159,9 @@ impl Model {
                 Some(Ticket::Dropped(why)) => {
                     let may_be_reverted =
                         self.history.values().any(|old| *old == with(&before, field, value));
+                    let is_off_at_source = self.mirror_refuses(&Write::new(by, What::Set(field, value)));
                     ensure!(
-                        has_changed || may_be_reverted,
+                        has_changed || may_be_reverted || is_off_at_source,
                         "the queue drops {field:?} without a cause: {why}"
                     );
                 }
@@ -181,6 +198,11 @@ impl Model {
             ("reverted-before", What::Document(_) | What::Set(..) | What::Rollback(_)) => !options.again,
             ("rollout-running", What::Document(_) | What::Set(..) | What::Rollback(Some(_))) => {
                 *pace == Pace::Usual && self.stage.is_some()
+            }
+            ("mirrored", _) => self.mirror_refuses(write),
+            ("mass-removal", What::List { ids, expected }) => {
+                write.is_mirror()
+                    && 2 * expected.keys().filter(|id| !ids.contains_key(id)).count() > expected.len()
             }
             ("no-rollout" | "rollout-moved", What::Abort) => self.stage.is_none(),
             ("rollout-moved" | "no-earlier-version", What::Rollback(None)) => true,
@@ -262,7 +284,8 @@ impl Model {
 
         let is_document = matches!(write.what, What::Document(_));
         let replaces = write.pace == Pace::Replace && self.stage.is_some();
-        let is_by_hand = read.has_source && (write.pace == Pace::Now || replaces);
+        let is_by_hand =
+            read.has_source && (write.pace == Pace::Now || replaces || read.mirror != Mirror::Absent);
         let cause = if is_document { Cause::ByHand } else { Cause::TakenBack };
         let mut pins = read.pins_for(self.maker(cause, Some(write), done.version), result);
         pins.retain(|_| !write.is_source && !undoes_own && (is_by_hand || !is_document));

@@ -1,12 +1,12 @@
-//! Draws the steps of two operators. Each has a file that goes stale, and both share a repository.
+//! Draws the steps of two operators and a mirror. Each operator has a file that goes stale, and both share a repository.
 
 use meridian_chaos::random::Random;
 
 use super::model::Model;
 use super::pins::Pin;
 use super::words::{
-    Cause, Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, STAGES, SWITCH, Values, What, Write,
-    differences,
+    Cause, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, Options, PRICE, Pace, STAGES, SWITCH, Values,
+    What, Write, differences,
 };
 
 pub(super) const OPERATORS: [&str; 2] = ["alice", "bruno"];
@@ -41,6 +41,7 @@ pub(super) enum Step {
     ResumeQueue,
     RemovePins(&'static str),
     SetMode(Mode),
+    SetMirror(Mirror),
     Backup,
     Restore,
 }
@@ -55,6 +56,8 @@ pub(super) struct Operators {
     steps_without_source: u64,
     /// Each new price is used once, so that a value only returns from an old document.
     last_price: u64,
+    /// The document of the mirror's source, in the runs that have one.
+    vendor: Option<Values>,
 }
 
 #[derive(Clone)]
@@ -74,6 +77,7 @@ impl Operators {
             steps_without_source: random.within(0..steps),
             random,
             files: [file.clone(), file],
+            vendor: (seed % 5 < 2).then(|| document.clone()),
             commits: vec![document],
             committed_list: Values::new(),
             last_price: 1,
@@ -89,6 +93,9 @@ impl Operators {
         let (one, other) = if self.random.one_in(2) { (0, 1) } else { (1, 0) };
         let is_running = model.stage.is_some();
         let gap_ms = self.random.within(0..10);
+        if self.vendor.is_some() && self.random.one_in(3) {
+            return self.mirror(one, model, gap_ms);
+        }
         match self.random.below(100) {
             0..15 if is_running => {
                 let is_awaited = model.queue.iter().any(|queued| !queued.is_paused);
@@ -124,6 +131,42 @@ impl Operators {
             67..77 if is_running => Step::Write(self.old_checkout(one, model)),
             _ => Step::Write(self.write(one, model)),
         }
+    }
+
+    fn mirror(&mut self, operator: usize, model: &Model, gap_ms: u64) -> Step {
+        match (model.mirror, self.random.below(20)) {
+            (Mirror::Absent, _) | (Mirror::Paused, 0..8) => Step::SetMirror(Mirror::Following),
+            (Mirror::Following, 0) => {
+                Step::SetMirror(self.pick(&[Mirror::Paused, Mirror::Paused, Mirror::Absent]))
+            }
+            (_, 1..3) => {
+                let write = self.apply_list(operator, model);
+                Step::Write(Write { by: MIRROR, options: Options::default(), ..write })
+            }
+            (_, 3..8) => {
+                let mut writes = Box::new([self.look(model), self.write(operator, model)]);
+                writes.rotate_left(self.random.below(2));
+                Step::Race { writes, gap_ms }
+            }
+            _ => Step::Write(self.look(model)),
+        }
+    }
+
+    fn look(&mut self, model: &Model) -> Write {
+        let mut document = self.vendor.take().unwrap_or_default();
+        match self.random.below(8) {
+            0 => document = model.newest(),
+            1..3 => {
+                let switch = Field { object: self.pick(&OBJECTS), name: SWITCH };
+                document.entry(switch).and_modify(|on| *on = 1 - *on);
+            }
+            3..6 => document = self.edit(document),
+            _ => {}
+        }
+        self.vendor = Some(document.clone());
+        let options =
+            Options { expect_version: Some(model.version()), keep_pins: true, ..Options::default() };
+        Write { is_source: true, options, ..Write::new(MIRROR, What::Document(document)) }
     }
 
     fn write(&mut self, operator: usize, model: &Model) -> Write {

@@ -83,6 +83,7 @@ impl Pin {
         let is_stopped = match (&write.what, cause) {
             (What::Set(..) | What::AddId(_) | What::RemoveId(_), _) => return Duty::Pass,
             (What::Abort, _) => false,
+            _ if write.is_mirror() => true,
             (What::List { .. }, _) => mode != Mode::Warn,
             (What::Document(_), _) if write.is_source => mode != Mode::Warn || is_change_of_object,
             (What::Document(_) | What::Rollback(_), _) if !is_guarded || options.based_on >= version => false,

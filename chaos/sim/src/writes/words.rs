@@ -19,6 +19,9 @@ pub(super) const SWITCH: &str = "enabled";
 /// The ID list counts as an object. Each of its ids is a field with the value 1.
 pub(super) const LIST: &str = "blocked";
 
+/// The operator whose writes are those of a mirror.
+pub(super) const MIRROR: &str = "mirror";
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Field {
     pub(super) object: &'static str,
@@ -31,7 +34,7 @@ pub(super) type Values = BTreeMap<Field, u64>;
 #[derive(Clone, Debug)]
 pub(super) struct Write {
     pub(super) by: &'static str,
-    /// The write comes from the files that the environment follows.
+    /// The write comes from the files or the vendor that the environment follows.
     pub(super) is_source: bool,
     pub(super) what: What,
     pub(super) pace: Pace,
@@ -79,6 +82,14 @@ pub(super) enum Mode {
     Warn,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Mirror {
+    #[default]
+    Absent,
+    Following,
+    Paused,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Off,
@@ -94,6 +105,8 @@ pub(super) enum Answer {
         stops: Vec<&'static str>,
     },
     Unchanged,
+    /// The cluster has taken nothing of a mirror's document.
+    Held,
     Queued {
         ticket: String,
     },
@@ -112,6 +125,8 @@ pub(super) struct Done {
     pub(super) kept: Vec<&'static str>,
     /// The messages of the warnings `pin/ended`.
     pub(super) ended: Vec<String>,
+    /// The cluster has taken only the switches of a mirror's document.
+    pub(super) is_held: bool,
 }
 
 /// What has become of a queued change.
@@ -138,6 +153,10 @@ pub(super) struct Seen {
 impl Write {
     pub(super) fn new(by: &'static str, what: What) -> Self {
         Self { by, is_source: false, what, pace: Pace::Usual, options: Options::default() }
+    }
+
+    pub(super) fn is_mirror(&self) -> bool {
+        self.by == MIRROR
     }
 }
 

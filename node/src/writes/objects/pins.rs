@@ -75,7 +75,7 @@ impl Job<'_> {
             }
         });
         let verdict = held.await.map_err(|_| WriteError::Interrupted)?;
-        self.must_leave_off(directory, &draft.newest, &verdict.met)?;
+        self.must_leave_off(directory, &draft.newest)?;
         Ok(self.record(directory, verdict, answer))
     }
 

@@ -9,12 +9,12 @@ mod looks;
 
 use std::sync::Arc;
 
-use meridian_model::{EnvironmentRef, Refusal};
 use meridian_model::formats::change::Accepted;
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::objects::{Id, Index};
 use meridian_model::pin::Pin;
 use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Refusal};
 
 pub(crate) use self::looks::{Look, Looks, Overdue, State};
 use super::pipeline::{Job, MAX_ATTEMPTS, Prepared};

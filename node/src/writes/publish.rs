@@ -49,8 +49,9 @@ impl Job<'_> {
             self.bounds(directory).check(kept)?;
         }
         let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
-        // Pins decide for a mirror, which a take-back pauses if it leaves an object without one.
-        overrides.again |= verdict.lifts_take_back() || origin == Origin::Mirror;
+        overrides.again |= verdict.lifts_take_back();
+        // Pins decide for a mirror, because a take-back pauses it if an object gets none.
+        overrides.again |= origin == Origin::Mirror && directory.reverted_with(at, document.digest).is_some();
         let plan = self.plan(directory, &document, &overrides);
         if let Err(pinned) = self.refuse_pinned(&verdict) {
             // A pin tells more about a take-back than the log does.

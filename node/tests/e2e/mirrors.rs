@@ -251,8 +251,8 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     assert!(it.is_on("a"));
 
     // The source has no say in a flag that it lacks.
-    it.write("own", &project(1, &["a"])["feature_gates"]["a"].to_string());
-    it.run("flag set ENV gate/own DIR/own").ok();
+    it.write("own", &json!({"gate/own": project(1, &["a"])["feature_gates"]["a"]}).to_string());
+    it.run("flag set ENV DIR/own").ok();
     it.run("flag enable ENV own").ok();
     it.once().says(&["unchanged"]);
 
@@ -276,7 +276,7 @@ fn rollback_stays_while_other_changes_and_kill_switches_flow() {
     };
     send(project(1, &[]));
     send(salted(project(2, &["c"]), "a", "bad"));
-    assert!(it.run("rollback ENV").stderr.contains("the mirror's source has it off"));
+    it.run("rollback ENV").says(&["the mirror's source has it off"]);
     assert_eq!((it.salt("a"), it.is_on("c")), (json!("a"), false));
     it.once().says(&["unchanged at version 3"]);
     send(salted(salted(project(3, &["a"]), "a", "bad"), "b", "good"));
@@ -295,7 +295,7 @@ fn change_that_is_too_large_to_pin_pauses_the_mirror() {
         );
         it.once().ok();
     }
-    assert!(it.run("rollback ENV").stderr.contains("the mirror pauses"));
+    it.run("rollback ENV").says(&["the mirror pauses"]);
     it.is_held(4, "without a pin");
 }
 
@@ -398,7 +398,7 @@ fn mirror_reads_unleash_and_the_sources_of_flagd() {
     let it = Mirrored::of_cluster("synced", "flagd", &flag_set(1));
     it.once().says(&["version 1"]);
     assert_eq!(it.served()["flags"]["n"]["variants"]["v"], 1);
-    it.write("key", KEY);
+    it.write("key", "secret-that-the-vendor-has-revoked");
     it.run("mirror add ENV SOURCE").ok();
     it.is_held(6, "refuses the key");
 

@@ -20,7 +20,9 @@ use crate::view::line;
 /// Each conflict means that another writer has got on.
 const MAX_CONFLICTS: usize = 8;
 
-/// The longest delay after failures, and the longest that a source may ask for.
+/// The longest delay after failures, in intervals and as a time, and the longest that a source may ask for. A kill
+/// switch at a source that is back waits this long.
+const MAX_BACKOFF_INTERVALS: u32 = 6;
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
@@ -87,7 +89,9 @@ async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
                     // Two mirrors must not meet a recovering source at the same moment.
                     let spread = backoff.mul_f64(0.75 + fastrand::f64() / 4.0);
                     delay = spread.max(retry_after.min(MAX_RETRY_AFTER));
-                    backoff = (backoff * 2).min(MAX_BACKOFF).max(mirror.source.interval);
+                    let interval = mirror.source.interval;
+                    backoff =
+                        (backoff * 2).min(interval * MAX_BACKOFF_INTERVALS).min(MAX_BACKOFF).max(interval);
                 } else {
                     backoff = delay;
                 }

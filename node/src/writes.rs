@@ -39,10 +39,11 @@ pub(crate) use error::{Conflict, WriteError};
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use mirror::{Look, Overdue, State as MirrorState, must_mirror};
+pub(crate) use objects::resolve as resolve_changes;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,
-    What, WhenBusy, Write, reason, text,
+    What, WhenBusy, Write, check_objects, old_versions, reason, text,
 };
 
 use self::validation::Lane;

@@ -29,6 +29,7 @@ mod mirror;
 mod model;
 mod operators;
 mod pins;
+mod stops;
 mod words;
 
 /// Long enough for the other nodes to elect a leader.

@@ -10,8 +10,9 @@ mod looks;
 use std::sync::Arc;
 
 use meridian_model::formats::change::Accepted;
+use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::mirror::{Mirror, Source};
-use meridian_model::objects::{Id, Index};
+use meridian_model::objects::{Id, Index, Shown};
 use meridian_model::pin::Pin;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal};
@@ -87,6 +88,21 @@ pub(super) fn switched_on(off: &Index, next: &Index, pins: &[(u64, Arc<Pin>)]) -
     let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
     let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
     ids.filter(|id| is_on(id) && !is_pinned(id)).cloned().collect()
+}
+
+/// Tells an operator that a write pauses the mirror, or that it leaves objects off.
+pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl Iterator<Item = Finding> {
+    let pause = pauses.then(|| {
+        let text =
+            format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
+        Finding::at_root(Severity::Warning, rule::PIN_FULL, text)
+    });
+    pause.into_iter().chain(off.iter().map(|id| Finding {
+        path: Shown(id).to_string(),
+        rule: rule::PIN_KEPT,
+        message: "it stays off, because the mirror's source has it off".to_owned(),
+        severity: Severity::Warning,
+    }))
 }
 
 impl Job<'_> {

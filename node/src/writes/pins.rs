@@ -16,7 +16,7 @@ use meridian_model::{Document, EnvironmentRef, Version};
 use meridian_replication::failpoint::planted;
 
 use super::error::as_argument;
-use super::mirror::switched_on;
+use super::mirror;
 use super::pipeline::Job;
 use super::validation::run;
 use super::{Answer, Mode, Pace, WriteError};
@@ -169,21 +169,12 @@ impl Job<'_> {
         facts.undid = undid.map(|warning| warning.message.clone()).collect();
         facts.ended_pins = met.iter().filter(|met| met.effect.ends_pin()).map(|met| met.number).collect();
         answer.warnings.extend(warnings);
-        answer.warnings.extend(off_at_source.iter().take(MAX_WARNINGS).map(|id| Finding {
-            path: Shown(id).to_string(),
-            ..warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
-        }));
         let is_full = !new.pins.is_empty()
             && directory.pins(at).count() + new.pins.len() > MAX_PINS + facts.ended_pins.len();
-        facts.pauses_mirror = (is_unchecked || is_full || new.left_out > 0)
-            && directory.follows_mirror(at)
-            && self.write.options.mirror.is_none();
-        if facts.pauses_mirror {
-            let text = format!(
-                "the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin"
-            );
-            answer.warnings.push(warning(rule::PIN_FULL, text));
-        }
+        let lacks_pins = is_unchecked || is_full || new.left_out > 0;
+        facts.pauses_mirror =
+            lacks_pins && directory.follows_mirror(at) && self.write.options.mirror.is_none();
+        answer.warnings.extend(mirror::warnings(at, &off_at_source, facts.pauses_mirror).take(MAX_WARNINGS));
         if is_unchecked {
             let text = format!(
                 "the documents could not be compared, so this write was not held against pins and made none: look at \
@@ -286,8 +277,11 @@ impl Meeting {
                 Origin::Mirror => (&sent, &[][..]),
                 _ => (newest, &self.pins[..]),
             };
-            verdict.off_at_source = switched_on(off, &next, pins);
-            let switch = |id: &Id| (id.clone(), Change::Switch(false));
+            verdict.off_at_source = mirror::switched_on(off, &next, pins);
+            let switch = |id: &Id| {
+                let is_stopped = off.get(id).is_some_and(|object| object.is_stopped);
+                (id.clone(), if is_stopped { Change::Stop } else { Change::Switch(false) })
+            };
             let switches = verdict.off_at_source.iter().filter(|_| self.keeps).map(switch);
             next = edited(&next, &Vec::from_iter(switches)).map_or(next, Arc::new);
         }
@@ -324,7 +318,9 @@ fn keep(met: &[Met], served: &[Arc<Index>], next: &Index) -> Option<Index> {
     let changes = ids.into_iter().map(|id| {
         let is_switch = stopping.iter().all(|pin| pin.id != *id || pin.cause == Cause::Off)
             && next.get(id).is_some_and(|object| object.enabled.is_some());
-        let change = if is_switch { Change::Switch(false) } else { Change::AsIn(from?.clone()) };
+        let is_stop = stopping.iter().any(|pin| pin.id == *id && pin.is_stop());
+        let off = if is_stop { Change::Stop } else { Change::Switch(false) };
+        let change = if is_switch { off } else { Change::AsIn(from?.clone()) };
         Some((id.clone(), change))
     });
     edited(next, &changes.collect::<Option<Vec<_>>>()?)
@@ -391,6 +387,7 @@ fn way_back(at: &EnvironmentRef, pin: &Pin) -> String {
     let id = as_argument(&pin.id);
     match pin.cause {
         _ if pin.is_of_list() => String::new(),
+        _ if pin.is_stop() => format!("; `meridian flag stop {at} {id} --now --reason TEXT` puts it back"),
         Cause::Off => format!("; `meridian flag disable {at} {id} --now --reason TEXT` puts it back"),
         Cause::TakenBack | Cause::ByHand => {
             format!(

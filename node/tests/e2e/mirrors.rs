@@ -372,6 +372,26 @@ fn kill_switch_passes_a_rollout_and_a_malformed_gate() {
 }
 
 #[test]
+fn stop_counts_as_off() {
+    let (it, vendor) = Mirrored::of_stand_in("stopped", "flagd");
+    let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    let mut flags = json!({"flags": {"a": flag, "b": flag}});
+    vendor.serve(&flags);
+    it.once().ok();
+    it.run("flag stop ENV a").ok();
+    let stopped = it.served()["flags"]["a"].clone();
+    flags["flags"]["b"] = stopped.clone();
+    flags["flags"]["malformed"] = 7.into();
+    vendor.serve(&flags);
+    it.is_held(5, "malformed");
+    it.run("flag enable ENV b").fails(1, &["keeps flag/b off"]);
+    flags["flags"]["malformed"] = flag.clone();
+    vendor.serve(&flags);
+    it.once().ok();
+    assert_eq!(it.served()["flags"], json!({"a": stopped, "b": stopped, "malformed": flag}));
+}
+
+#[test]
 fn two_mirrors_never_go_back_and_one_suffices() {
     const CHANGES: u64 = 50;
     let (it, vendor) = Mirrored::of_stand_in("paired", "flagd");

@@ -15,8 +15,10 @@ mod history;
 mod in_use;
 pub(super) mod issuers;
 mod mirrors;
+mod objects;
 mod projects;
 pub(super) mod tokens;
+mod trial;
 mod wire;
 mod write;
 
@@ -37,6 +39,9 @@ macro_rules! calls {
 calls! {
     write(WriteRequest) -> WriteResponse;
     history(HistoryRequest) -> HistoryResponse;
+    describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse;
+    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse;
+    try_user(TryUserRequest) -> TryUserResponse;
     get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;

@@ -252,6 +252,7 @@ fn switches(sent: &Index, served: &[Arc<Index>]) -> Vec<NamedChange> {
         let states = || served.iter().filter_map(|index| index.get(&object.id)).map(|here| here.enabled);
         states().any(|state| state == Some(true)) && states().all(|state| state.is_some())
     });
-    off.map(|object| NamedChange { name: object.id.to_string(), change: ObjectChange::Switch(false) })
-        .collect()
+    let change =
+        |object: &Object| if object.is_stopped { ObjectChange::Stop } else { ObjectChange::Switch(false) };
+    off.map(|object| NamedChange { name: object.id.to_string(), change: change(object) }).collect()
 }

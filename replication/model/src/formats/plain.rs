@@ -22,12 +22,14 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| format!("applications read \"enabled\": {is_on}"),
+    stop: None,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     may_name_targets: |_| false,
     target_hint: "plain JSON has no targets",
     // `rest` stays out too, because that may be the whole document.
     payload: |_, _| "{}".to_owned(),
+    rules: None,
 };
 
 fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {

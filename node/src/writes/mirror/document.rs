@@ -14,6 +14,7 @@ use meridian_model::queue::ObjectChange;
 use meridian_model::state::Directory;
 use meridian_model::{Document, Format, Refusal};
 use meridian_proto::formats::without_byte_order_mark;
+use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
 
 use super::{Look, State};
@@ -86,7 +87,8 @@ impl Job<'_> {
             let switches = if is_restored { switches } else { Vec::new() };
             return Ok(self.prepare_switches(view, switches).await?.held(Look::new(State::Older, text)));
         }
-        let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages());
+        let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages())
+            && !planted("mirror-stages-switches");
         let taken = match sent {
             Sent::Invalid(hold, _) => Err(hold.clone()),
             // The stages would delay them.

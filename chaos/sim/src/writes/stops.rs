@@ -11,7 +11,9 @@ pub(super) fn translate(mut request: WriteRequest) -> WriteRequest {
     let parse = |json: &[u8]| serde_json::from_slice::<Map<String, Value>>(json).unwrap_or_default();
     match &mut request.what {
         Some(write_request::What::Document(document)) => {
-            let flags = Map::from_iter(parse(&document.content).into_iter().map(|(name, plain)| (name, flag(&plain))));
+            let flags = Map::from_iter(
+                parse(&document.content).into_iter().map(|(name, plain)| (name, flag(&plain))),
+            );
             document.format = "flagd".into();
             document.content = json!({ "flags": flags }).to_string().into();
         }
@@ -25,7 +27,9 @@ pub(super) fn translate(mut request: WriteRequest) -> WriteRequest {
                         objects.edits.push(stop);
                         continue;
                     }
-                    Some(Change::Merge(json)) => *json = json!({ "metadata": parse(json) }).to_string().into(),
+                    Some(Change::Merge(json)) => {
+                        *json = json!({ "metadata": parse(json) }).to_string().into()
+                    }
                     _ => {}
                 }
                 objects.changes.push(named);

@@ -14,6 +14,7 @@ mod environments;
 mod history;
 mod in_use;
 pub(super) mod issuers;
+mod mirrors;
 mod objects;
 mod projects;
 pub(super) mod tokens;
@@ -44,6 +45,8 @@ calls! {
     get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
+    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    report_look(ReportLookRequest) -> ReportLookResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse;

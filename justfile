@@ -87,14 +87,15 @@ any-language BINARY="target/release/meridian":
 openapi BINARY="target/release/meridian" *ARGS:
     node/tests/openapi/run.sh {{BINARY}} {{ARGS}}
 
-# Test the console in a browser: content, speed, accessibility. Needs Chromium and npm.
+# Test the console in a browser: content, speed, accessibility. Needs Chromium and npm. With FILES_FROM_DISK=1, a changed page needs no build.
 console BINARY="target/release/meridian":
+    node/tests/console/lint.sh
     node/tests/console/run.sh {{BINARY}}
 
 # Test the console and update its screenshots in the docs.
 console-screenshots BINARY="target/release/meridian" DIRECTORY="target/console":
     node/tests/console/run.sh {{BINARY}} {{DIRECTORY}}
-    cp {{DIRECTORY}}/console.png {{DIRECTORY}}/flags.png docs/
+    cp {{DIRECTORY}}/console.png {{DIRECTORY}}/flags.png {{DIRECTORY}}/flag-list.png docs/
 
 # Record this release's disk formats, wire formats and interface. Later builds must stay compatible.
 release-formats:

@@ -1,76 +1,31 @@
 // The console in Chromium, against `meridian dev`: run.sh calls it.
 
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
-import { createInterface } from "node:readline";
+import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { everythingCanBeRead, everythingFits, everythingHasAName } from "./accessibility.mjs";
+import { axeFindsNothing } from "./accessibility.mjs";
+import { start } from "./browser.mjs";
+import { testTrouble } from "./flags-trouble.mjs";
 import { testFlags } from "./flags.mjs";
 import { testRollouts } from "./rollouts.mjs";
+import { takeScreenshots } from "./screenshots.mjs";
 
-const { chromium } = await import(process.env.DRIVER);
 const [binary, executablePath, screenshots] = process.argv.slice(2);
 const run = promisify(execFile);
 
-/** Timeout of each step. */
-const PATIENCE_MS = 60_000;
-
-const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], {
-  stdio: ["pipe", "pipe", "inherit"],
-});
-const [line] = await Promise.race([
-  createInterface(dev.stdout)[Symbol.asyncIterator]().next().then(({ value }) => [value]),
-  new Promise((_, reject) => dev.on("exit", () => reject(new Error("meridian dev did not start")))),
-]);
-const cluster = JSON.parse(line);
-const env = { ...process.env, MERIDIAN_ENDPOINTS: Object.values(cluster.grpc).join(), MERIDIAN_TOKEN: cluster.operator_token };
-const meridian = async (...args) => (await run(binary, args, { env })).stdout;
+const tools = await start(binary, executablePath, screenshots);
+const { cluster, meridian, put, step, complaints } = tools;
+const tab = await tools.newTab();
+const { page, sees, inspect } = tab;
 const status = async () => JSON.parse(await meridian("status", "--output", "json"));
-
-// Chromium does not run its sandbox for root.
-const args = ["--disable-background-networking", ...(process.getuid() === 0 ? ["--no-sandbox"] : [])];
-const browser = await chromium.launch({ executablePath, args });
-const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-page.setDefaultTimeout(PATIENCE_MS);
-const complaints = [];
-page.on("pageerror", (error) => complaints.push(error.message));
-page.on("console", (message) => {
-  // Some steps cause refused requests and lost nodes on purpose.
-  if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) complaints.push(message.text());
-});
-
-const step = (text) => console.log(`== ${text}`);
 const row = (table, name) => page.getByRole("table", { name: table }).getByRole("row").filter({ hasText: name });
-
-async function put(environment, format, document, ...flags) {
-  const child = run(binary, ["publish", environment, "-", "--format", format, ...flags], { env });
-  child.child.stdin.end(document);
-  await child;
-}
 
 async function publish(version, ...flags) {
   const document = await meridian("get", "demo/production", "--version", "1");
   // Equal bytes would make no version.
   await put("demo/production", "statsig", document + "\n".repeat(version), ...flags);
-}
-
-/** Uses a control by keyboard, as soon as no dialog covers it. */
-async function press(name, role = "button", key = "Enter") {
-  await page.getByRole(role, { name }).and(page.locator("dialog[open] *, body:not(:has(dialog[open])) *")).press(key);
-}
-
-/** Checks accessibility on a dark phone and a light desktop. */
-async function inspect(name, desktop = { width: 1280, height: 800 }) {
-  await everythingHasAName(page);
-  for (const [file, colorScheme, size] of [[`${name}-phone`, "dark", { width: 320, height: 800 }], [name, "light", desktop]]) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize(size);
-    if (screenshots) await page.screenshot({ path: `${screenshots}/${file}.png` });
-    await everythingCanBeRead(page);
-    await everythingFits(page);
-  }
 }
 
 /** Opens a follower's page and returns the leader. A busy machine may elect another one meanwhile. */
@@ -93,9 +48,9 @@ async function timed(since, what, seen) {
   console.log(`${what} after ${Date.now() - since} ms`);
 }
 
-try {
+async function testFrontPage() {
   step("it opens without a token, and shows every region");
-  let { leader, follower } = await openAtFollower();
+  const { follower } = await openAtFollower();
   for (const region of Object.keys(cluster.admin)) await row("Regions", region).getByText("serves").waitFor();
 
   step("a publish is there at once, in every region");
@@ -119,21 +74,16 @@ try {
   } else console.log("SKIPPED: Statsig's SDK is not there, node/tests/sdk/run.sh installs it");
 
   step("it is accessible");
-  await everythingHasAName(page);
-  for (const colorScheme of ["light", "dark"]) {
-    await page.emulateMedia({ colorScheme });
-    await everythingCanBeRead(page);
-  }
-  await page.emulateMedia({ colorScheme: "light" });
+  await inspect("front");
 
   step("the keyboard reaches everything");
   const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
   const reached = [];
-  for (let presses = 0; presses < 8; presses += 1) {
+  for (let presses = 0; presses < 10; presses += 1) {
     await page.keyboard.press("Tab");
     reached.push(await focused());
   }
-  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "colours", "warnings-count", "project", "production", "events"]);
+  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "warnings-count", "demo/production", "demo/production", "project", "production", "events", "colours"]);
   await page.getByRole("link", { name: "Skip to the cluster" }).focus();
   await page.keyboard.press("Enter");
   await page.keyboard.press("Tab");
@@ -146,22 +96,13 @@ try {
   await page.keyboard.press("Enter");
   await page.getByText(`Live from ${follower.region}`).waitFor();
 
-  if (screenshots) {
-    step("screenshots");
-    const { takeScreenshots } = await import("./screenshots.mjs");
-    await takeScreenshots({ page, binary, env, meridian, publish, cluster, directory: screenshots });
-  }
-
-  const tools = { page, cluster, meridian, put, step, inspect, press };
-  await testRollouts(tools);
-  await testFlags(tools);
-  await press("Cluster", "link");
+  await testRollouts({ ...tools, ...tab });
+  await page.reload();
 
   step("another project can be chosen, and the address says which");
-  await meridian("project", "create", "shop");
-  await page.getByRole("combobox", { name: "Versions served of" }).selectOption("shop");
-  await page.getByText("shop has no environment yet").waitFor();
-  assert.equal(new URL(page.url()).search, "?project=shop");
+  await page.getByRole("combobox", { name: "Versions served of" }).selectOption("till");
+  await row("Versions served of", "prices").getByText("2 aborted in stage 3 of 3").waitFor();
+  assert.equal(new URL(page.url()).search, "?project=till");
   await page.goBack();
   await row("Versions served of", "production").waitFor();
 
@@ -170,14 +111,18 @@ try {
   await page.reload();
   await page.getByRole("alert").getByText("this operator token is not known").waitFor();
   assert.equal(await page.getByRole("table").count(), 0, "nothing is shown meanwhile");
-  await everythingCanBeRead(page);
+  await axeFindsNothing(page);
   await page.keyboard.type(cluster.operator_token);
   await page.keyboard.press("Enter");
   await page.getByRole("table", { name: "Regions" }).waitFor();
   assert(!(await page.content()).includes(cluster.operator_token), "the token is nowhere in the page");
+  await page.goto("about:blank");
+}
 
+async function testOutage() {
   step("the leader is killed, and another one is there");
-  ({ leader, follower } = await openAtFollower());
+  const { leader, follower } = await openAtFollower();
+  const { nodes } = await status();
   process.kill(leader.pid, "SIGKILL");
   const killed = Date.now();
   const other = page.waitForFunction((old) => {
@@ -188,13 +133,42 @@ try {
   await row("Regions", leader.region).getByText("no answer").first().waitFor();
   await page.getByRole("status").getByText("leads").waitFor({ state: "attached" });
 
-  step("so is the node that answers, and the page says so");
+  step("without a majority, both pages say that the node is out of date");
+  process.kill(nodes.find(({ id }) => id !== leader.id && id !== follower.id).pid, "SIGKILL");
+  await sees("Quorum lost");
+  await page.locator("#stale:not(:empty)").waitFor();
+  const runbook = await page.locator("#problems li", { hasText: "quorum lost" }).getByRole("link", { name: "Runbook" }).evaluate((link) => link.href);
+  assert.match(await (await fetch(runbook)).text(), /^# /);
+  assert.doesNotMatch(await page.locator("#problems").textContent(), /`|member remove/);
+  await inspect("front-outage");
+  const flags = await tools.newTab();
+  await flags.open("demo/production", { id: "gate/checkout" }, follower.region);
+  await flags.page.locator("#doubt").waitFor();
+  await flags.press("Stop for everybody");
+  await flags.page.locator("dialog .doubt:not(:empty)").waitFor();
+  await flags.sees("This node cannot tell when users get it");
+  await flags.inspect("flags-stale");
+
+  step("the node that answers is killed, and both pages say so");
   process.kill(follower.pid, "SIGKILL");
-  await page.getByText("This node has not answered since").waitFor();
-  await everythingCanBeRead(page);
+  await sees("This node has not answered since");
+  await axeFindsNothing(page);
+  await flags.sees("The node does not answer. What you see is from");
+}
+
+/** The environment variable PARTS chooses among them, as in `PARTS=flags,trouble`. */
+const PARTS = {
+  front: testFrontPage,
+  screenshots: () => screenshots && takeScreenshots({ ...tools, publish, directory: screenshots }),
+  flags: () => testFlags(tools),
+  trouble: () => testTrouble(tools),
+  outage: testOutage,
+};
+
+async function testParts() {
+  for (const name of process.env.PARTS?.split(",") ?? Object.keys(PARTS)) await PARTS[name]();
   assert.deepEqual(complaints, [], "errors in the page");
   console.log("OK: the console in a browser");
-} finally {
-  await browser.close();
-  dev.stdin.end();
 }
+
+await testParts().then(() => tools.stop(), tools.stop);

@@ -3,17 +3,20 @@
 import assert from "node:assert/strict";
 
 export async function testRollouts({ page, cluster, meridian, put, step, inspect, press }) {
-  step("a rollout shows where it is, and later regions do not lag");
+  step("the front page has the rollout of another project, and later regions do not lag");
+  await meridian("project", "create", "till");
   await meridian("rollout", "policy", "set", "careful", "--stages", "ap-south,eu-west", "--bake", "10m", "--guard", "service-level=off");
-  await meridian("env", "create", "demo/prices");
-  await put("demo/prices", "json", '{"v":1}');
-  await meridian("rollout", "use", "demo/prices", "careful");
-  await put("demo/prices", "json", '{"v":2}', "--message", "<i>new</i> prices");
-  const card = page.getByRole("article").filter({ hasText: "demo/prices" });
+  await meridian("env", "create", "till/prices");
+  await put("till/prices", "json", '{"v":1}');
+  await meridian("rollout", "use", "till/prices", "careful");
+  await put("till/prices", "json", '{"v":2}', "--message", "<i>new</i> prices");
+  const card = page.getByRole("article").filter({ hasText: "till/prices" });
   const row = page.locator("#versions tr").filter({ hasText: "prices" });
   await card.getByText("version 2: stage 1 of 3").waitFor();
   await card.getByText("<i>new</i> prices").waitFor();
   await card.getByText(/Next: eu-west, in \d+ min/).waitFor();
+  await page.locator("#latest li", { hasText: "till/prices" }).getByText("<i>new</i> prices").waitFor();
+  await page.getByRole("combobox", { name: "Versions served of" }).selectOption("till");
   await row.locator("[data-label=us-east]:not([data-tone])").getByText(/stage 3, in \d+ min/).waitFor();
   assert.equal(await card.getByRole("button").count(), 0, "an onlooker has no buttons");
 
@@ -24,29 +27,30 @@ export async function testRollouts({ page, cluster, meridian, put, step, inspect
   };
   await press("Sign in as a publisher");
   await enter(cluster.operator_token);
-  await press("Pause the rollout of prices");
+  await press("Pause the rollout of till/prices");
   await enter("");
   await inspect("rollout-reason");
   await enter("<b>look</b> \u202e first");
   await card.getByText(/Paused by .*<b>look<\/b> \\u202e first/).waitFor();
   await card.locator(":focus", { hasText: "Resume" }).waitFor();
   await inspect("rollout");
-  await press("Resume the rollout of prices");
+  await press("Resume the rollout of till/prices");
   await enter("fine");
-  await press("Advance the rollout of prices");
+  await press("Advance the rollout of till/prices");
   await enter("in a hurry");
   await card.getByText("stage 2 of 3").waitFor();
 
   // An advance that comes too late changes nothing.
-  await press("Advance the rollout of prices");
-  await meridian("rollout", "advance", "demo/prices", "--reason", "a colleague");
+  await press("Advance the rollout of till/prices");
+  await meridian("rollout", "advance", "till/prices", "--reason", "a colleague");
   await enter("too late");
   await page.getByRole("alert").getByText("Nothing was changed").waitFor();
   await page.keyboard.press("Escape");
 
-  await press("Abort the rollout of prices");
+  await press("Abort the rollout of till/prices");
   await enter("wrong prices");
   await row.getByText("2 aborted in stage 3 of 3").waitFor();
   assert.match(await meridian("audit", "tail"), /abort-rollout.*wrong prices/);
   await page.evaluate(() => sessionStorage.clear());
+  await page.goBack();
 }

@@ -1,28 +1,37 @@
 #!/usr/bin/env bash
-# The console in a real browser, against `meridian dev`: node/tests/console/run.sh PATH_TO_MERIDIAN [DIRECTORY_FOR_SCREENSHOTS]
+# The console in a real browser, against `meridian dev`: node/tests/console/run.sh PATH_TO_MERIDIAN [DIRECTORY_FOR_SCREENSHOTS | --measure]
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh"
 
-screenshots=${2:+$(mkdir -p "$2" && realpath "$2")}
+script=console.mjs screenshots=
+if [ "${2:-}" = --measure ]; then script=measure.mjs; else screenshots=${2:+$(mkdir -p "$2" && realpath "$2")}; fi
 for name in chromium chromium-browser google-chrome; do
     browser=$(command -v "$name") && break
 done
 [ -n "${browser:-}" ] || skip "there is no chromium"
 driver=$target/console-driver
-reason=$(install_packages npm "$driver" playwright-core@1.66.0) || skip "$reason"
+reason=$(install_packages npm "$driver" playwright-core@1.66.0 axe-core@4.14.1) || skip "$reason"
 
 # SDKs, where their own test has installed them.
 sdk=
 if [ -e "$target/sdk-statsig-python/installed" ]; then sdk=$target/sdk-statsig-python/bin/python; fi
-if [ -e "$target/sdk-flagd-node/installed" ]; then export FLAGD_MODULES=$target/sdk-flagd-node/node_modules; fi
+
+# Statsig's SDKs report errors to statsig.com, so the test gets a network that has loopback only.
+isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' sh)
+[ "$(id -u)" = 0 ] || isolated=(unshare --map-root-user "${isolated[@]:1}")
+if ! "${isolated[@]}" true 2>"$work/unshare"; then
+    echo "SKIPPED isolating the SDKs from the network: $(cat "$work/unshare")" >&2
+    isolated=()
+fi
 
 # Node looks for packages from the script upwards, and this one is elsewhere.
-DRIVER=$driver/node_modules/playwright-core/index.mjs SDK_PYTHON=$sdk node "$here/console.mjs" "$binary" "$browser" "$screenshots"
+export DRIVER=$driver/node_modules/playwright-core/index.mjs AXE=$driver/node_modules/axe-core/axe.min.js
+SDK_PYTHON=$sdk TARGET=$target WORK=$work "${isolated[@]}" node "$here/$script" "$binary" "$browser" "$screenshots"
+[ "$script" = console.mjs ] && [ -z "${PARTS:-}" ] || exit 0
 
 provider=$target/console-provider
 reason=$(install_packages npm "$provider" oidc-provider@9.16.1) || skip "$reason"
 configure_node
 console=127.0.0.1:$(free_port)
 start_node --set "listen.console=$console"
-DRIVER=$driver/node_modules/playwright-core/index.mjs PROVIDER=$provider/node_modules/oidc-provider/lib/index.js \
-    node "$here/sign-in.mjs" "$binary" "$browser" "$console" "$work"
+PROVIDER=$provider/node_modules/oidc-provider/lib/index.js node "$here/sign-in.mjs" "$binary" "$browser" "$console" "$work"

@@ -8,7 +8,7 @@ import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
-import { everythingCanBeRead, everythingFits, everythingHasAName } from "./accessibility.mjs";
+import { axeFindsNothing, everythingFits } from "./accessibility.mjs";
 
 const { chromium } = await import(process.env.DRIVER);
 const { default: Provider } = await import(process.env.PROVIDER);
@@ -97,7 +97,7 @@ async function enterPassword(page, person) {
 }
 
 async function inspect(page) {
-  for (const check of [everythingHasAName, everythingCanBeRead, everythingFits]) await check(page);
+  for (const check of [axeFindsNothing, everythingFits]) await check(page);
 }
 
 const newest = async () => JSON.parse(await admin("history", "shop/live", "--output", "json")).releases[0];
@@ -130,12 +130,12 @@ try {
   await enterPassword(page, "ada");
   await sees(page, "ada@example.com");
   assert.equal(page.url(), flags);
-  await page.getByRole("checkbox", { name: "flag/checkout" }).press("Space");
-  await click(page, "Check 1 change");
+  await page.getByRole("switch", { name: "checkout is active" }).press("Space");
+  await click(page, "Review and publish");
   await page.locator("#publish:enabled").waitFor();
   await page.getByRole("textbox", { name: "Reason" }).fill("a test");
   await page.keyboard.press("Enter");
-  await sees(page, "Version 2 is published by");
+  await sees(page, "Version 2 is published");
   assert.match((await newest()).author, /^ada@example\.com /);
   assert.doesNotMatch(await page.evaluate(() => document.cookie + JSON.stringify([sessionStorage, localStorage])), /signin-/);
 

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 
 use crate::client::*;
-use crate::daemon::{Cluster, Daemon, get, until};
+use crate::daemon::{Cluster, Daemon, ask, get, until};
 use crate::node::{KEY, OPERATOR, PATIENCE, operator};
 
 const ALICE: &str = "token-of-alice-the-reader";
@@ -52,8 +52,22 @@ async fn console_assets_are_public_and_data_needs_token() {
         page.header("content-security-policy").unwrap().starts_with("default-src 'none'; script-src 'self'")
     );
     for file in page.body.split('"').filter(|text| text.ends_with(".js") || text.ends_with(".css")) {
-        assert_eq!(node.probe(&format!("/console/{file}")).await.status, 200, "{file}");
+        let path = format!("/console/{file}");
+        let plain = node.probe(&path).await;
+        assert_eq!((plain.status, plain.header("cache-control")), (200, Some("max-age=31536000, immutable")));
+        let again = get(node.listen.admin, &path, &[("if-none-match", plain.header("etag").unwrap())]).await;
+        assert_eq!((again.status, again.body.as_str()), (304, ""), "{file}");
+        let packed =
+            ask(node.listen.admin, &format!("HEAD {path}"), &[("accept-encoding", "gzip")], &[]).await;
+        assert_eq!(packed.header("content-encoding"), Some("gzip"), "{file}");
+        assert!(packed.header("content-length").unwrap().parse::<usize>().unwrap() < plain.body.len() / 2);
     }
+    // A browser must not keep this version's file under the name of another version's.
+    for path in ["/console/", "/console/dom.js", "/console/files/0123/dom.js"] {
+        let answer = node.probe(path).await;
+        assert_eq!((answer.status, answer.header("cache-control")), (200, Some("no-cache")), "{path}");
+    }
+    assert_eq!(node.probe("/console/files/0123/files.rs").await.status, 404);
     let index = get(node.listen.admin, "/", &[("accept", "text/html")]).await;
     assert_eq!((index.status, index.header("location")), (303, Some("console/")));
     assert!(node.probe("/").await.body.starts_with("/console/ "));

@@ -1,5 +1,6 @@
 // Requests to the node. A pasted token stays in this tab, and a sign-in's token in a cookie that scripts cannot read.
 // The node takes either only with a header that other sites cannot send.
+// @ts-nocheck
 
 const TOKEN = "operator-token";
 
@@ -43,7 +44,11 @@ export function requestId() {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Sends a GET, or a POST of the JSON text `body`. An error has the node's `status`, `reason` and `findings`, if it answered. */
+/**
+ * Sends a GET, or a POST of the JSON text `body`. An error has the node's `status`, `reason` and `findings`, if it answered.
+ * @param {string} path
+ * @param {{body?: string, secret?: string | null}} [options]
+ */
 export async function ask(path, { body, secret = token() } = {}) {
   const headers = credentials(secret);
   let response, json;

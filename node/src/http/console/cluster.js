@@ -1,8 +1,8 @@
 // The cluster view: summary, figures, problems, nodes and rejected clients.
 
-import { each, fill, find, make, mark, write } from "./dom.js";
+import { each, fill, find, make, mark, withCode, write } from "./dom.js";
 import { drawRing } from "./ring.js";
-import { count, list, rate, several, span } from "./words.js";
+import { count, list, rate, sentence, several, span } from "./words.js";
 
 export function showCluster({ status, diagnoses, refused }) {
   const leader = status.nodes.find((node) => node.is_leader);
@@ -71,8 +71,14 @@ function showVerdict(status, diagnoses, leader) {
 
 function showDiagnoses(ul, diagnoses) {
   const item = () => make("li", {}, make("b"), make("span"), make("small"));
-  each(ul, diagnoses, ({ subject }, index) => `${subject} ${index}`, item, (element, { subject, seen, advice }) => {
-    [subject, seen, advice].forEach((text, place) => write(element.children[place], text));
+  each(ul, diagnoses, ({ subject }, index) => `${subject} ${index}`, item, (element, { subject, seen, advice, runbook }) => {
+    write(element.firstChild, subject);
+    const link = runbook ? [" ", make("a", { href: `../runbooks/${runbook.split("/").at(-1)}` }, "Runbook")] : [];
+    [withCode(seen), [...withCode(sentence(advice)), ...link]].forEach((parts, index) => {
+      const [old, now] = [element.children[index + 1], make("span", {}, ...parts)];
+      // An unchanged link keeps the focus.
+      if (old.textContent !== now.textContent) old.replaceChildren(now);
+    });
   });
   ul.hidden = diagnoses.length === 0;
 }

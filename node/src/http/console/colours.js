@@ -1,4 +1,5 @@
 // The choice between light and dark, which both pages share.
+// @ts-nocheck
 
 import { find, mark } from "./dom.js";
 

@@ -6,10 +6,10 @@ import "./colours.js";
 import { announce, find, mark, write } from "./dom.js";
 import { showLevels } from "./levels.js";
 import { Link } from "./link.js";
-import { forgetEvents, showEvents, showProject, showProjects } from "./project.js";
+import { forgetEvents, showEvents, showLatest, showProject, showProjects } from "./project.js";
 import { showRollouts, summary } from "./rollouts.js";
 import { offerIssuers, signIn } from "./sign-in.js";
-import { clock, span } from "./words.js";
+import { clock, sentence, span } from "./words.js";
 
 /** Service levels change slowly, and each refresh queries every node. */
 const LEVELS_EVERY_MS = 15_000;
@@ -41,9 +41,10 @@ function open() {
 function hear(about, news) {
   const before = told;
   told = { ...told, [about]: news };
-  const { cluster, projects, project } = told;
+  const { cluster, projects, project, overview } = told;
   if (about === "cluster") {
     showCluster(cluster);
+    write(find("stale"), cluster.freshness.stale ? sentence(cluster.freshness.text) : "");
     document.title = `${verdict(cluster).text} – Meridian`;
     const { text } = leadership(cluster.status);
     if (before.cluster && leadership(before.cluster.status).text !== text) say(about, `${text}.`);
@@ -52,7 +53,8 @@ function hear(about, news) {
   }
   if (about === "events") showEvents(news);
   if (about === "project" && before.project) sayChanged(before.project, project);
-  if (about === "project") showRollouts(project);
+  if (about === "overview") showRollouts(overview.rollouts);
+  if (overview && cluster) showLatest(overview.releases, cluster.now_ms);
   if (projects && about.startsWith("project")) showProjects(projects, project?.name);
   if (project) showProject(project, cluster.status.nodes, cluster.now_ms);
 }
@@ -111,6 +113,7 @@ function refuse({ status, message }) {
   offerIssuers(find("issuers"), find("refusal"));
   told = {};
   notice("");
+  write(find("stale"), "");
   write(find("refusal"), tried || status !== 401 ? `Refused: ${message}.` : "");
   find("token").value = "";
   // Only a field that is shown takes the focus.

@@ -1,9 +1,11 @@
 // DOM helpers. Data always becomes text here, never markup.
+// @ts-nocheck
 
 import { escaped } from "./words.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
+/** @type {(id: string) => any} */
 export const find = (id) => document.getElementById(id);
 
 /** An element with these attributes and children; texts are children too. */
@@ -15,9 +17,6 @@ export function make(name, attributes = {}, ...children) {
 export function draw(name, attributes = {}, ...children) {
   return dress(document.createElementNS(SVG, name), attributes, children);
 }
-
-/** A name from a document, isolated so that its script cannot reorder the text around it. */
-export const named = (name) => make("bdi", {}, escaped(name));
 
 const visible = (text) => text.replace(/[^\n\t]+/g, escaped);
 
@@ -35,8 +34,11 @@ export function write(element, text) {
 
 /** Tells screen readers a result. A dialog has its own live region, because it makes the page behind it inert. */
 export function announce(text) {
-  write(document.querySelector("dialog[open] [role=status]") ?? find("said"), text);
+  write(document.querySelector("dialog[open] > [role=status]") ?? find("said"), text);
 }
+
+/** A message of the node, in which backticks enclose commands. */
+export const withCode = (text) => text.split(/`([^`]*)`/).map((part, index) => (index % 2 ? make("code", {}, part) : visible(part)));
 
 export function mark(element, name, value) {
   if (value) element.dataset[name] = value;

@@ -1,110 +1,131 @@
-// The entry point of the flags page: chooses the environment, and watches for newer versions.
+// The entry point of the flags page: signs the person in, and shows the view that the address names.
 
 import { ask, forgetToken, isSignedIn, signOut, token } from "./api.js";
 import "./colours.js";
-import { announce, find, make, write } from "./dom.js";
-import { environment, own, project, query } from "./flags/environment.js";
-import { load, showReach, shownVersion } from "./flags/list.js";
-import { showAddressed } from "./flags/object.js";
+import { find, write } from "./dom.js";
+import { compareView } from "./flags/compare.js";
+import { Environment } from "./flags/environment.js";
+import { flagView } from "./flags/flag.js";
+import { showFrame } from "./flags/frame.js";
+import { button, byKey, failure, h, redraw } from "./flags/html.js";
+import { listView } from "./flags/list.js";
 import { resumeInDoubt } from "./flags/review.js";
+import { Watch } from "./flags/watch.js";
 import { signIn } from "./sign-in.js";
-import { list, person, sentence } from "./words.js";
 
-/** The page polls, because a stream would hold one of the listener's few connections. */
-const POLL_INTERVAL_MS = 2_000;
+/** @import {Page, Refusal, Session} from "./flags/types.js" */
 
-function addressOf(name) {
-  const [project, environment] = name.split("/");
-  return `?${new URLSearchParams({ project, environment })}`;
-}
+const RETRY_AFTER_MS = 2_000;
 
-/** Shows the operator and the environments that they may read, and returns those. */
+/** @returns {Promise<Session>} */
 async function showSession() {
-  const { operator, may_publish, environments } = await ask("session");
-  write(find("operator"), isSignedIn() ? `${operator}${may_publish ? "" : ", may not publish"}` : "");
+  const session = await ask("session");
+  write(find("operator"), isSignedIn() ? `${session.operator}${session.may_publish ? "" : ", may not publish"}` : "");
   write(find("sign"), isSignedIn() ? "Sign out" : "Sign in");
-  find("environment").replaceChildren(...environments.map((name) => make("option", {}, name)));
-  find("environment").value = `${project}/${environment}`;
-  find("environment").hidden = environments.length === 0;
-  return environments;
+  return session;
 }
 
-async function showPage() {
-  const environments = await showSession();
-  if (!project || !environment) {
-    const first = environments.find((name) => name.startsWith(`${project}/`)) ?? environments[0];
-    if (!first) throw new Error("there is no environment yet: ask an administrator to create one");
-    return location.replace(addressOf(first));
+async function signInAgain() {
+  // An ended session would keep an open console from being read.
+  if (!token()) await signOut().catch(() => {});
+  forgetToken();
+  if (await signIn("Sign in")) location.reload();
+}
+
+/** @param {Session} session */
+function route(session) {
+  const all = session.environments.map((path) => new Environment(path));
+  let leaving = new AbortController();
+
+  async function show() {
+    leaving.abort();
+    const { signal } = (leaving = new AbortController());
+    const address = new URLSearchParams(location.search);
+    try {
+      const environment = addressed(all, address);
+      if (!address.has("environment")) history.replaceState(null, "", environment.address());
+      const watch = new Watch(environment, await environment.list({ limit: 1 }), signal);
+      const siblings = all.filter((other) => other.project === environment.project && other !== environment);
+      /** @type {Page} */
+      const page = { session, environment, siblings, watch, address, signal, go };
+      const view = await (address.has("id") ? flagView : address.has("from") ? compareView : listView)(page);
+      if (signal.aborted) return;
+      // Both change at once, so that no flag stands under the colour of another environment.
+      showFrame(page, all, signInAgain);
+      redraw(find("view"), view);
+      document.title = `${view.querySelector("h1")?.textContent} in ${environment.path} – Meridian`;
+      resumeInDoubt(page);
+    } catch (error) {
+      if (signal.aborted) return;
+      find("environment").hidden = find("draft").hidden = true;
+      showFailure(/** @type {Refusal} */ (error), () => signal.aborted || show());
+    }
   }
-  document.title = `Flags of ${project}/${environment} – Meridian`;
-  find("to-cluster").search = find("to-rollout").search = new URLSearchParams({ project });
-  await poll();
-  showAddressed();
-  resumeInDoubt();
-}
 
-async function poll() {
-  try {
-    if (!document.hidden || !shownVersion()) await showNews();
-  } catch (error) {
-    write(find("problem"), sentence(error.message));
+  /** @param {string} address */
+  async function go(address) {
+    const key = document.activeElement?.getAttribute("data-key");
+    history.pushState(null, "", address);
+    await show();
+    const kept = key && byKey(document, key);
+    if (!kept) scrollTo(0, 0);
+    (kept || find("main")).focus({ preventScroll: true });
   }
-  setTimeout(poll, POLL_INTERVAL_MS);
+
+  addEventListener("popstate", () => location.hash || show());
+  addEventListener("click", (event) => {
+    const link = /** @type {Element} */ (event.target).closest("a[href^='?']");
+    if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    go(link.getAttribute("href") ?? "");
+  });
+  show();
 }
 
-async function showNews() {
-  const { release, regions } = await query({ limit: 1 });
-  write(find("problem"), "");
-  if (!shownVersion()) await load();
-  write(find("rolling-text"), `Version ${release.version} is on its way, and has reached ${list(regions)}.`);
-  find("rolling").hidden = regions.length === 0;
-  if (release.version === shownVersion()) showReach(regions);
-  if (release.version <= Math.max(shownVersion(), own.version)) return;
-  const text = `Version ${release.version} is out, by ${person(release.author)}. Your changes are kept.`;
-  if (find("newer").hidden) announce(text);
-  for (const place of document.querySelectorAll(".newer")) write(place, text);
-  find("newer").hidden = false;
+/**
+ * Without a name in the address, the page opens an environment that is not production, if there is one.
+ * @param {Environment[]} all
+ * @param {URLSearchParams} address
+ */
+function addressed(all, address) {
+  const project = address.get("project") ?? all[0]?.project;
+  const name = address.get("environment");
+  const own = all.filter((it) => it.project === project);
+  const found = name ? own.find((it) => it.name === name) : (own.find((it) => !it.isProduction) ?? own[0]);
+  if (found) return found;
+  const message = name
+    ? `there is no environment ${project}/${name} that you may read`
+    : "there is no environment yet: ask an administrator to create one";
+  throw Object.assign(new Error(message), { status: 404 });
 }
 
-async function sign() {
+/**
+ * @param {Refusal} error
+ * @param {() => unknown} retry
+ */
+function showFailure(error, retry) {
+  const needsSignIn = error.status === 401 || error.status === 403;
+  const why = error.status === 401 && !isSignedIn() ? h("p", {}, "Sign in to see the flags.") : failure(error);
+  const way = needsSignIn
+    ? button("Sign in", signInAgain, { class: "main" })
+    : error.status === 404 && h("a", { href: "flags.html" }, "Open another environment");
+  redraw(find("view"), h("div", { class: "panel blank" }, h("h1", {}, "Flags"), why, way));
+  if (needsSignIn) signInAgain();
+  else if (!error.status || error.status >= 500) setTimeout(retry, RETRY_AFTER_MS);
+}
+
+function start() {
+  showSession().then(route, (error) => showFailure(error, start));
+}
+
+find("sign").addEventListener("click", async () => {
   try {
     if (isSignedIn()) await signOut();
     else if (!(await signIn("Sign in"))) return;
     location.reload();
   } catch (error) {
-    write(find("problem"), sentence(error.message));
+    find("view").prepend(failure(error));
   }
-}
-
-find("sign").addEventListener("click", sign);
+});
 addEventListener("signed-in", () => showSession().catch(() => {}));
-find("environment").addEventListener("change", ({ target }) => location.assign(addressOf(target.value)));
-// A closed list changes its value at each key, which would leave the page.
-find("environment").addEventListener("keydown", (event) => {
-  if (!/^(Arrow.*|\w)$/.test(event.key) || event.ctrlKey || event.metaKey || !event.target.showPicker) return;
-  event.preventDefault();
-  event.target.showPicker();
-});
-// The back button restores a page with the choice that left it.
-addEventListener("pageshow", () => (find("environment").value = `${project}/${environment}`));
-
-addEventListener("keydown", (event) => {
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.closest("dialog, select, #search")) return;
-  event.preventDefault();
-  find("search").focus();
-  find("search").select();
-});
-
-async function start() {
-  try {
-    await showPage();
-  } catch (error) {
-    write(find("problem"), error.status === 401 && !isSignedIn() ? "Sign in to see the flags." : sentence(error.message));
-    if (error.status !== 401 && error.status !== 403) return setTimeout(start, POLL_INTERVAL_MS);
-    if (error.status === 401 && !token()) await signOut().catch(() => {});
-    forgetToken();
-    if (await signIn("Sign in")) location.reload();
-  }
-}
-
 start();

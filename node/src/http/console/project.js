@@ -2,10 +2,13 @@
 
 import { each, fill, find, make, mark, write } from "./dom.js";
 import { begins, isRunning, stageOf, summary } from "./rollouts.js";
-import { ago, clock, date, several } from "./words.js";
+import { ago, clock, date, person, several } from "./words.js";
 
 /** The number of events that the page keeps. */
 const EVENTS = 200;
+
+/** More changes would push the regions out of view. */
+const LATEST = 4;
 
 export function showProjects({ names, are_more }, chosen) {
   const select = find("project");
@@ -64,9 +67,23 @@ function newest(now_ms) {
     of: ({ version, newest }) => {
       if (!newest) return "not published";
       const { author, message, time_ms } = newest;
-      return { text: `${version}${message ? `: ${message}` : ""}`, note: `${ago(now_ms - time_ms)} by ${author}` };
+      return { text: `${version}${message ? `: ${message}` : ""}`, note: `${ago(now_ms - time_ms)} by ${person(author)}` };
     },
   };
+}
+
+/** The newest releases of all projects. */
+export function showLatest(releases, now_ms) {
+  const path = ({ project, environment }) => `${project}/${environment}`;
+  const create = (release) => {
+    const { project, environment, version, message } = release;
+    const link = make("a", { href: `flags.html?${new URLSearchParams({ project, environment })}` }, path(release));
+    return make("li", {}, link, make("span", { title: message }, message || `version ${version}`), make("small"));
+  };
+  each(find("latest"), releases.slice(0, LATEST), (release) => `${path(release)} ${release.version}`, create, (item, { version, author, time_ms }) => {
+    write(item.lastChild, `version ${version} by ${person(author)}, ${ago(now_ms - time_ms)}`);
+  });
+  find("latest-panel").hidden = releases.length === 0;
 }
 
 let events = [];

@@ -1,4 +1,4 @@
-// The running rollouts of a project, and the dialog in which an operator changes one.
+// The running rollouts of all projects, and the dialog in which an operator changes one.
 
 import { commit, requestId } from "./api.js";
 import { each, find, make, mark, write } from "./dom.js";
@@ -44,13 +44,13 @@ export function summary(rollout) {
   return { text: place, note: `done ${begins(rollout, stages.length + 1)}` };
 }
 
-export function showRollouts({ environments, may_publish }) {
-  const running = environments.map(({ rollout }) => rollout).filter(isRunning);
+export function showRollouts(running) {
   const hadFocus = find("rollouts").contains(document.activeElement);
   const create = () => find("rollout-card").content.firstElementChild.cloneNode(true);
-  each(find("rollouts"), running, ({ environment }) => environment, create, (card, rollout) => showCard(card, rollout, may_publish));
+  const keyOf = ({ project, environment }) => `${project}/${environment}`;
+  each(find("rollouts"), running, keyOf, create, (card, { rollout, may_publish }) => showCard(card, rollout, may_publish));
   find("rollouts-panel").hidden = running.length === 0;
-  find("become-publisher").hidden = may_publish;
+  find("become-publisher").hidden = running.every(({ may_publish }) => may_publish);
   if (hadFocus && document.activeElement === document.body) find("main").focus();
 }
 
@@ -73,7 +73,8 @@ function showCard(card, rollout, mayPublish) {
   const actions = mayPublish ? [state === "paused" ? "resume" : "pause", "advance", "abort"] : [];
   each(part(".buttons"), actions, (_, index) => index, () => make("button", { type: "button" }), (button, action) => {
     write(button, ACTIONS[action].label);
-    button.ariaLabel = `${ACTIONS[action].label} the rollout of ${environment}`;
+    button.ariaLabel = `${ACTIONS[action].label} the rollout of ${project}/${environment}`;
+    button.className = action === "abort" ? "danger" : "";
     button.onclick = () => askReason(rollout, action);
   });
 }
@@ -100,6 +101,7 @@ function askReason(rollout, action) {
   write(find("step-title"), `${label} the rollout of ${project}/${environment}, version ${version}`);
   write(find("step-effect"), effect(rollout));
   write(find("step-send"), label);
+  find("step-send").className = action === "abort" ? "main danger" : "main";
   write(refusal, "");
   Object.assign(reason, { value: "", readOnly: false });
   let request_id = requestId();

@@ -1,4 +1,5 @@
 // The ways to sign in: at an issuer, or with an operator token.
+// @ts-nocheck
 
 import { ask, forgetToken, keepToken } from "./api.js";
 import { make, write } from "./dom.js";

@@ -1,4 +1,5 @@
 // Numbers, times and names, as people read them.
+// @ts-nocheck
 
 const whole = new Intl.NumberFormat("en");
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });

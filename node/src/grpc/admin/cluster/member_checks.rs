@@ -24,14 +24,21 @@ pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
 }
 
 fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
+    let voters = || reports.iter().filter(|report| report.voter);
+    // A removal is a change, which needs a majority.
+    let has_majority = 2 * voters().filter(|report| report.status.is_ok()).count() > voters().count();
     let findings = reports.iter().filter_map(|report| {
         let id = report.node_id;
+        let removal = match has_majority {
+            true => format!(". If it is gone for good: `meridian member remove {id}`"),
+            false => String::new(),
+        };
         Some(match &report.status {
             Err(problem) => Subject::Members.needs_human(
                 format!("node {id}: {problem}"),
                 format!(
                     "see whether it runs, and what its log says last; `meridian doctor --config FILE` on its machine says \
-                     why it would not start. If it is gone for good: `meridian member remove {id}`"
+                     why it would not start{removal}"
                 ),
             ),
             Ok(status) if status.service != ServiceState::Serving as u32 => Subject::Members.warning(
@@ -71,6 +78,15 @@ mod tests {
 
     use super::super::tests::answered;
     use super::*;
+
+    #[test]
+    fn removal_is_advised_only_with_a_majority() {
+        for (silent, is_advised) in [(1, true), (2, false)] {
+            let mut reports = [1, 2, 3].map(|id| answered(id, Some(1), 3, 90));
+            reports[..silent].iter_mut().for_each(|report| report.status = Err("no answer".to_owned()));
+            assert_eq!(members(&reports)[0].advice.contains("member remove"), is_advised, "{silent} silent");
+        }
+    }
 
     #[test]
     fn member_checks_report_each_problem() {

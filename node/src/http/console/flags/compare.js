@@ -1,82 +1,199 @@
-// Compares the person's changes with the newest version: which of them conflict, and which flip a switch.
+// Compares two environments, and copies objects. The view belongs to the destination, and has its colour and its draft.
 
-import { textWith } from "./draft.js";
-import { objectAt } from "./environment.js";
-import { switchOf, withSwitch } from "./text.js";
+import { ask } from "../api.js";
+import { count, list, several } from "../words.js";
+import { button, checkbox, failure, h, icon, nameOf, oneAtATime, redraw, select, tag } from "./html.js";
+import { openReview } from "./review.js";
 
-/**
- * Has one of `enabled`, `put` and `as_in_version`. The person saw the object in `version`.
- * @typedef {{id: string, version: number, enabled?: boolean, put?: string, as_in_version?: number}} Change
- */
+/** @import {Environment} from "./environment.js" */
+/** @import {Comparison, Difference, Page} from "./types.js" */
 
-/**
- * @typedef {object} Conflict
- * @property {Change} change
- * @property {Change} onTop The change, based on the newest version.
- * @property {string} [theirs] The newest text. Absent if the object is deleted.
- * @property {string} [mine] The text that `onTop` gives.
- * @property {boolean | null} keptSwitch Their switch, if `onTop` has it instead of the person's.
- */
+/** Keeps the address of one request short. */
+const IDS_AT_ONCE = 20;
 
-/**
- * @param {Change[]} changes
- * @param {number} base The newest version.
- * @returns {Promise<Conflict | undefined>}
- */
-export async function firstConflict(changes, base) {
-  for (const change of changes.filter(({ version }) => version !== base)) {
-    const { id } = change;
-    const [seen, theirs] = await Promise.all([objectAt(id, change.version), objectAt(id, base)]);
-    if (seen?.text === theirs?.text) continue;
-    const mine = await textAfter(change, theirs ?? seen);
-    if (mine === theirs?.text) continue;
-    const keptSwitch = "enabled" in change ? null : switchToKeep(id, seen?.text, mine, theirs?.text);
-    if (keptSwitch === null) return { change, onTop: { ...change, version: base }, theirs: theirs?.text, mine, keptSwitch };
-    const put = withSwitch(id, mine, keptSwitch);
-    return { change, onTop: { id, version: base, put }, theirs: theirs.text, mine: put, keptSwitch };
-  }
+/** From a rehearsal to production, whichever of them is open.
+ * @type {(page: Page) => string} */
+export function compareAddress({ environment, siblings }) {
+  const other = siblings.find(({ isProduction }) => isProduction !== environment.isProduction) ?? siblings[0];
+  return environment.isProduction ? environment.address({ from: other.name }) : other.address({ from: environment.name });
+}
+
+/** @type {(source: Environment, destination: Environment, ids?: string[]) => Promise<Comparison>} */
+export function compare(source, destination, ids = []) {
+  return ask(`${source.route("compare")}?${new URLSearchParams([["to", destination.path], ...ids.map((id) => ["id", id])])}`);
 }
 
 /**
- * The new state of each switch that the changes flip, by id. An edit of the text can flip one too.
- * @param {Change[]} changes
- * @param {number} base
- * @returns {Promise<Map<string, boolean>>}
+ * Adds copies, and the segments that they lack, to the destination's draft.
+ * @param {Environment} source
+ * @param {Environment} destination
+ * @param {string[]} ids
+ * @param {boolean} activates Whether a flag that is new there, and active in the source, is switched on.
  */
-export async function flips(changes, base) {
-  const states = new Map();
-  for (const change of changes) {
-    if ("enabled" in change) {
-      states.set(change.id, change.enabled);
-      continue;
+export async function copy(source, destination, ids, activates) {
+  /** @type {import("./changes.js").Change[]} */
+  const changes = [];
+  for (let start = 0; start < ids.length; start += IDS_AT_ONCE) {
+    const {
+      copies = [],
+      differing = [],
+      differences,
+      destination_version: version,
+      format,
+    } = await compare(source, destination, ids.slice(start, start + IDS_AT_ONCE));
+    for (const { id, text } of copies) {
+      const found = differences.find((it) => it.id === id);
+      const drafted = destination.draft.get(id);
+      if (drafted?.edit && drafted.edit.kind !== "copy") {
+        throw new Error(`you have an unpublished edit of ${drafted.name} in ${destination.name}: publish or discard it first`);
+      }
+      const isOn = activates && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
+      const about = { id, name: found?.name ?? nameOf(id), role: found?.role ?? "segment", version, format: version ? undefined : format };
+      changes.push({
+        ...about,
+        edit: { kind: "copy", text, note: differing.length > 0 ? notCopied(differing) : "" },
+        active: isOn ? true : drafted?.active,
+      });
     }
-    const old = await objectAt(change.id, base);
-    const state = switchOf(change.id, await textAfter(change, old));
-    if (state !== null && state !== old?.enabled) states.set(change.id, state);
   }
-  return states;
+  for (const change of changes) destination.setChange(change.id, change);
 }
 
-/**
- * @param {Change} change
- * @param {{id: string, text: string} | null} object
- * @returns {Promise<string | undefined>}
- */
-async function textAfter(change, object) {
-  if (change.as_in_version) return (await objectAt(change.id, change.as_in_version))?.text;
-  return change.put ?? textWith(change, object);
-}
+/** @type {(difference: Difference) => HTMLElement | false} */
+export const alsoCopies = ({ needs }) => needs.length > 0 && h("small", {}, `Also copies ${list(needs.map(nameOf))}`);
 
-/**
- * Their switch, if it differs from that of an edit which did not touch it.
- * @param {string} id
- * @param {...(string | undefined)} texts The object as the person saw it, as they edited it, and as it is now.
- * @returns {boolean | null}
- */
-function switchToKeep(id, ...texts) {
-  const [seen, mine, theirs] = texts.map((text) => switchOf(id, text));
-  if (mine === null || mine === theirs) return null;
-  // The history may have lost the version that the person saw. Off then wins.
-  const isUntouched = seen === null ? theirs === false : seen === mine;
-  return isUntouched ? theirs : null;
+/** @type {(ids: string[]) => string} */
+export const notCopied = (ids) => `It uses what differs there and is not copied: ${ids.map(nameOf).join(", ")}.`;
+
+/** @param {Page} page */
+export async function compareView(page) {
+  const { environment, siblings, address, watch, signal } = page;
+  const source = siblings.find(({ name }) => name === address.get("from"));
+  if (!source) throw Object.assign(new Error(`there is no environment ${address.get("from")} to compare with`), { status: 404 });
+  /** @type {Set<string>} */
+  const chosen = new Set();
+  let activates = false;
+  const result = h("section", { class: "panel flush", "aria-label": "Differences" });
+  const problem = h("div");
+  const add = button(
+    "",
+    async () => {
+      try {
+        await copy(source, environment, [...chosen], activates);
+        redraw(problem);
+        openReview(page);
+      } catch (error) {
+        redraw(problem, failure(error));
+      }
+    },
+    { class: "main" },
+  );
+  const showChosen = () => {
+    add.disabled = chosen.size === 0;
+    redraw(add, `Copy ${chosen.size > 0 ? count(chosen.size) : ""} to ${environment.name}`);
+  };
+
+  /** @param {Difference} difference */
+  const row = (difference) => {
+    const { id, name, state } = difference;
+    const onchange = () => {
+      if (!chosen.delete(id)) chosen.add(id);
+      showChosen();
+    };
+    /** @type {(words: string | null, isMissing: boolean) => HTMLElement} */
+    const side = (words, isMissing) => (isMissing ? tag("missing") : h("bdi", {}, words || "differs"));
+    const box = checkbox([h("bdi", {}, name), difference.role === "segment" && tag("segment")], {
+      checked: chosen.has(id),
+      disabled: state === "only_destination",
+      "data-key": `copy ${id}`,
+      onchange,
+    });
+    const isSubtle = state === "differs" && difference.source === difference.destination;
+    return h(
+      "tr",
+      { role: "row" },
+      h("th", { scope: "row", role: "rowheader" }, box, alsoCopies(difference)),
+      h("td", { role: "cell", "data-label": source.name }, side(difference.source, state === "only_destination")),
+      h(
+        "td",
+        { role: "cell", "data-label": environment.name },
+        side(difference.destination, state === "only_source"),
+        isSubtle && h("small", {}, "It differs in a detail, which the review shows"),
+      ),
+    );
+  };
+
+  const load = oneAtATime(async () => {
+    try {
+      const { differences, alike, total } = await compare(source, environment);
+      for (const id of chosen) if (!differences.some((it) => it.id === id)) chosen.delete(id);
+      const tally = (/** @type {string} */ state) => count(differences.filter((it) => it.state === state).length);
+      const cut = total > differences.length ? ` · the first ${count(differences.length)} of ${several(total, "difference")}` : "";
+      const head = h(
+        "tr",
+        { role: "row" },
+        ["Name", source.name, environment.name].map((label) => h("th", { scope: "col" }, label)),
+      );
+      const onchange = () => (activates = !activates);
+      redraw(
+        result,
+        h(
+          "p",
+          { class: "tally" },
+          `${tally("differs")} differ · ${tally("only_source")} only in ${source.name} · ${tally("only_destination")} only in ${environment.name} · ${count(alike)} alike${cut}`,
+        ),
+        differences.length === 0
+          ? h("p", { class: "blank" }, "Both environments have the same rules.")
+          : [
+              h(
+                "table",
+                { id: "differences", role: "table", "aria-label": "Differences" },
+                h("thead", { role: "rowgroup" }, head),
+                h("tbody", { role: "rowgroup" }, differences.map(row)),
+              ),
+              h(
+                "div",
+                { class: "row foot" },
+                checkbox(["Switch new flags on", h("small", {}, "Otherwise they arrive stopped. Other flags keep their switch.")], {
+                  checked: activates,
+                  onchange,
+                }),
+                add,
+              ),
+            ],
+      );
+      showChosen();
+    } catch (error) {
+      redraw(result, failure(error));
+    }
+  });
+  watch.addEventListener("version", load, { signal });
+  await load();
+
+  /** @type {(others: Environment[]) => {value: string, label: string}[]} */
+  const options = (others) => others.map(({ name }) => ({ value: name, label: name }));
+  /** Choosing the other side's environment swaps the two.
+   * @type {(from: string, to: string) => Promise<void>} */
+  const open = (from, to) =>
+    page.go(from === to ? source.address({ from: environment.name }) : environment.address({ environment: to, from }));
+  const all = options([environment, ...siblings]);
+  return h(
+    "div",
+    { class: "compare" },
+    h("a", { class: "back", href: environment.address() }, icon("back"), "All flags"),
+    h(
+      "div",
+      { class: "title" },
+      h("h1", {}, "Compare"),
+      h(
+        "div",
+        { class: "buttons" },
+        select(all, source.name, (from) => open(from, environment.name), { "aria-label": "Copy from", "data-key": "from" }),
+        icon("arrow"),
+        select(all, environment.name, (to) => open(source.name, to), { "aria-label": "Copy to", "data-key": "to" }),
+      ),
+    ),
+    problem,
+    result,
+  );
 }

@@ -1,105 +1,307 @@
-// The search and the table of objects. All rows are of one version, so that none moves under the pointer.
+// The list of an environment's objects, with the search. The filters are in the address.
 
-import { announce, each, find, make, mark, named, write } from "../dom.js";
-import { count, date, escaped, person, sentence, several } from "../words.js";
-import { draft, showSwitch } from "./draft.js";
-import { addressOf, query } from "./environment.js";
+import { announce, each, write } from "../dom.js";
+import { count, list, person, several } from "../words.js";
+import { action } from "./changes.js";
+import { compareAddress } from "./compare.js";
+import { openCreate } from "./create.js";
+import { audience, button, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag } from "./html.js";
 
-const ROWS = 200;
+/** @import {Change} from "./changes.js" */
+/** @import {Listing, Page, Row} from "./types.js" */
 
-/** The search waits this long for the next key. */
-const TYPING_PAUSE_MS = 150;
+/** More than a large screen shows, and few enough to draw at each key. */
+const ROWS = 50;
 
-const filters = find("filters");
-const rows = find("objects").tBodies[0];
+/** The most that the node lists at once. */
+const MAX_ROWS = 1_000;
 
-let shown = { objects: [] };
-/** Counts requests, because an earlier one may be answered later. */
-let loads = 0;
+const ROLES = { flag: "Flags", segment: "Segments", other: "Other" };
 
-export const shownVersion = () => shown.release?.version ?? 0;
+/** @type {Record<string, string>} */
+const NONE_YET = {
+  flag: "There is no flag yet.",
+  segment: "There is no segment yet. A segment names a group of users, such as your staff, for the rules of many flags.",
+};
 
-/** Follows the rollout of the shown version, which has reached `regions`. None means all. */
-export function showReach(regions) {
-  if (String(regions) === String(shown.regions)) return;
-  shown.regions = regions;
-  if (regions.length === 0) for (const object of shown.objects) object.elsewhere = null;
-  showRows();
-}
+/** @param {Page} page */
+export async function listView(page) {
+  const { environment, watch, address, signal } = page;
+  if (!watch.news.release) {
+    watch.addEventListener("version", () => page.go(environment.address()), { signal });
+    return emptyView(page);
+  }
+  const canCreate = page.session.formats.some(({ name }) => name === watch.news.format);
+  const roles = Object.entries(ROLES).filter(
+    ([role]) => (canCreate && role !== "other") || watch.news.counts.some((it) => it.role === role),
+  );
+  /** @type {Record<string, string>} */
+  const filters = Object.fromEntries(
+    ["search", "role", "kind", "target", "active", "order"].map((name) => [name, address.get(name) ?? ""]),
+  );
+  const role = filters.role || (roles[0]?.[0] ?? "flag");
+  let limit = ROWS;
+  let isNews = false;
+  /** @type {Row[]} */
+  let rows = [];
+  let listing = watch.news;
 
-export const kindName = (kind) => escaped(kind.replaceAll("_", " "));
-
-export const linkTo = (id) => make("a", { href: addressOf(id), "data-object": "" }, named(id));
-
-/** Focuses the row of an object, or else the search. */
-export function focusRow(id) {
-  const row = rows.children[shown.objects.findIndex((object) => object.id === id)];
-  (row?.querySelector("a") ?? find("search")).focus();
-}
-
-/** Shows the first rows of the newest version, or with `isMore` the next rows of the shown one. */
-export async function load(isMore = false) {
-  const turn = ++loads;
-  const chosen = Object.fromEntries([...new FormData(filters)].filter(([, value]) => value !== ""));
-  const asked = isMore ? { ...shown.asked, after: shown.objects.at(-1).id, version: shownVersion() } : { ...chosen, contains: find("search").value.trim(), limit: ROWS };
-  const answer = await query(asked).catch((error) => write(find("problem"), sentence(error.message)));
-  if (!answer || turn !== loads) return;
-  shown = { ...answer, asked, objects: [...(isMore ? shown.objects : []), ...answer.objects] };
-  showRows();
-  showSummary();
-  if (isMore) return focusRow(answer.objects[0].id);
-  find("newer").hidden = true;
-  for (const place of document.querySelectorAll(".newer")) write(place, "");
-}
-
-function showSummary() {
-  const { release, objects, more, total, kinds, targets } = shown;
-  write(find("release"), `Version ${release.version} by ${person(release.author)}, ${date(release.time_ms)}`);
-  write(find("found"), more ? `${count(objects.length)} of ${count(total)} results` : several(objects.length, "result"));
-  showOptions(filters.elements.kind, kinds, kindName);
-  showOptions(filters.elements.target, targets, escaped);
-  find("more").hidden = !more;
-  find("objects").hidden = objects.length === 0;
-  find("workspace").hidden = false;
-}
-
-function showOptions(select, values, nameOf) {
-  const option = (value) => make("option", { value }, value ? nameOf(value) : "All");
-  each(select, [...new Set(["", ...values, select.value])], String, option, () => {});
-}
-
-function showRows() {
-  const cell = (label, kind = "") => make("td", { role: "cell", "data-label": label, class: kind });
-  const create = ({ id }) => {
-    const name = make("th", { scope: "row", role: "rowheader" }, linkTo(id), " ", make("small"));
-    return make("tr", { role: "row" }, name, cell("Switch"), cell("Kind"), cell("Targets"), cell("Referred to by", "right"));
-  };
-  each(rows, shown.objects, ({ id }) => id, create, (row, object) => {
-    const [name, toggle, kind, targets, referrers] = row.cells;
-    const pending = draft.has(object.id) ? "not published" : "";
-    mark(row, "pending", pending);
-    write(name.lastChild, pending);
-    showSwitch(toggle, object, shownVersion(), shown.regions);
-    write(kind, kindName(object.kind));
-    targets.replaceChildren(...object.targets.flatMap((target) => [", ", named(target)]).slice(1));
-    write(referrers, object.referrers ? count(object.referrers) : "");
+  const body = h("tbody", { role: "rowgroup" });
+  const head = h("tr", { role: "row" });
+  const table = h("table", { id: "objects", role: "table", "aria-label": "Flags" }, h("thead", { role: "rowgroup" }, head), body);
+  const found = h("span", { id: "found" });
+  const problem = h("div");
+  const nothing = h("p", { class: "blank" });
+  const more = button("Show more", async () => {
+    const next = rows.length;
+    limit = Math.min(limit + 4 * ROWS, MAX_ROWS);
+    await load();
+    body.rows[next]?.querySelector("a")?.focus();
   });
-}
 
-async function search() {
+  const load = oneAtATime(async () => {
+    try {
+      listing = await environment.list({ ...filters, role, order: filters.order || "changed", limit });
+    } catch (error) {
+      return redraw(problem, failure(error));
+    }
+    // A colleague's change must not move a row from under the pointer.
+    const places = new Map(isNews && body.matches(":hover, :focus-within") ? rows.map(({ id }, index) => [id, index]) : []);
+    rows = listing.objects.toSorted((a, b) => (places.get(a.id) ?? MAX_ROWS) - (places.get(b.id) ?? MAX_ROWS));
+    const advice = listing.more && limit === MAX_ROWS ? ": search to find the others" : "";
+    write(found, listing.more ? `${count(rows.length)} of ${count(listing.total)} results${advice}` : several(rows.length, "result"));
+    more.hidden = !listing.more || limit === MAX_ROWS;
+    const isFiltered = ["search", "kind", "target", "active"].some((name) => filters[name]);
+    write(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : (NONE_YET[role] ?? ""));
+    redraw(problem);
+    showRows();
+  });
+
+  function showRows() {
+    const create = () => h("tr", { role: "row" });
+    const added = [...environment.draft.values()].filter(
+      (change) => change.role === role && ["create", "copy"].includes(change.edit?.kind ?? ""),
+    );
+    const unlisted = added.filter(({ id, name }) => !rows.some((row) => row.id === id) && name.includes(filters.search));
+    table.hidden = unlisted.length + rows.length === 0;
+    nothing.hidden = !table.hidden;
+    each(
+      body,
+      [...unlisted, ...rows],
+      (/** @type {Row} */ { id }) => id,
+      create,
+      (/** @type {HTMLElement} */ line, /** @type {Row | Change} */ row) => {
+        const change = environment.draft.get(row.id);
+        const state = JSON.stringify([row, change && action(change), change?.active, listing.regions, watch.news.queue]);
+        if (drawn.get(line) === state) return;
+        drawn.set(line, state);
+        line.toggleAttribute("data-pending", Boolean(change));
+        redraw(line, "digest" in row ? cells(page, row, listing) : unpublishedCells(page, row));
+      },
+    );
+  }
+  /** @type {WeakMap<HTMLElement, string>} */
+  const drawn = new WeakMap();
+
+  /** @type {(name: string, value: string) => Promise<void>} */
+  async function filter(name, value) {
+    filters[name] = value;
+    limit = ROWS;
+    isNews = false;
+    history.replaceState(null, "", environment.address(filters));
+    environment.remember("filters", filters);
+    if (name === "order") showHead();
+    await load();
+    announce(`${found.textContent}.`);
+  }
+
+  function showHead() {
+    /** @type {(label: string, order: string, direction: string) => HTMLElement} */
+    const sortable = (label, order, direction) => {
+      const isChosen = filters.order === order;
+      const sort = button([label, isChosen && icon("down")], () => filter("order", order), { class: "bare", "data-key": `order ${order}` });
+      return h("th", { scope: "col", "aria-sort": isChosen && direction }, sort);
+    };
+    const gets = h("th", { scope: "col" }, role === "segment" ? "Members" : "Users get");
+    redraw(
+      head,
+      sortable("Name", "name", "ascending"),
+      gets,
+      sortable("Last change", "", "descending"),
+      h("th", { scope: "col" }, "Active"),
+    );
+  }
+
+  /** @type {(name: string, label: string, all: string, options: {value: string, label: string}[]) => HTMLElement | false} */
+  const choice = (name, label, all, options) =>
+    (options.length > 1 || filters[name] !== "") &&
+    select([{ value: "", label: all }, ...options], filters[name], (value) => filter(name, value), { "aria-label": label });
+  const counts = watch.news.counts;
+  const kinds = counts.filter((it) => it.role === role).map(({ kind }) => ({ value: kind, label: spaced(kind) }));
+  const tabs = h("nav", { class: "tabs", "aria-label": "Kinds of objects" });
+  function showTabs() {
+    const links = roles.map(([name, label]) => {
+      const total = watch.news.counts.reduce((sum, it) => sum + (it.role === name ? it.count : 0), 0);
+      const properties = { href: environment.address({ role: name }), "aria-current": name === role && "page", "data-key": `role ${name}` };
+      return h("a", properties, canCreate ? label : "Objects", h("span", { class: "count" }, count(total)));
+    });
+    redraw(tabs, links);
+  }
+  const search = h("input", {
+    id: "search",
+    type: "search",
+    value: filters.search,
+    placeholder: matchMedia("(max-width: 700px)").matches ? "Search" : "Search names and descriptions",
+    "aria-label": "Search",
+    "aria-keyshortcuts": "/",
+    autocomplete: "off",
+    spellcheck: "false",
+    oninput: () => filter("search", search.value.trim()),
+  });
+  const kind = role === "segment" ? "segment" : "flag";
+  const view = h(
+    "div",
+    { class: "list" },
+    h(
+      "div",
+      { class: "title" },
+      h("h1", {}, "Flags"),
+      h("div", { class: "search", role: "search" }, icon("search"), search, h("kbd", { "aria-hidden": "true" }, "/")),
+      page.siblings.length > 0 && h("a", { class: "button", href: compareAddress(page) }, "Compare"),
+      canCreate && button([icon("add"), `New ${kind}`], () => openCreate(page, kind), { class: "main" }),
+    ),
+    problem,
+    h(
+      "section",
+      { class: "panel flush", "aria-label": "Results" },
+      h(
+        "div",
+        { class: "filters" },
+        tabs,
+        choice("kind", "Kind", "All kinds", kinds),
+        choice(
+          "target",
+          "Application",
+          "All applications",
+          watch.news.targets.map((value) => ({ value, label: value })),
+        ),
+        choice("active", "State", "Any state", [
+          { value: "true", label: "Active" },
+          { value: "false", label: "Stopped" },
+        ]),
+      ),
+      table,
+      nothing,
+      h("p", { class: "row foot" }, found, more),
+    ),
+  );
+
+  const onKey = (/** @type {KeyboardEvent} */ event) => {
+    if (event.key !== "/" || event.ctrlKey || event.metaKey || /** @type {Element} */ (event.target).closest("dialog, select, #search"))
+      return;
+    event.preventDefault();
+    search.focus();
+    search.select();
+  };
+  const onVersion = () => {
+    isNews = true;
+    showTabs();
+    load();
+  };
+  addEventListener("keydown", onKey, { signal });
+  environment.addEventListener("draft", showRows, { signal });
+  watch.addEventListener("news", showRows, { signal });
+  watch.addEventListener("version", onVersion, { signal });
+  environment.remember("filters", filters);
+  showTabs();
+  showHead();
   await load();
-  announce(`${find("found").textContent} in version ${shownVersion()}.`);
+  return view;
 }
 
-let typing = 0;
-filters.addEventListener("input", () => {
-  clearTimeout(typing);
-  typing = setTimeout(search, TYPING_PAUSE_MS);
-});
-filters.addEventListener("submit", (event) => event.preventDefault());
-find("more").addEventListener("click", () => load(true));
-find("refresh").addEventListener("click", () => {
-  find("main").focus();
-  search();
-});
-addEventListener("draft", showRows);
+/** @type {(page: Page, row: Row | Change, ...marks: import("./html.js").Child[]) => HTMLElement} */
+function nameCell({ environment }, row, ...marks) {
+  const link = h("a", { href: environment.address({ id: row.id }), "data-key": `open ${row.id}` }, h("bdi", {}, row.name));
+  const about = "description" in row && row.description && h("small", {}, row.description);
+  return h("th", { scope: "row", role: "rowheader" }, h("div", { class: "name" }, link, marks), about);
+}
+
+/** @type {(page: Page, change: Change) => HTMLElement[]} */
+const unpublishedCells = (page, change) => [
+  nameCell(page, change, tag(action(change), "odd")),
+  h("td", { role: "cell", class: "empty", colspan: "3" }, "Not published yet"),
+];
+
+/** @type {(page: Page, row: Row, listing: Listing) => HTMLElement[]} */
+function cells(page, row, { counts, regions }) {
+  const { id, name, role, enabled: active, elsewhere, last_change: last } = row;
+  const { environment, watch } = page;
+  const change = environment.draft.get(id);
+  const usual = counts.filter((it) => it.role === role).toSorted((a, b) => b.count - a.count)[0];
+  const pin = row.pins.at(-1);
+  const differs = elsewhere !== null;
+  const toggle = h("input", {
+    type: "checkbox",
+    role: "switch",
+    class: "switch",
+    // The first click on a switch that differs by region stops the flag, as an incident needs.
+    checked: change?.active ?? (active || differs),
+    "aria-label": `${name} is active`,
+    "data-key": `switch ${id}`,
+    onchange: () => {
+      const isSame = toggle.checked === (active || differs);
+      environment.setChange(id, { id, name, role, version: watch.version, ...change, active: isSame ? undefined : toggle.checked });
+      announce(`${several(environment.draft.size, "unpublished change")}.`);
+    },
+  });
+  const byRegion =
+    differs &&
+    h(
+      "small",
+      { class: "odd" },
+      `${active ? "Active" : "Stopped"} in ${list(regions) || "some regions"}, ${elsewhere ? "active" : "stopped"} elsewhere`,
+    );
+  const isQueued = watch.news.queue.some(({ ids }) => ids.includes(id));
+  return [
+    nameCell(
+      page,
+      row,
+      row.kind !== usual?.kind && tag(spaced(row.kind)),
+      change && tag(action(change), "odd"),
+      isQueued && tag("Queued", "odd"),
+    ),
+    h(
+      "td",
+      { role: "cell" },
+      row.summary ? audience(row) : h("span", { class: "empty" }, "–"),
+      byRegion,
+      pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
+    ),
+    h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),
+    h("td", { role: "cell" }, active === null && !differs ? "" : toggle),
+  ];
+}
+
+/** @param {Page} page */
+function emptyView(page) {
+  const { environment, siblings } = page;
+  const drafted = [...environment.draft.values()].map(({ id, name }) =>
+    h("li", {}, h("a", { href: environment.address({ id }) }, name), " ", tag("Not published yet", "odd")),
+  );
+  const copies = siblings
+    .slice(0, 3)
+    .map(({ name }) => h("a", { class: "button", href: environment.address({ from: name }) }, `Copy from ${name}`));
+  return h(
+    "div",
+    { class: "panel blank" },
+    h("h1", {}, "No flags yet"),
+    h("p", {}, `A new flag in ${environment.name} reaches no user until you give it a rule.`),
+    h(
+      "div",
+      { class: "buttons" },
+      button([icon("add"), "New flag"], () => openCreate(page, "flag"), { class: "main" }),
+      copies,
+    ),
+    h("ul", {}, drafted),
+  );
+}

@@ -1,102 +1,128 @@
-// The contents of the review dialog: the result of a dry run, a refusal, or a conflict.
+// The contents of the review: what users get before and after, a refusal, or a conflict.
 
-import { make, named } from "../dom.js";
-import { date, duration, person, sentence, several } from "../words.js";
-import { pinsOf } from "./environment.js";
+import { count, duration, list, person, sentence, several } from "../words.js";
+import { action } from "./changes.js";
+import { checkbox, h, nameOf, since, tag } from "./html.js";
+
+/** @import {Change} from "./changes.js" */
+/** @import {Child} from "./html.js" */
+/** @import {Changed, Finding, Outcome, Pin} from "./types.js" */
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
 
-const part = (title, ...content) => make("div", {}, make("h3", {}, title), ...content);
-const items = (all, content) => make("ul", {}, ...all.map((item) => make("li", {}, ...content(item))));
-const findingsOf = (findings) => items(findings, ({ path, message }) => [sentence(message), " ", make("code", {}, named(path === "$" ? "" : path))]);
-
-/** A row of buttons, from pairs of label and action. */
-export function buttons(...pairs) {
-  return make("div", { class: "buttons" }, ...pairs.map(([label, onclick]) => Object.assign(make("button", { type: "button" }, label), { onclick })));
-}
-
-export function timing({ blocks_for_ms, rollout }) {
+/** When users get a change.
+ * @type {(outcome: Outcome) => string} */
+export function timing({ blocks_for_ms, rollout, queued, freshness }) {
+  if (freshness?.stale)
+    return "This node cannot tell when users get it, because it is cut off. Use the console of another node if publishing fails.";
+  if (queued) {
+    const begins = queued.begins_in_ms ? `, in ${duration(queued.begins_in_ms)} at the earliest` : "";
+    return `It waits in the queue until the rollout of version ${queued.behind_version} is done${begins}.`;
+  }
   if (blocks_for_ms === 0) return `All regions get it at once.${rollout ? " The running rollout goes on with it." : ""}`;
-  const until = new Date(Date.now() + blocks_for_ms).toLocaleString("en-GB", { weekday: "long", hour: "2-digit", minute: "2-digit" });
-  return `It goes in stages: ${rollout}. It blocks other changes for at least ${duration(blocks_for_ms)}, until ${until}.`;
+  return `It goes in stages: ${rollout}. Other changes wait for at least ${duration(blocks_for_ms)}.`;
 }
 
-/** @type {(id: string, enabled?: boolean) => HTMLElement} */
-const subject = (id, enabled) => make("b", {}, named(id), enabled === undefined ? "" : ` goes ${enabled ? "on" : "off"}`);
+/** @type {(before: string, after: string, labels?: string[]) => HTMLElement} */
+export const beforeAndAfter = (before, after, labels = ["Before", "After"]) =>
+  h(
+    "dl",
+    { class: "before-after" },
+    h("div", {}, h("dt", {}, labels[0]), h("dd", {}, before)),
+    h("div", {}, h("dt", {}, labels[1]), h("dd", {}, after)),
+  );
+
+/** @type {(name: string, marks: Child[], tool: Child, ...content: (Child | Child[])[]) => HTMLElement} */
+export const card = (name, marks, tool, ...content) =>
+  h("li", { class: "change" }, h("div", { class: "row" }, h("h3", { class: "name" }, h("bdi", {}, name), marks), tool), ...content);
 
 /**
- * Warnings come first, so that no long list of changes hides them.
- * @param {object} answer
- * @param {Map<string, boolean>} flips
+ * @param {Changed} changed
+ * @param {Change | undefined} change
+ * @param {Pin[]} pins
+ * @param {Child} tool
  */
-export function dryRun(answer, flips) {
-  const { changed, targets, warnings, diff } = answer;
-  const reached = ({ name, keys }) => [name ? named(name) : "Applications that read all flags", `: ${several(keys, "SDK key")}`];
+export function changedCard({ id, effect, before, after, switch: flip, dependents, dependents_total: total }, change, pins, tool) {
+  const stop = flip === "on" && pins.find((pin) => pin.id === id && pin.cause === "off");
+  const isDeleted = change?.edit?.kind === "delete";
+  const marks = [
+    change?.edit && tag(isDeleted ? "Deleted" : action(change), isDeleted ? "bad" : ""),
+    flip === "on" && tag("Switches it ON", "odd"),
+    flip === "off" && !isDeleted && tag("Stopped", "bad"),
+  ];
+  const reached = dependents.map(nameOf).join(", ") + (total > dependents.length ? `, and ${count(total - dependents.length)} more` : "");
+  // The browser refuses to submit the form without this tick.
+  const tick =
+    stop &&
+    checkbox([`Switch it on, although ${person(stop.by)} stopped it `, since(stop.time_ms), stop.reason && `: ${stop.reason}`], {
+      required: true,
+      form: "decision",
+    });
+  return card(
+    change?.name ?? nameOf(id),
+    marks,
+    tool,
+    before || after ? beforeAndAfter(before || "does not exist", after || "does not exist") : h("p", {}, sentence(effect)),
+    before && before === after && h("small", {}, "These words stay the same. The difference below shows what changes."),
+    change?.edit?.kind === "copy" && change.edit.note && h("small", { class: "odd" }, change.edit.note),
+    total > 0 && h("details", { open: total <= 5 }, h("summary", {}, `This also changes ${several(total, "flag")}`), h("p", {}, reached)),
+    tick && h("div", { class: "notice" }, tick),
+  );
+}
+
+/** @type {(findings: Finding[]) => HTMLElement} */
+export const findingsOf = (findings) =>
+  h(
+    "ul",
+    { class: "findings" },
+    findings.map(({ path, field, message }) =>
+      h("li", {}, placeOf(field), sentence(message), !field && path && path !== "$" && [" ", h("code", {}, path)]),
+    ),
+  );
+
+/** `rules[1].share` is in the second rule.
+ * @type {(field?: string) => string} */
+function placeOf(field = "") {
+  const [, index] = /^rules\[(\d+)\]/.exec(field) ?? [];
+  return index ? `Rule ${Number(index) + 1}: ` : "";
+}
+
+/** @param {Outcome} outcome */
+export function logistics(outcome) {
+  const readers = outcome.targets.map(({ name, keys }) => `${name || "applications that read all flags"} (${several(keys, "SDK key")})`);
+  const lines = outcome.diff.trimEnd().split("\n");
   return [
-    ...(warnings.length > 0 ? [make("div", { class: "notice" }, part("Warnings", findingsOf(warnings)))] : []),
-    part("What changes", items(changed, ({ id, effect }) => [subject(id, flips.get(id)), `: ${effect}`])),
-    make("div", { class: "pair" }, part("Who gets it", targets.length > 0 ? items(targets, reached) : "No SDK key reads it."), part("When", make("p", {}, timing(answer)))),
-    part("Difference", difference(diff)),
+    h(
+      "dl",
+      { class: "facts" },
+      h("dt", {}, "When"),
+      h("dd", {}, timing(outcome)),
+      h("dt", {}, "Read by"),
+      h("dd", {}, list(readers) || "No SDK key reads it."),
+    ),
+    h("details", {}, h("summary", {}, "Difference in JSON"), difference(lines)),
   ];
 }
 
-/** @param {import("./compare.js").Change[]} switches */
-export const switchesUnchecked = (switches) => part("What changes", items(switches, ({ id, enabled }) => [subject(id, enabled)]));
-
-/** Renders a unified diff. Lines keep their `+` or `-`, so that colour is not needed. */
-function difference(diff) {
-  const lines = diff.trimEnd().split("\n");
-  const shown = lines.slice(0, MAX_DIFF_LINES).flatMap((line, index) => {
-    if (line.startsWith("--- ")) return [];
-    if (line.startsWith("+++ ")) return make("b", {}, named(line.slice(4)));
-    if (line.startsWith("@@ -")) return lines[index - 1]?.startsWith("+++ ") ? [] : make("span", {}, " …");
-    return make({ "+": "ins", "-": "del" }[line[0]] ?? "span", {}, line);
+/**
+ * Renders the lines of a unified diff. They keep their `+` or `-`, so that colour is not needed.
+ * @param {string[]} lines
+ */
+export function difference(lines) {
+  const shown = lines.slice(0, MAX_DIFF_LINES).map((line, index) => {
+    if (line.startsWith("--- ")) return null;
+    if (line.startsWith("+++ ")) return h("b", {}, line.slice(4));
+    if (line.startsWith("@@ -")) return !lines[index - 1]?.startsWith("+++ ") && h("span", {}, " …");
+    return h(line[0] === "+" ? "ins" : line[0] === "-" ? "del" : "span", {}, line);
   });
-  if (lines.length > MAX_DIFF_LINES) shown.push(make("b", {}, `and ${several(lines.length - MAX_DIFF_LINES, "more line")}`));
-  return make("pre", { class: "diff" }, ...shown);
+  return h(
+    "pre",
+    { class: "diff" },
+    shown,
+    lines.length > MAX_DIFF_LINES && h("b", {}, `and ${several(lines.length - MAX_DIFF_LINES, "more line")}`),
+  );
 }
 
-export function refusal(text, findings = []) {
-  return make("div", { class: "refusal", role: "alert" }, make("p", {}, text), findingsOf(findings));
-}
-
-/**
- * Who, why and when.
- * @param {import("./environment.js").Pin} pin
- */
-export const pinned = ({ text, time_ms }) => make("p", {}, named(text), ` (${date(time_ms)})`);
-
-/**
- * The node's answer about the newest version.
- * @typedef {object} Newest
- * @property {{version: number, author: string, message: string, time_ms: number}} release
- * @property {import("./environment.js").Pin[]} [pins]
- */
-
-/**
- * The buttons stand above the two texts, which can be longer than the window.
- * @param {import("./compare.js").Conflict} found
- * @param {Newest} newest
- * @param {HTMLElement} ways
- */
-export function conflict({ change, theirs, mine, keptSwitch }, newest, ways) {
-  const side = (title, text, other) => {
-    const shared = new Set(other?.split("\n"));
-    const lines = (text ?? "deleted").split("\n").map((line) => make(shared.has(line) ? "span" : "mark", {}, line));
-    return part(title, make("pre", { class: "diff" }, ...lines));
-  };
-  const { version, author, message, time_ms } = newest.release;
-  const pins = pinsOf(newest, change.id).filter((pin) => pin.version > change.version);
-  // The newest release need not be the one that changed this object, so the sentence does not claim it.
-  const release = make("p", {}, `The newest version, ${version}, is by `, named(person(author)), message && ": ", named(message), ` (${date(time_ms)})`);
-  const headline = make("p", {}, make("b", {}, named(change.id)), " has changed since you saw it. Nothing was published.");
-  const kept = keptSwitch === null ? "" : `, and leaves it switched ${keptSwitch ? "on" : "off"} as they did`;
-  const onTop = "enabled" in change ? `keeps their text and switches it ${change.enabled ? "on" : "off"}` : `replaces their text with yours${kept}`;
-  return [
-    make("div", { class: "notice", role: "alert" }, headline, ...(pins.length > 0 ? pins.map(pinned) : [release])),
-    make("p", {}, `“Take theirs” discards your change. “Put mine on top” ${onTop}. You check the result before you publish.`),
-    ways,
-    make("div", { class: "pair" }, side(`Theirs, version ${version}`, theirs, mine), side("Yours", mine, theirs)),
-  ];
-}
+/** @type {(text: string, ...more: Child[]) => HTMLElement} */
+export const refusal = (text, ...more) => h("div", { class: "refusal", role: "alert" }, h("p", {}, text), ...more);

@@ -1,202 +1,372 @@
-// The review dialog: resolves conflicts, shows a dry run, publishes, and undoes.
+// The review: shows a dry run in words, resolves conflicts, and publishes or queues.
 
-import { ask, commit, isSignedIn, requestId } from "../api.js";
-import { announce, find, make, write } from "../dom.js";
+import { commit, isSignedIn, requestId } from "../api.js";
+import { announce, write } from "../dom.js";
 import { signIn } from "../sign-in.js";
-import { person, sentence } from "../words.js";
-import { firstConflict, flips } from "./compare.js";
-import { draft, setChange } from "./draft.js";
-import { environment, own, project, query, recall, remember, route } from "./environment.js";
-import { load } from "./list.js";
-import { buttons, conflict, dryRun, refusal, switchesUnchecked, timing } from "./report.js";
-import { requestBody } from "./text.js";
+import { list, sentence, several } from "../words.js";
+import { action, isStop, requestBody } from "./changes.js";
+import { openDialog, toast } from "./dialog.js";
+import { button, checkbox, h, redraw, tag } from "./html.js";
+import { beforeAndAfter, card, changedCard, findingsOf, logistics, refusal, timing } from "./report.js";
 
-const [dialog, now, reason] = ["review", "now", "reason"].map(find);
-
-/**
- * What the dialog is about: the `changes`, the version `base` that they were checked against, and the `overrides` of refusals.
- * An undo also has the version that it `undoes`, and whether that `isStaged`.
- */
-let plan = null;
-
-/** The request whose outcome is not known yet. The page sends no other until it is. */
-let sent = recall("sent");
-
-/** Counts checks, because an earlier one may be answered later. */
-let checks = 0;
-
-const isSwitch = (change) => "enabled" in change;
-
-/** Asks again for the outcome of a request from before a reload. */
-export function resumeInDoubt() {
-  if (sent) open(sent.plan);
-}
-
-function open(next) {
-  plan = sent?.plan ?? { overrides: {}, ...next };
-  write(find("review-title"), `${plan.undoes ? `Undo version ${plan.undoes} of` : "Check your changes to"} ${project}/${environment}`);
-  if (plan.undoes) reason.value = `undo version ${plan.undoes}`;
-  now.checked = Boolean(plan.isUrgent);
-  find("now-field").hidden = !now.checked;
-  find("object").close();
-  dialog.showModal();
-  show([make("p", {}, "Checking…")]);
-  if (sent) send(true);
-  else check();
-}
-
-function show(content, { hasForm = false, mayPublish = false } = {}) {
-  find("report").replaceChildren(...content);
-  find("decision").hidden = !hasForm;
-  find("publish").disabled = !mayPublish;
-  if (!dialog.contains(document.activeElement) || !document.activeElement.checkVisibility()) find("review-title").focus();
-}
-
-function body(text, fields) {
-  const reasons = { message: text, now_reason: now.checked ? text : "", reason: reason.required ? text : "" };
-  return requestBody(plan.changes, { based_on_version: plan.base, ...reasons, ...plan.overrides, ...fields });
-}
-
-/** Each change has a version of its own and a request has one, so the page first compares each object with the newest. */
-async function check() {
-  const turn = ++checks;
-  find("publish").disabled = true;
-  reason.required = now.checked || Object.keys(plan.overrides).length > 0;
-  try {
-    const newest = await query({ limit: 1 });
-    const base = newest.release.version;
-    const found = await firstConflict(plan.changes, base);
-    if (turn !== checks) return;
-    plan.base = base;
-    if (found) return showConflict(found, newest);
-    const flipped = await flips(plan.changes, base);
-    if (turn !== checks) return;
-    const answer = await ask(`${route("objects")}?dry_run`, { body: body("dry run") });
-    if (turn !== checks) return;
-    if (!answer.release) return finish(answer);
-    if (answer.blocks_for_ms > 0) find("now-field").hidden = false;
-    show(dryRun(answer, flipped), { hasForm: true, mayPublish: true });
-    announce(`Checked. ${timing(answer)}`);
-  } catch (error) {
-    if (turn !== checks) return;
-    if (!(error.status >= 500 && plan.changes.every(isSwitch))) return showRefusal(error);
-    // Other readers can fill the queue of dry runs, and must not keep a kill switch out.
-    plan.base ??= Math.min(...plan.changes.map(({ version }) => version));
-    find("now-field").hidden = false;
-    const text = `The check is not possible now: ${error.message}. You can publish your switches without it.`;
-    show([refusal(text), switchesUnchecked(plan.changes), buttons(["Check again", check])], { hasForm: true, mayPublish: true });
-  }
-}
+/** @import {Change} from "./changes.js" */
+/** @import {Child} from "./html.js" */
+/** @import {Finding, Listing, Outcome, Page, Refusal} from "./types.js" */
 
 /**
- * @param {import("./compare.js").Conflict} found
- * @param {import("./report.js").Newest} newest
+ * Changes that are published apart from the draft.
+ * @typedef {{title: string, changes: Change[]}} Plan
  */
-function showConflict(found, newest) {
-  const { change, onTop } = found;
-  const resolve = (kept) => () => {
-    plan.changes = plan.changes.map((other) => (other === change ? kept : other)).filter(Boolean);
-    if (!plan.undoes) setChange(change.id, kept);
-    load();
-    if (plan.changes.length > 0) check();
-    else conclude("Their change stays. Nothing was published.");
-  };
-  const ways = buttons(["Take theirs", resolve(null)], ["Put mine on top", resolve(onTop)]);
-  show(conflict(found, newest, ways));
+
+/**
+ * A request whose outcome is not known yet. The tab keeps it, and sends no other until it is.
+ * @typedef {Plan & {body: string}} Sent
+ */
+
+/**
+ * @param {Page} page
+ * @param {Plan} [plan] Without it, the review is about the draft.
+ */
+export function openReview(page, plan) {
+  new Review(page, plan).begin();
 }
 
-/** The node's messages name options of commands, so the page words the common refusals itself. */
-function showRefusal({ message, reason: cause, findings, status }) {
-  const override = (fields) => () => {
-    Object.assign(plan.overrides, fields);
-    check();
-  };
-  let [text, ways] = [sentence(message), [["Check again", check]]];
-  if (cause === "rollout-running") {
-    text = `${sentence(message.replace(/: (wait with|switch it|take it back) .*$/s, ""))} Wait until it is done, or ${now.checked ? "only flip its switch" : "choose “All regions now”"}.`;
-    find("now-field").hidden = false;
-  } else if (cause === "reverted-before") {
-    [text, ways] = ["The same change was rolled out before, and taken back.", [["Go on anyway", override({ again: true })]]];
-  } else if (cause === "unaccepted-change") {
-    const accept = [...(plan.overrides.accept ?? []), ...findings.map(({ rule }) => rule.split("/").at(-1))];
-    [text, ways] = ["This change looks like a mistake:", [["Go on anyway", override({ accept })]]];
-  } else if (cause === "invalid-document") {
-    [text, ways] = ["Applications could not use this. Close this window, and correct your edit:", []];
-  } else if (status === 401 || status === 403) {
-    ways = [["Use another token", async () => (await becomePublisher()) && check()]];
-  }
-  if (plan.isStaged && status === 409) ways.unshift([`Abort the rollout of version ${plan.undoes}`, abort]);
-  show([refusal(`Nothing was published. ${text}`, findings), buttons(...ways)], { hasForm: !find("now-field").hidden });
+/** Asks again for the outcome of a request from before a reload, or opens the review that the address asks for.
+ * @param {Page} page */
+export function resumeInDoubt(page) {
+  const { environment, address } = page;
+  if (address.has("review")) history.replaceState(null, "", environment.address({ id: address.get("id") }));
+  if (environment.recall("sending") || (address.has("review") && environment.draft.size > 0)) openReview(page);
 }
 
 async function becomePublisher() {
   return (await signIn("Sign in to publish")) && dispatchEvent(new Event("signed-in"));
 }
 
-/** Undoes an edit that is still on its way, which no change of objects can do. */
-function abort() {
-  const fields = { action: "abort", version: plan.undoes, reason: reason.value || "undo", request_id: requestId() };
-  setSent({ plan, route: "rollout", body: JSON.stringify(fields) });
-  send(false);
-}
+class Review {
+  /** The version that the changes were checked against. */
+  #base = 0;
+  #isQueued = false;
+  /** @type {{again?: boolean, accept?: string[]}} */
+  #overrides = {};
+  /** Counts checks, because an earlier one may be answered later. */
+  #checks = 0;
 
-function setSent(request) {
-  remember("sent", (sent = request));
-}
+  /**
+   * @param {Page} page
+   * @param {Plan} [plan]
+   */
+  constructor(page, plan) {
+    const { environment } = page;
+    this.page = page;
+    this.environment = environment;
+    /** @type {Sent | null} */
+    this.sent = environment.recall("sending");
+    this.isDraft = !plan;
+    this.changes = (this.sent ?? plan)?.changes ?? [...environment.draft.values()];
+    this.title = (this.sent ?? plan)?.title ?? "Review your changes";
 
-async function send(isRepeat) {
-  const request = sent;
-  show([make("p", {}, "Publishing…")]);
-  const { answer, error } = await commit(route(request.route), request.body, isRepeat).then((answer) => ({ answer }), (error) => ({ error }));
-  if (request !== sent) return;
-  if (error && !dialog.open) dialog.showModal();
-  if (error?.inDoubt) {
-    const again = async () => (![401, 403].includes(error.status) || (await becomePublisher())) && send(true);
-    const text = `${sentence(error.message)} Your change may have been published. Asking again is safe: it is never published twice.`;
-    return show([refusal(text), buttons(["Ask again", again])]);
+    this.report = h("div", { class: "report stack" });
+    // A stop must not wait unnoticed behind a rollout, or go in stages.
+    const urgent = { checked: this.changes.every(isStop), onchange: () => this.check() };
+    this.nowField = checkbox(
+      ["All regions now", h("small", {}, "For emergencies: it skips the stages and the queue, and needs a reason.")],
+      urgent,
+    );
+    this.now = /** @type {HTMLInputElement} */ (this.nowField.firstChild);
+    this.nowField.hidden = !this.now.checked;
+    const keepReason = () => this.isDraft && environment.remember("reason", this.reason.value);
+    const value = this.isDraft ? environment.recall("reason") : "";
+    this.reason = h("input", {
+      value,
+      maxlength: "200",
+      pattern: ".*\\S.*",
+      autocomplete: "off",
+      placeholder: "Your colleagues read it in the history",
+      oninput: keepReason,
+    });
+    this.publish = h("button", { id: "publish", class: "main" });
+    const onsubmit = (/** @type {Event} */ event) => {
+      event.preventDefault();
+      this.submit();
+    };
+    this.form = h(
+      "form",
+      { id: "decision", "aria-label": "Publish", onsubmit },
+      this.nowField,
+      h("label", { class: "field" }, "Reason", this.reason),
+      this.publish,
+    );
+    this.dialog = openDialog(page, this.title, this.report, this.form);
   }
-  setSent(null);
-  if (error) return error.reason === "object-conflict" ? check() : showRefusal(error);
-  if (request.route === "objects") return finish(answer);
-  own.version = answer.rollout.newest_version + 1;
-  conclude(`The rollout of version ${plan.undoes} is aborted. All regions get what they had before it.`);
-}
 
-function finish(answer) {
-  const { release, newest_version, changed, blocks_for_ms } = answer;
-  // The person may have changed an object again while the answer was on its way.
-  for (const change of plan.changes) if (JSON.stringify(draft.get(change.id)) === JSON.stringify(change)) setChange(change.id, null);
-  if (!release) return conclude("All of this is so already. Nothing was published.");
-  own.version = newest_version;
-  const opposite = ({ id, enabled }) => ({ id, version: newest_version, ...(enabled === undefined ? { as_in_version: plan.base } : { enabled: !enabled }) });
-  const changes = plan.changes.filter(({ id }) => changed.some((other) => other.id === id)).map(opposite);
-  const isStaged = blocks_for_ms > 0;
-  const undo = { changes, undoes: release.version, isStaged, isUrgent: now.checked || (isStaged && changes.every(isSwitch)) };
-  // The opposite of a switch that differed by region would reach regions that never had it.
-  const canUndo = changes.length > 0 && !plan.changes.some(({ differs }) => differs);
-  conclude(`Version ${release.version} is published by ${person(release.author)}. ${timing(answer)}`, canUndo && undo);
-}
+  begin() {
+    this.show([h("p", { class: "empty" }, "Checking…")]);
+    if (this.sent) this.send(this.sent, true);
+    else this.check();
+  }
 
-function conclude(text, undo) {
-  dialog.close();
-  reason.value = "";
-  write(find("published-text"), text);
-  Object.assign(find("undo"), { hidden: !undo, onclick: () => open(undo) });
-  find("published").hidden = false;
-  find("published").focus();
-  announce(text);
-  load();
-}
+  /** @type {(content: (Child | Child[])[], mayPublish?: boolean) => void} */
+  show(content, mayPublish = false) {
+    redraw(this.report, ...content);
+    this.form.hidden = Boolean(this.sent) || (!mayPublish && this.nowField.hidden);
+    this.publish.disabled = !mayPublish;
+    write(this.publish, `${this.#isQueued ? "Queue for" : "Publish to"} ${this.environment.name}`);
+    if (!this.dialog.contains(document.activeElement) || !document.activeElement?.checkVisibility())
+      this.dialog.querySelector("h2")?.focus();
+  }
 
-for (const id of ["check", "object-check"]) find(id).addEventListener("click", () => open({ changes: [...draft.values()] }));
-now.addEventListener("change", check);
-find("review-close").addEventListener("click", () => dialog.close());
-dialog.addEventListener("close", () => {
-  if (plan.undoes) reason.value = "";
-});
-find("decision").addEventListener("submit", async (event) => {
-  event.preventDefault();
-  if (!isSignedIn() && !(await becomePublisher())) return;
-  setSent({ plan, route: "objects", body: body(reason.value.trim(), { request_id: requestId() }) });
-  send(false);
-});
+  /** @type {(text: string, more: object) => object} */
+  fields(text, more) {
+    return {
+      message: text,
+      now_reason: this.now.checked ? text : "",
+      reason: this.reason.required ? text : "",
+      ...this.#overrides,
+      ...more,
+    };
+  }
+
+  /** @type {(changes: Change[], version: number) => Promise<Outcome>} */
+  dryRun(changes, version) {
+    return this.environment.dryRun(changes, this.fields("dry run", { based_on_version: version, queue: !this.now.checked }));
+  }
+
+  async check() {
+    const turn = ++this.#checks;
+    this.publish.disabled = true;
+    this.reason.required = this.now.checked || Object.keys(this.#overrides).length > 0;
+    try {
+      const newest = await this.environment.list({ limit: 1 });
+      const { outcome, conflict } = await this.compare(newest.release?.version ?? 0);
+      if (turn !== this.#checks) return;
+      // No change of a colleague holds up a stop.
+      this.#base = this.changes.every(isStop) ? 0 : (newest.release?.version ?? 0);
+      if (conflict) await this.showConflict(conflict.change, conflict.findings);
+      else if (outcome) this.showOutcome(outcome, newest);
+    } catch (error) {
+      if (turn === this.#checks) this.showRefusal(/** @type {Refusal} */ (error), true);
+    }
+  }
+
+  /**
+   * Each change has a version of its own and a request has one. So the node first compares all with the oldest, and if
+   * that shows a conflict, each with its own.
+   * @param {number} newest
+   * @returns {Promise<{outcome?: Outcome, conflict?: {change: Change, findings: Finding[]}}>}
+   */
+  async compare(newest) {
+    const older = this.changes.filter((change) => !isStop(change) && change.version < newest);
+    const isConflict = (/** @type {unknown} */ error) => /** @type {Refusal} */ (error).reason === "object-conflict";
+    try {
+      return { outcome: await this.dryRun(this.changes, Math.min(newest, ...older.map(({ version }) => version))) };
+    } catch (error) {
+      if (!isConflict(error)) throw error;
+    }
+    for (const change of older) {
+      /** @type {Refusal | null} */
+      const error = await this.dryRun([change], change.version).then(
+        () => null,
+        (error) => error,
+      );
+      if (error && isConflict(error))
+        return {
+          conflict: { change, findings: error.findings?.length ? error.findings : [{ path: "", rule: "", message: error.message }] },
+        };
+      if (error && (error.status ?? 500) >= 500) throw error;
+    }
+    return { outcome: await this.dryRun(this.changes, newest) };
+  }
+
+  /** @type {(change: Change, next: Change | null) => void} */
+  replace(change, next) {
+    this.changes = this.changes.flatMap((other) => (other === change ? (next ?? []) : other));
+    if (this.isDraft) this.environment.setChange(change.id, next);
+    if (this.changes.length > 0) this.check();
+    else this.conclude("Nothing was published.");
+  }
+
+  /** @param {Change | undefined} change */
+  discardButton(change) {
+    return (
+      this.isDraft &&
+      change &&
+      button("Discard", () => this.replace(change, null), { class: "bare", "aria-label": `Discard the change of ${change.name}` })
+    );
+  }
+
+  /** Warnings come first, so that no long list of changes hides them.
+   * @type {(outcome: Outcome, newest: Listing) => void} */
+  showOutcome(outcome, { pins }) {
+    const { changed, queued, blocks_for_ms, freshness } = outcome;
+    this.#isQueued = Boolean(queued);
+    if (queued || blocks_for_ms > 0) this.nowField.hidden = false;
+    const cards = changed.map((it) => {
+      const change = this.changes.find(({ id }) => id === it.id);
+      return changedCard(it, change, pins, this.discardButton(change));
+    });
+    const idle = this.changes.filter(({ id }) => !changed.some((it) => it.id === id));
+    const idleCards = idle.map((change) =>
+      card(
+        change.name,
+        [],
+        this.discardButton(change),
+        h("p", { class: "empty" }, freshness.stale ? "This node has it so already, but is out of date." : "This is so already."),
+      ),
+    );
+    const hasTick = cards.some((it) => it.querySelector("[required]"));
+    const warnings = outcome.warnings.filter(({ rule }) => !(hasTick && rule === "pin/ended"));
+    const notice =
+      warnings.length > 0 && h("div", { class: "notice" }, h("b", {}, several(warnings.length, "warning")), findingsOf(warnings));
+    this.show([notice, h("ul", { class: "stack" }, cards, idleCards), changed.length > 0 && logistics(outcome)], true);
+    announce(`Checked. ${timing(outcome)}`);
+  }
+
+  /** @type {(change: Change, findings: Finding[]) => Promise<void>} */
+  async showConflict(change, findings) {
+    const onTop = { ...change, version: this.#base };
+    const mine = await this.dryRun([onTop], this.#base).then(
+      ({ changed }) => changed[0],
+      () => null,
+    );
+    const keepsSwitch = change.active === undefined && change.edit?.kind !== "restore" && change.edit?.kind !== "delete";
+    this.nowField.hidden = !this.now.checked;
+    this.show([
+      h(
+        "div",
+        { class: "notice", role: "alert" },
+        h("b", {}, `${change.name} has changed since you saw it.`),
+        findings.map(({ message }) => h("p", {}, h("bdi", {}, message))),
+      ),
+      mine?.before && beforeAndAfter(mine.before, mine.after, ["Theirs", "Yours"]),
+      h(
+        "p",
+        {},
+        `“Take theirs” discards your change. “Put mine on top” replaces theirs${keepsSwitch ? ", and leaves the switch as it is now" : ""}. You review the result before you publish.`,
+      ),
+      h(
+        "div",
+        { class: "buttons" },
+        button("Take theirs", () => this.replace(change, null)),
+        button("Put mine on top", () => this.replace(change, onTop)),
+      ),
+    ]);
+  }
+
+  /** The node's messages name options of commands, so the page words the common refusals itself.
+   * @type {(error: Refusal, isCheck: boolean) => void} */
+  showRefusal({ message, reason: cause, findings = [], status = 500 }, isCheck) {
+    /** @type {(fields: object) => HTMLElement} */
+    const goOn = (fields) =>
+      button("Go on anyway", () => {
+        Object.assign(this.#overrides, fields);
+        this.check();
+      });
+    let text = sentence(message);
+    /** @type {Child} */
+    let way = button("Check again", () => this.check());
+    // Other readers can fill the queue of dry runs, and must not keep a stop out.
+    const mayPublish = isCheck && status >= 500 && this.changes.every(isStop);
+    if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
+    else if (!isCheck && status === 503) text = "This node cannot reach a leader. Try again, or use the console of another node.";
+    else if (cause === "rollout-running") {
+      text = `${sentence(message.replace(/: (wait with|switch it|take it back) .*$/s, ""))} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
+    } else if (cause === "reverted-before") {
+      text = "The same change was rolled out before, and taken back.";
+      way = goOn({ again: true });
+    } else if (cause === "unaccepted-change") {
+      text = "This change looks like a mistake.";
+      way = goOn({ accept: [...(this.#overrides.accept ?? []), ...findings.map(({ rule }) => rule.split("/").at(-1))] });
+    } else if (status === 401 || status === 403) {
+      text = `${text} Your changes are kept.`;
+      way = button("Sign in", async () => (await becomePublisher()) && this.check());
+    } else if (findings.some(({ field }) => field)) {
+      text = "Correct this first.";
+      way = null;
+    }
+    const belongs = (/** @type {Finding} */ { id }, /** @type {Change} */ change) => id === change.id || id === change.name;
+    const cards = this.changes.map((change) => {
+      const own = findings.filter((finding) => belongs(finding, change));
+      const open = own.length > 0 && h("a", { href: this.environment.address({ id: change.id }) }, `Open ${change.name}`);
+      return card(change.name, [tag(action(change))], this.discardButton(change), own.length > 0 && findingsOf(own), open);
+    });
+    const others = findings.filter((finding) => !this.changes.some((change) => belongs(finding, change)));
+    this.show(
+      [
+        refusal(`Nothing was published. ${text}`, findingsOf(others)),
+        h("div", { class: "buttons" }, way),
+        h("ul", { class: "stack" }, cards),
+      ],
+      mayPublish,
+    );
+  }
+
+  async submit() {
+    if (!isSignedIn() && !(await becomePublisher())) return;
+    const body = requestBody(
+      this.changes,
+      this.fields(this.reason.value.trim(), {
+        based_on_version: this.#base,
+        queue: this.#isQueued && !this.now.checked,
+        request_id: requestId(),
+      }),
+    );
+    this.sent = { title: this.title, changes: this.changes, body };
+    this.environment.remember("sending", this.sent);
+    this.send(this.sent, false);
+  }
+
+  /** @type {(sent: Sent, isRepeat: boolean) => Promise<void>} */
+  async send(sent, isRepeat) {
+    this.show([h("p", { class: "empty" }, "Publishing…")]);
+    /** @type {{outcome?: Outcome, error?: Refusal}} */
+    const { outcome, error } = await commit(this.environment.route("objects"), sent.body, isRepeat).then(
+      (outcome) => ({ outcome }),
+      (error) => ({ error }),
+    );
+    if (error && !this.dialog.open)
+      toast(
+        error.inDoubt
+          ? "Your change may have been published. The next review asks again."
+          : `Nothing was published. ${sentence(error.message)}`,
+      );
+    if (error?.inDoubt) {
+      const again = async () => (![401, 403].includes(error.status ?? 0) || (await becomePublisher())) && this.send(sent, true);
+      const text = `${sentence(error.message)} Your change may have been published. Asking again is safe: it is never published twice.`;
+      return this.show([refusal(text), h("div", { class: "buttons" }, button("Ask again", again))]);
+    }
+    this.sent = null;
+    this.environment.remember("sending", null);
+    if (outcome) this.finish(outcome);
+    else if (error?.reason === "object-conflict") this.check();
+    else if (error) this.showRefusal(error, false);
+  }
+
+  /** @param {Outcome} outcome */
+  finish(outcome) {
+    const { environment, changes } = this;
+    const { release, newest_version, queued, blocks_for_ms } = outcome;
+    if (release && !queued) environment.ownVersion = newest_version;
+    for (const change of changes) {
+      // The person may have changed an object again while the answer was on its way.
+      const drafted = environment.draft.get(change.id);
+      if (drafted && (!drafted.edit || JSON.stringify(drafted.edit) === JSON.stringify(change.edit)))
+        environment.setChange(change.id, null);
+    }
+    if (this.isDraft) environment.remember("reason", "");
+    if (queued) return this.conclude(`Queued. ${timing(outcome)}`);
+    if (!release) return this.conclude("All of this is so already. Nothing was published.");
+    const stopped =
+      changes.every(isStop) &&
+      blocks_for_ms === 0 &&
+      `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped in all regions.`;
+    this.conclude(`Version ${release.version} is published to ${environment.name}. ${stopped || timing(outcome)}`);
+  }
+
+  /** @param {string} text */
+  conclude(text) {
+    this.dialog.close();
+    toast(text);
+    this.page.watch.poll();
+  }
+}

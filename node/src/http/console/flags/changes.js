@@ -1,0 +1,90 @@
+// Unpublished changes, and the requests that they become. Nothing here needs a browser.
+
+/** @import {Model} from "./types.js" */
+
+/**
+ * @typedef {{kind: "rules" | "create", model: Model}
+ *   | {kind: "text", text: string}
+ *   | {kind: "copy", text: string, note: string}
+ *   | {kind: "restore", version: number}
+ *   | {kind: "delete"}} Edit
+ */
+
+/**
+ * @typedef {object} Change
+ * @property {string} id
+ * @property {string} name
+ * @property {string} role
+ * @property {number} version The version in which the person saw the object.
+ * @property {Edit} [edit]
+ * @property {boolean} [active] The new state of the switch.
+ * @property {string} [format] For the first release of an environment.
+ */
+
+/** @type {(change: Change) => boolean} */
+export const isStop = ({ edit, active }) => !edit && active === false;
+
+/** What a change does, in a word or two.
+ * @type {(change: Change) => string} */
+export function action({ edit, active }) {
+  if (!edit) return active ? "To switch on" : "To stop";
+  return { rules: "Edited", text: "Edited", create: "New", copy: "Copied", restore: "Restored", delete: "To delete" }[edit.kind];
+}
+
+/**
+ * What the page cannot send. The node finds all other faults.
+ * @param {Change} change
+ * @returns {{id: string, field: string, message: string}[]}
+ */
+export function unsendable({ id, edit }) {
+  if (edit?.kind === "text") {
+    try {
+      if (JSON.parse(edit.text) !== null) return [];
+      return [{ id, field: "text", message: "null is not a definition: use “Delete” to remove the object" }];
+    } catch (error) {
+      const message = `this is not valid JSON: check its commas, brackets and straight quotes (${/** @type {Error} */ (error).message})`;
+      return [{ id, field: "text", message }];
+    }
+  }
+  if (!edit || !("model" in edit)) return [];
+  const shares = (edit.model.rules ?? []).flatMap((rule, index) => [
+    { field: `rules[${index}].share`, share: rule.share },
+    ...(rule.also ?? []).map(({ share }, part) => ({ field: `rules[${index}].also[${part}].share`, share })),
+  ]);
+  return shares
+    .filter(({ share }) => typeof share !== "number")
+    .map(({ field }) => ({ id, field, message: "a share is a number from 0 to 100" }));
+}
+
+/**
+ * Reads `12.5`, `12,5` and `12.5 %`. Other text stays as it is, and so does `1,000`, which has two meanings.
+ * @param {string} typed
+ * @returns {number | string}
+ */
+export function shareOf(typed) {
+  const [, digits] = /^\s*(\d{1,9}(?:\.\d*|,\d{0,2})?|\.\d+)\s*%?\s*$/.exec(typed) ?? [];
+  return digits ? Number(digits.replace(",", ".")) : typed;
+}
+
+/**
+ * The body of `POST /objects`. JSON texts go in as they are, because parsing would round large numbers and sort members.
+ * @param {Change[]} changes None may be `unsendable`.
+ * @param {object} [fields]
+ */
+export function requestBody(changes, fields = {}) {
+  /** @type {Record<string, string[]>} */
+  const maps = {};
+  /** @type {(map: string, key: string, json: string) => void} */
+  const add = (map, key, json) => void (maps[map] ??= []).push(`${JSON.stringify(key)}:${json}`);
+  for (const { id, name, edit, active } of changes) {
+    const key = edit?.kind === "create" ? name : id;
+    if (edit && "model" in edit) add(edit.kind, key, JSON.stringify(edit.model));
+    if (edit && "text" in edit) add("text", key, edit.text);
+    if (edit?.kind === "restore") add("as_in_version", key, String(edit.version));
+    if (edit?.kind === "delete") add("put", key, "null");
+    if (active !== undefined) add("active", key, String(active));
+  }
+  const plain = JSON.stringify({ format: changes.find(({ format }) => format)?.format, ...fields }).slice(1, -1);
+  const members = Object.entries(maps).map(([map, entries]) => `"${map}":{${entries.join()}}`);
+  return `{${[...members, plain].filter(Boolean).join()}}`;
+}

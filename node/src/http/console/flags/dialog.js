@@ -1,0 +1,56 @@
+// Dialogs and messages. Each dialog names its environment, and says when the node's answers are old.
+
+import { announce, find, write } from "../dom.js";
+import { h, iconButton, redraw } from "./html.js";
+
+/** @import {Child} from "./html.js" */
+/** @import {Page} from "./types.js" */
+
+/** Long enough to read two sentences. */
+const TOAST_MS = 12_000;
+
+/**
+ * @param {Page} page
+ * @param {string} title
+ * @param {...Child} content
+ */
+export function openDialog({ environment, watch, signal }, title, ...content) {
+  const opener = document.activeElement;
+  const doubt = h("p", { class: "doubt", role: "alert" }, watch.doubt);
+  const band = h(
+    "div",
+    { class: "band" },
+    h("p", {}, `${environment.project} / `, h("b", {}, environment.name), environment.isProduction && h("span", {}, "Real users")),
+    iconButton("close", "Close", () => dialog.close()),
+  );
+  const heading = h("h2", { id: "dialog-title", tabindex: "-1", autofocus: true }, title);
+  const status = h("p", { class: "unseen", role: "status" });
+  const dialog = h("dialog", { class: "sheet", "aria-labelledby": heading.id }, band, doubt, heading, status, ...content);
+  const showDoubt = () => write(doubt, watch.doubt);
+  watch.addEventListener("news", showDoubt);
+  signal.addEventListener("abort", () => dialog.close());
+  dialog.addEventListener("close", () => {
+    watch.removeEventListener("news", showDoubt);
+    dialog.remove();
+    if (!opener?.checkVisibility() && document.activeElement === document.body) find("main").focus();
+  });
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+/**
+ * Shows a result above the page, so that no row moves under the pointer.
+ * @param {string} text
+ */
+export function toast(text) {
+  const message = h(
+    "div",
+    { class: "toast" },
+    h("p", {}, text),
+    iconButton("close", "Dismiss", () => message.remove()),
+  );
+  redraw(find("toasts"), message);
+  announce(text);
+  setTimeout(() => message.matches(":hover, :focus-within") || message.remove(), TOAST_MS);
+}

@@ -1,0 +1,222 @@
+// The page of one object: who gets it, its switch, and the tabs.
+
+import { count, person, sentence } from "../words.js";
+import { action } from "./changes.js";
+import { environmentsTab } from "./environments.js";
+import { historyTab } from "./history.js";
+import { audience, button, h, icon, nameOf, redraw, showProblems, since, spaced, tag } from "./html.js";
+import { openReview } from "./review.js";
+import { rulesForm } from "./rules.js";
+import { Subject } from "./subject.js";
+import { trialPanel } from "./trial.js";
+
+/** @import {Change} from "./changes.js" */
+/** @import {Page} from "./types.js" */
+
+/** A holdout can have thousands of referrers. */
+const MAX_REFERENCES = 200;
+
+/** @param {Page} page */
+export async function flagView(page) {
+  const { environment, watch, address, signal } = page;
+  const subject = new Subject(page, address.get("id") ?? "");
+  await subject.load();
+  const { id, object, change } = subject;
+  const hasRules = Boolean(object?.rules || subject.preview?.rules || (change?.edit && "model" in change.edit));
+  const tabs = [
+    { name: "rules", label: "Rules", isThere: hasRules, show: rulesTab },
+    { name: "json", label: "JSON", isThere: !hasRules && Boolean(subject.found || change), show: jsonTab },
+    { name: "history", label: "History", isThere: true, show: historyTab },
+    { name: "environments", label: "Environments", isThere: page.siblings.length > 0, show: environmentsTab },
+    { name: "json", label: "JSON", isThere: hasRules, show: jsonTab },
+  ].filter(({ isThere }) => isThere);
+  const chosen = tabs.find(({ name }) => name === address.get("tab")) ?? tabs[0];
+  const links = tabs.map(({ name, label }) =>
+    h(
+      "a",
+      { href: environment.address({ id, tab: name }), "aria-current": name === chosen.name && "page", "data-key": `tab ${name}` },
+      label,
+    ),
+  );
+
+  const top = h("div", { class: "stack" });
+  const effect = h("div", { class: "effect panel", role: "status" });
+  let drawn = "";
+  const showTop = () => {
+    const parts = heading(page, subject);
+    const text = parts.map((part) => part && part.textContent).join();
+    // A click that ends an edit must find the same button when the mouse is released.
+    if (text !== drawn) redraw(top, parts);
+    drawn = text;
+  };
+  const showEffect = () => {
+    redraw(effect, effectOf(subject));
+    showTop();
+  };
+  subject.addEventListener("checked", showEffect);
+  watch.addEventListener("news", showTop, { signal });
+  showEffect();
+
+  const back = h("a", { class: "back", href: environment.address(environment.recall("filters") ?? {}) }, icon("back"), "All flags");
+  return h(
+    "div",
+    { class: "flag" },
+    back,
+    top,
+    effect,
+    h("nav", { class: "tabs", "aria-label": "Parts of the flag" }, links),
+    await chosen.show(page, subject),
+  );
+}
+
+/**
+ * A change that is published alone, so that no unfinished edit holds it up.
+ * @type {(subject: Subject, fields: Partial<Change>) => Change[]}
+ */
+const alone = ({ id, object, found }, fields) => [
+  { id, name: object?.name ?? id, role: object?.role ?? "other", version: found?.release.version ?? 0, ...fields },
+];
+
+/** @type {(page: Page, subject: Subject) => (HTMLElement | false | undefined)[]} */
+function heading(page, subject) {
+  const { id, object, change, found } = subject;
+  const name = object?.name ?? change?.name ?? nameOf(id);
+  const label = object?.role === "flag" ? "Stop for everybody" : "Switch off";
+  const stop = () => openReview(page, { title: `${label}: ${name}`, changes: alone(subject, { active: false }) });
+  const start = () => openReview(page, { title: `Switch on: ${name}`, changes: alone(subject, { active: true }) });
+  // A flag that is off can still reach users, through the default in an application's code.
+  const isStopped = object?.enabled === false && (object.stopped || object.reach === "nobody");
+  const canStop =
+    object?.enabled || object?.elsewhere || (object?.enabled === false && object.role === "flag" && !isStopped && object.rules);
+  const queued = page.watch.news.queue.find(({ ids }) => ids.includes(id));
+  const pins = (found?.pins ?? []).map((pin) =>
+    h("p", { class: "notice" }, icon("pin"), h("span", {}, h("b", {}, "Pinned "), since(pin.time_ms), ": ", h("bdi", {}, pin.text))),
+  );
+  return [
+    h(
+      "div",
+      { class: "title" },
+      h(
+        "div",
+        {},
+        h(
+          "div",
+          { class: "name" },
+          h("h1", {}, h("bdi", {}, name)),
+          object && object.kind !== "flag" && tag(spaced(object.kind)),
+          object?.enabled === false && tag(isStopped ? "Stopped" : "Off", "bad"),
+          change && tag(action(change), "odd"),
+        ),
+        object?.description && h("p", { class: "empty" }, object.description),
+      ),
+      h(
+        "div",
+        { class: "buttons" },
+        change && button("Discard changes", () => page.environment.setChange(id, null), { "data-key": "switch" }),
+        object?.enabled === false && button("Switch on", () => start(), { "data-key": "switch" }),
+        canStop && button([icon("stop"), label], () => stop(), { class: "danger", "data-key": "switch" }),
+      ),
+    ),
+    ...pins,
+    queued &&
+      h(
+        "p",
+        { class: "notice" },
+        `A change by ${person(queued.by)} ${queued.paused ? "is paused in the queue" : "waits for the running rollout"}: ${queued.message}`,
+      ),
+  ];
+}
+
+/** @param {Subject} subject */
+function effectOf({ object, change, preview, problems, warnings, found }) {
+  const published = object
+    ? object.summary && audience(object)
+    : h("span", { class: "empty" }, change || found ? "Not published" : "It does not exist here. Its history can restore it.");
+  const after = preview?.rules?.summary || preview?.after || preview?.effect;
+  const blocked = problems.length > 0 && h("span", { class: "empty" }, "Not ready: see below");
+  const notes = (preview?.rules ?? object?.rules)?.notes ?? [];
+  return [
+    published && h("p", {}, h("small", {}, object?.role === "segment" ? "Members now" : "Users get now"), published),
+    change && published && icon("arrow"),
+    change && h("p", { class: "after" }, h("small", {}, "With your changes"), blocked || h("bdi", {}, after ?? "the same")),
+    ...notes.map((note) => h("small", { class: "note" }, note)),
+    ...warnings.map(({ message }) => h("small", { class: "note odd" }, sentence(message))),
+  ];
+}
+
+/** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
+async function rulesTab(page, subject) {
+  const [form, trial] = await Promise.all([rulesForm(page, subject), trialPanel(page, subject)]);
+  return h("div", { class: "columns" }, form, h("div", { class: "stack" }, trial, aboutPanel(page, subject)));
+}
+
+/** @type {(page: Page, subject: Subject) => HTMLElement} */
+function jsonTab(page, subject) {
+  const text = h("textarea", {
+    rows: "22",
+    spellcheck: "false",
+    autocapitalize: "off",
+    "data-key": "text",
+    oninput: () => subject.setEdit(text.value === subject.object?.text ? undefined : { kind: "text", text: text.value }),
+  });
+  const hint = h("small");
+  const form = h("div", { id: "json", class: "panel holder" }, h("label", { class: "field" }, "Definition, as JSON", text), hint);
+  const show = () => {
+    const edit = subject.change?.edit;
+    text.value = edit && "text" in edit ? edit.text : ((edit && subject.preview?.text) ?? subject.object?.text ?? "");
+    // An edit of the text would replace a change that it does not show.
+    text.readOnly = edit ? !(edit.kind === "text" || (edit.kind === "rules" && subject.preview?.text)) : !subject.object;
+    redraw(
+      hint,
+      text.readOnly && edit ? "Publish or discard your change before you edit this text." : "An edit here leaves the switch as it is.",
+    );
+  };
+  const showChecked = () =>
+    showProblems(
+      form,
+      subject.problems.map(({ message }) => ({ field: "text", message })),
+    );
+  subject.addEventListener("replaced", show);
+  subject.addEventListener("checked", showChecked);
+  show();
+  showChecked();
+  return h("div", { class: "columns" }, form, aboutPanel(page, subject));
+}
+
+/** @type {(page: Page, subject: Subject) => HTMLElement} */
+function aboutPanel(page, subject) {
+  const panel = h("section", { class: "panel about stack", "aria-label": "About" });
+  /** @type {(title: string, ids: string[]) => HTMLElement | false} */
+  const links = (title, ids) => {
+    const all = [...new Set(ids)];
+    const items = all
+      .slice(0, MAX_REFERENCES)
+      .map((id) => h("li", {}, h("a", { href: page.environment.address({ id }) }, h("bdi", {}, nameOf(id)))));
+    return (
+      all.length > 0 &&
+      h("div", {}, h("h2", {}, title, h("span", { class: "count" }, count(all.length))), h("ul", { "aria-label": title }, items))
+    );
+  };
+  const show = () => {
+    const { found, object, preview } = subject;
+    const code = (object?.rules ?? preview?.rules)?.code;
+    const last = object?.last_change;
+    const remove = () => openReview(page, { title: `Delete ${object?.name}`, changes: alone(subject, { edit: { kind: "delete" } }) });
+    redraw(
+      panel,
+      code && h("div", {}, h("h2", {}, "In your code"), h("pre", {}, code)),
+      links("Used by", found?.to_it.map(({ from }) => from) ?? []),
+      links("Uses", found?.from_it.map(({ to }) => to).filter((to) => !to.startsWith("target/")) ?? []),
+      object &&
+        h(
+          "div",
+          { class: "row" },
+          h("small", {}, last && [`Changed by ${person(last.author)}, `, since(last.time_ms)]),
+          button("Delete", remove, { class: "danger", "data-key": "delete" }),
+        ),
+    );
+  };
+  subject.addEventListener("replaced", show);
+  show();
+  return panel;
+}

@@ -1,0 +1,152 @@
+// The history of one object: who changed it, when and why, with the way back.
+
+import { ask } from "../api.js";
+import { person } from "../words.js";
+import { button, failure, h, icon, nameOf, oneAtATime, redraw, tag } from "./html.js";
+import { changedLines } from "./lines.js";
+import { difference } from "./report.js";
+import { openReview } from "./review.js";
+
+/** @import {Subject} from "./subject.js" */
+/** @import {Entry, History, Page} from "./types.js" */
+
+const ENTRIES = 20;
+
+/** A page of the node can be empty, and a thousand releases may be kept. The person asks for more after so many pages. */
+const MAX_PAGES = 10;
+
+/** @type {Record<string, {label: string, tone?: string}>} */
+const CHANGES = {
+  added: { label: "Created" },
+  deleted: { label: "Deleted", tone: "bad" },
+  on: { label: "Switched on", tone: "good" },
+  off: { label: "Stopped", tone: "bad" },
+  unknown: { label: "Perhaps changed" },
+};
+
+/** @type {Record<string, string>} */
+const ORIGINS = {
+  publish: "by a whole publish",
+  apply: "from git",
+  queue: "from the queue",
+  rollback: "by a rollback",
+  abort: "by an aborted rollout",
+  revert: "by a guard's revert",
+};
+
+const when = new Intl.DateTimeFormat("en-GB", {
+  day: "numeric",
+  month: "short",
+  year: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  timeZoneName: "short",
+});
+
+/** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
+export async function historyTab(page, subject) {
+  const { environment, watch, signal } = page;
+  const list = h("ol", { class: "history", "aria-label": "History" });
+  const foot = h("div", { class: "row foot" });
+  /** Null begins at the newest version.
+   * @type {number | null} */
+  let before = null;
+  let isRestart = true;
+
+  const load = oneAtATime(async () => {
+    const isFirst = isRestart;
+    if (isRestart) before = null;
+    isRestart = false;
+    try {
+      /** @type {Entry[]} */
+      const entries = [];
+      let oldest = 1;
+      for (let pages = 0; pages === 0 || (before && entries.length < ENTRIES && pages < MAX_PAGES); pages += 1) {
+        const asked = new URLSearchParams({ id: subject.id, limit: String(ENTRIES), ...(before ? { before: String(before) } : {}) });
+        /** @type {History} */
+        const answer = await ask(`${environment.route("history")}?${asked}`);
+        entries.push(...answer.entries);
+        before = answer.next_before;
+        oldest = answer.oldest_version;
+      }
+      if (isFirst) list.replaceChildren();
+      const shown = list.children.length;
+      list.append(...entries.map((entry, index) => item(page, subject, entry, shown + index === 0)));
+      const end =
+        oldest > 1
+          ? `Versions before ${oldest} are no longer kept.`
+          : list.firstChild
+            ? "This is the whole history."
+            : "It was never published here.";
+      redraw(
+        foot,
+        before ? button("Show older changes", load, { "data-key": "older" }) : h("small", { tabindex: "-1", "data-key": "older" }, end),
+      );
+    } catch (error) {
+      redraw(foot, failure(error));
+    }
+  });
+
+  const restart = () => {
+    isRestart = true;
+    load();
+  };
+  watch.addEventListener("version", restart, { signal });
+  if (watch.version > 0) await load();
+  else redraw(foot, h("small", {}, "It was never published here."));
+  return h("div", { class: "panel flush" }, list, foot);
+}
+
+/** @type {(page: Page, subject: Subject, entry: Entry, isNewest: boolean) => HTMLElement} */
+function item(page, { id, object }, entry, isNewest) {
+  const { environment, watch } = page;
+  const { version, previous_version: previous, before, after, change, author, time_ms } = entry;
+  const name = object?.name ?? nameOf(id);
+  /** @type {(label: string, title: string, to: number) => HTMLElement} */
+  const restore = (label, title, to) => {
+    const onclick = () =>
+      openReview(page, {
+        title: `${title} of ${name}`,
+        changes: [{ id, name, role: object?.role ?? "flag", version: watch.version, edit: { kind: "restore", version: to } }],
+      });
+    return button(label, onclick, { "aria-label": title });
+  };
+  const diff = h("div", { class: "changed-text", hidden: true });
+  const toggle = button(
+    "Difference",
+    async () => {
+      diff.hidden = !diff.hidden;
+      toggle.ariaExpanded = String(!diff.hidden);
+      try {
+        const [old, now] = await Promise.all([previous ? environment.find(id, previous) : null, environment.find(id, version)]);
+        redraw(diff, difference(changedLines(old?.object?.text ?? "", now?.object?.text ?? "")));
+      } catch (error) {
+        redraw(diff, failure(error));
+      }
+    },
+    { class: "bare", "aria-expanded": "false", "aria-label": `Difference of version ${version}` },
+  );
+  const origin = ORIGINS[entry.origin ?? ""];
+  const mark = CHANGES[change];
+  const words =
+    before && after && before !== after
+      ? [h("bdi", { class: "empty" }, before), icon("arrow"), h("span", { class: "unseen" }, "became"), h("bdi", {}, after)]
+      : [h("bdi", {}, after || (mark ? "" : "Changed"))];
+  const why = entry.reason || entry.message;
+  const way = isNewest
+    ? previous && change !== "added" && restore("Undo", `Undo version ${version}`, previous)
+    : change !== "deleted" && restore("Restore", `Restore version ${version}`, version);
+  return h(
+    "li",
+    {},
+    h(
+      "div",
+      {},
+      h("p", { class: "words" }, mark && tag(mark.label, mark.tone), words),
+      why && h("p", {}, h("q", {}, why)),
+      h("small", {}, h("b", {}, person(author)), ` · ${when.format(time_ms)} · version ${version}`, origin && `, ${origin}`),
+    ),
+    h("div", { class: "buttons" }, toggle, way || null),
+    diff,
+  );
+}

@@ -1,0 +1,243 @@
+// The form for the rules of a flag or a segment. Each key goes into the draft, and the node answers with its sentences.
+
+import { write } from "../dom.js";
+import { action, shareOf } from "./changes.js";
+import { blankCondition, conditionLine } from "./condition.js";
+import { detailsPanel, variantOptions } from "./details.js";
+import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "./html.js";
+
+/** @import {Subject} from "./subject.js" */
+/** @import {Abilities, Model, Page, Part, Rule} from "./types.js" */
+
+/**
+ * @typedef {object} Form
+ * @property {Model} model The controls change it in place.
+ * @property {Abilities} abilities
+ * @property {{value: string, label: string}[]} segments
+ * @property {<T extends object>(part: T, fields: Partial<T>) => void} save Changes a part of the model, and leaves the controls alone.
+ * @property {(focus?: string) => void} rebuild Saves the model, draws the controls anew, and focuses the one with this key.
+ */
+
+/** The most that the node lists at once. */
+const MAX_SEGMENTS = 1_000;
+
+/** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
+export async function rulesForm({ environment, session, watch }, subject) {
+  const listed = await environment.list({ role: "segment", limit: MAX_SEGMENTS });
+  const abilities = session.formats.find(({ name }) => name === (watch.news.format ?? subject.change?.format))?.form;
+  const drafted = [...environment.draft.values()].filter(
+    ({ id, role }) => role === "segment" && !listed.objects.some((it) => it.id === id),
+  );
+  const segments = [...listed.objects, ...drafted]
+    .filter(({ id }) => id !== subject.id)
+    .map(({ id, name }) => ({ value: id, label: name }));
+  const fields = h("fieldset", { id: "rules", class: "stack", "aria-label": "Rules" });
+  const others = h("div", { class: "stack" });
+
+  function begin() {
+    const edit = subject.change?.edit;
+    // The form would replace an edit that it cannot express.
+    const isLocked = Boolean(edit && !("model" in edit));
+    const source = edit && "model" in edit ? edit.model : (isLocked && subject.preview?.rules) || subject.object?.rules;
+    fields.disabled = isLocked;
+    if (!source || !abilities) return redraw(fields);
+    const model = structuredClone(source);
+    const keep = () => {
+      const kind = subject.change?.edit?.kind === "create" ? "create" : "rules";
+      const isSame = kind === "rules" && JSON.stringify(model) === JSON.stringify(subject.object?.rules);
+      subject.setEdit(isSame ? undefined : { kind, model: structuredClone(model) });
+    };
+    const note =
+      isLocked &&
+      subject.change &&
+      h("p", { class: "notice" }, `${action(subject.change)}, and not published. Publish or discard that before you edit the rules.`);
+    const show = () => redraw(fields, note, controls(form));
+    /** @type {Form} */
+    const form = {
+      model,
+      abilities,
+      segments,
+      save: (part, values) => {
+        Object.assign(part, values);
+        keep();
+      },
+      rebuild: (focus) => {
+        keep();
+        show();
+        if (focus) byKey(fields, focus)?.focus();
+      },
+    };
+    show();
+    showChecked();
+  }
+
+  function showChecked() {
+    const said = subject.change?.edit ? subject.preview?.rules : subject.object?.rules;
+    const sentences = [...(said?.rules.map(({ sentence }) => sentence) ?? []), said?.otherwise_sentence];
+    const places = fields.querySelectorAll(".rule .said");
+    places.forEach((place, index) => write(place, (said?.rules.length === places.length && sentences[index]) || ""));
+    redraw(others, showProblems(fields, subject.problems).map(failure));
+  }
+
+  subject.addEventListener("replaced", begin);
+  subject.addEventListener("checked", showChecked);
+  begin();
+  return h("div", { class: "stack" }, others, fields);
+}
+
+/** @param {Form} form */
+function controls(form) {
+  const { model, abilities, rebuild } = form;
+  const isSegment = model.kind === "segment";
+  const add = () => {
+    const { variants, otherwise } = model;
+    const gives = variants.find(({ value }) => value === "true") ?? variants.find(({ name }) => name !== otherwise) ?? variants[0];
+    model.rules.push({ conditions: [blankCondition(abilities)], share: 100, gives: gives?.name ?? "" });
+    rebuild(`rules[${model.rules.length - 1}].conditions[0].kind`);
+  };
+  const isFull = isSegment && model.rules.length >= (abilities.max_segment_rules ?? Infinity);
+  const order = abilities.falls_through
+    ? "A user outside of a rule's share goes on to the next rule."
+    : "The first rule whose conditions hold decides.";
+  const hint = model.rules.length > 1 && h("small", {}, isSegment ? "A user who meets any rule is a member." : order);
+  return [
+    h(
+      "ol",
+      { class: "rules" },
+      model.rules.map((rule, index) => ruleCard(form, rule, index)),
+    ),
+    h("div", { class: "buttons holder" }, !isFull && button([icon("add"), "Add a rule"], add, { "data-key": "rules" }), hint),
+    !isSegment && otherwiseCard(form),
+    detailsPanel(form),
+  ];
+}
+
+/** @type {(form: Form, rule: Rule, index: number) => HTMLElement} */
+function ruleCard(form, rule, index) {
+  const { model, abilities, rebuild } = form;
+  const path = `rules[${index}]`;
+  /** @type {(to: number, way: "up" | "down") => HTMLElement | false} */
+  const move = (to, way) => {
+    const onclick = () => {
+      model.rules.splice(to, 0, ...model.rules.splice(index, 1));
+      rebuild(`rules[${to}]`);
+    };
+    return (
+      model.rules.length > 1 && iconButton(way, `Move rule ${index + 1} ${way}`, onclick, { disabled: to < 0 || to >= model.rules.length })
+    );
+  };
+  const remove = () => {
+    model.rules.splice(index, 1);
+    rebuild("rules");
+  };
+  const addCondition = () => {
+    rule.conditions.push(blankCondition(abilities));
+    rebuild(`${path}.conditions[${rule.conditions.length - 1}].kind`);
+  };
+  const addPart = () => {
+    const parts = (rule.also ??= []);
+    const unused = model.variants.find(({ name }) => ![rule, ...parts].some(({ gives }) => gives === name));
+    parts.push({ share: 0, gives: unused?.name ?? rule.gives });
+    rebuild(`${path}.also[${parts.length - 1}].gives`);
+  };
+  const custom = h(
+    "div",
+    { class: "line" },
+    h("span", { class: "word" }, "give"),
+    h("p", { class: "custom" }, h("small", {}, "Custom rule, which you can edit as JSON"), h("code", {}, rule.custom)),
+  );
+  const gives = rule.custom
+    ? [custom]
+    : [
+        partLine(form, rule, path),
+        ...(rule.also ?? []).map((part, at) => partLine(form, part, `${path}.also[${at}]`, () => rule.also?.splice(at, 1))),
+      ];
+  const canSplit = abilities.splits && !rule.custom && model.variants.length > 2;
+  return h(
+    "li",
+    {},
+    h(
+      "div",
+      { class: "rule panel holder", role: "group", "aria-label": `Rule ${index + 1}`, tabindex: "-1", "data-key": path },
+      h(
+        "div",
+        { class: "head" },
+        h("b", {}, String(index + 1)),
+        h("p", { class: "said" }),
+        move(index - 1, "up"),
+        move(index + 1, "down"),
+        iconButton("close", `Remove rule ${index + 1}`, remove),
+      ),
+      rule.conditions.length === 0 && h("div", { class: "line" }, h("span", { class: "word" }, "For"), h("p", {}, "every user")),
+      rule.conditions.map((_, at) => conditionLine(form, rule.conditions, at, path)),
+      h(
+        "div",
+        { class: "line more" },
+        button([icon("add"), "Add a condition"], addCondition, { class: "bare", "data-key": `${path}.add` }),
+      ),
+      model.kind !== "segment" && gives,
+      canSplit && h("div", { class: "line more" }, button([icon("add"), "Split further"], addPart, { class: "bare" })),
+    ),
+  );
+}
+
+/** @type {(form: Form, part: Part, path: string, remove?: () => unknown) => HTMLElement} */
+function partLine(form, part, path, remove) {
+  const { abilities, save, rebuild } = form;
+  const share = h("input", {
+    class: "share",
+    inputmode: "decimal",
+    autocomplete: "off",
+    value: String(part.share),
+    "aria-label": "Share in percent",
+    "data-key": `${path}.share`,
+    oninput: () => {
+      save(part, { share: shareOf(share.value) });
+      showShare();
+    },
+  });
+  const slider = h("input", {
+    type: "range",
+    "aria-label": "Share",
+    oninput: () => {
+      share.value = slider.value;
+      save(part, { share: slider.valueAsNumber });
+      showShare();
+    },
+  });
+  const showShare = () => {
+    slider.value = String(Number(part.share) || 0);
+    slider.style.setProperty("--share", `${slider.value}%`);
+  };
+  showShare();
+  const gives = abilities.sets_otherwise
+    ? select(variantOptions(form), part.gives, (name) => save(part, { gives: name }), {
+        "aria-label": "Gives",
+        "data-key": `${path}.gives`,
+      })
+    : h("b", {}, part.gives);
+  const removePart = () => {
+    remove?.();
+    rebuild(path.replace(/\.also.*/, ".gives"));
+  };
+  return h(
+    "div",
+    { class: "line holder" },
+    h("span", { class: "word" }, remove ? "and" : "give"),
+    h("div", { class: "controls" }, gives, h("span", { class: "word" }, "to"), share, h("span", { class: "word" }, "%"), slider),
+    remove && iconButton("close", "Remove this part of the split", removePart),
+  );
+}
+
+/** @param {Form} form */
+function otherwiseCard(form) {
+  const { model, abilities, save } = form;
+  const options = [...(model.otherwise === null ? [{ value: "", label: "the default in the code" }] : []), ...variantOptions(form)];
+  const choice = select(options, model.otherwise ?? "", (name) => save(model, { otherwise: name || null }), { "data-key": "otherwise" });
+  const words = model.rules.length > 0 ? "Everybody else gets" : "Everybody gets";
+  return h(
+    "div",
+    { class: "otherwise panel holder" },
+    abilities.sets_otherwise ? h("label", {}, words, choice) : h("p", {}, `${words} `, h("b", {}, model.otherwise)),
+  );
+}

@@ -1,0 +1,100 @@
+// The open object: what is published, and what the node says about the person's change of it.
+
+import { oneAtATime } from "./html.js";
+
+/** @import {Edit} from "./changes.js" */
+/** @import {Changed, Finding, Found, Page, Refusal} from "./types.js" */
+
+/** The node checks an edit after this pause in the typing. */
+const TYPING_PAUSE_MS = 250;
+
+/** Sends the event `checked` when the node has answered, and `replaced` when a form has to be drawn anew. */
+export class Subject extends EventTarget {
+  /** @type {Found | null} */
+  found = null;
+  /** The object with the person's change.
+   * @type {Changed | null} */
+  preview = null;
+  /** Why the change cannot be published.
+   * @type {{field?: string, message: string}[]} */
+  problems = [];
+  /** @type {Finding[]} */
+  warnings = [];
+  #typing = 0;
+  #isEditing = false;
+  /** The form shows an edit that is published, and `found` is still from before it. */
+  #isPublished = false;
+
+  /**
+   * @param {Page} page
+   * @param {string} id
+   */
+  constructor({ environment, watch, signal }, id) {
+    super();
+    this.environment = environment;
+    this.id = id;
+    let edit = this.change?.edit;
+    const onDraft = () => {
+      // Another part of the page has discarded or published the edit.
+      if (edit && !this.change?.edit && !this.#isEditing) {
+        this.#isPublished = environment.ownVersion > (this.found?.release.version ?? 0);
+        if (!this.#isPublished) this.dispatchEvent(new Event("replaced"));
+      }
+      edit = this.change?.edit;
+      clearTimeout(this.#typing);
+      this.#typing = setTimeout(this.check, edit ? TYPING_PAUSE_MS : 0);
+    };
+    environment.addEventListener("draft", onDraft, { signal });
+    // The page's bar reports a node that does not answer.
+    watch.addEventListener("version", () => this.load().catch(() => {}), { signal });
+  }
+
+  get change() {
+    return this.environment.draft.get(this.id);
+  }
+
+  get object() {
+    return this.found?.object ?? null;
+  }
+
+  load = oneAtATime(async () => {
+    const before = this.object?.digest;
+    this.found = await this.environment.find(this.id);
+    if (!this.change?.edit && (this.#isPublished || this.object?.digest !== before)) this.dispatchEvent(new Event("replaced"));
+    this.#isPublished = false;
+    await this.check();
+  });
+
+  /**
+   * An edit stays based on the version in which it began, so that the node finds a colleague's change.
+   * @param {Edit | undefined} edit
+   */
+  setEdit(edit) {
+    const { id, change, object, found } = this;
+    const version = this.#isPublished ? this.environment.ownVersion : (found?.release.version ?? 0);
+    const begun = { id, name: object?.name ?? id, role: object?.role ?? "other", ...change, version };
+    this.#isEditing = true;
+    this.environment.setChange(id, { ...(change?.edit ? change : begun), edit });
+    this.#isEditing = false;
+  }
+
+  check = oneAtATime(async () => {
+    const { change, environment, id } = this;
+    try {
+      const outcome = change && (await environment.dryRun(environment.changesFor(id), { queue: true, again: true, reason: "a preview" }));
+      if (change !== this.change) return;
+      this.preview = outcome?.changed.find((it) => it.id === id) ?? null;
+      this.warnings = outcome?.warnings.filter(({ rule }) => !rule.startsWith("pin/")) ?? [];
+      this.problems = [];
+    } catch (error) {
+      if (change !== this.change) return;
+      const { message, findings = [] } = /** @type {Refusal} */ (error);
+      const own = (/** @type {Finding} */ it) =>
+        it.id && ![id, change?.name].includes(it.id) ? { message: `${it.id}: ${it.message}` } : it;
+      this.preview = null;
+      this.warnings = [];
+      this.problems = findings.length > 0 ? findings.map(own) : [{ message }];
+    }
+    this.dispatchEvent(new Event("checked"));
+  });
+}

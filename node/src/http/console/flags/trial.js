@@ -1,0 +1,104 @@
+// "Try a user": what one user gets and by which rule, as published and with the person's changes. The node evaluates.
+
+import { ask } from "../api.js";
+import { each } from "../dom.js";
+import { sentence } from "../words.js";
+import { requestBody } from "./changes.js";
+import { countryCode } from "./countries.js";
+import { failure, h, icon, oneAtATime, redraw } from "./html.js";
+import { attributeLabel, COUNTRY, countryList } from "./values.js";
+
+/** @import {Subject} from "./subject.js" */
+/** @import {Page, Trial} from "./types.js" */
+
+/** @type {Record<string, string>} */
+const EXAMPLES = { boolean: "true or false", version: "Like 2.4.0", time: "Like 2027-01-31T09:00:00Z" };
+
+/** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
+export async function trialPanel({ environment }, subject) {
+  /** The same user meets each flag of the environment.
+   * @type {Map<string, string>} */
+  const user = new Map(environment.recall("user"));
+  const inputs = h("div", { class: "attributes" });
+  const results = h("div", { class: "results", "aria-live": "polite" });
+
+  /** @param {{name: string, kind: string, label: string}} attribute */
+  function field({ name, kind, label }) {
+    const oninput = () => {
+      environment.remember("user", [...user.set(name, input.value)]);
+      evaluate();
+    };
+    const input = h("input", {
+      value: user.get(name),
+      list: name === COUNTRY && countryList(),
+      placeholder: EXAMPLES[kind],
+      autocomplete: "off",
+      spellcheck: "false",
+      oninput,
+    });
+    return h("label", { class: "field", title: name }, label, input);
+  }
+
+  const evaluate = oneAtATime(async () => {
+    const given = [...user]
+      .filter(([, value]) => value.trim())
+      .map(([name, value]) => [name, name === COUNTRY ? countryCode(value) : value.trim()]);
+    const changes = subject.problems.length > 0 ? [] : environment.changesFor(subject.id);
+    const asked = JSON.stringify({ id: subject.id, context: Object.fromEntries(given) });
+    const body = changes.length > 0 ? `${asked.slice(0, -1)},"changes":${requestBody(changes)}}` : asked;
+    try {
+      /** @type {{published: Trial | null, changed: Trial | null}} */
+      const { published, changed } = subject.object || changes.length > 0 ? await ask(environment.route("evaluate"), { body }) : {};
+      const read = new Map([published, changed].flatMap((trial) => trial?.attributes ?? []).map((it) => [it.name, it]));
+      const id = [...read.values()].find(({ kind }) => kind === "id")?.name;
+      const attributes = [...read.values()].map((it) => ({
+        ...it,
+        label: attributeLabel(it.name, /^user|^targeting/.test(id ?? "") ? id : undefined),
+      }));
+      if (subject.problems.length === 0 || !inputs.firstChild)
+        each(
+          inputs,
+          attributes,
+          (/** @type {{name: string}} */ { name }) => name,
+          field,
+          () => {},
+        );
+      const waits = subject.problems.length > 0 && h("small", {}, "Complete your changes to try them.");
+      redraw(results, changed && result("With your changes", changed, true), published && result("Published", published, !changed), waits);
+    } catch (error) {
+      redraw(results, failure(error));
+    }
+  });
+
+  subject.addEventListener("checked", evaluate);
+  await evaluate();
+  return h(
+    "section",
+    { class: "panel trial stack", "aria-labelledby": "trial-title" },
+    h("h2", { id: "trial-title" }, "Try a user"),
+    inputs,
+    results,
+  );
+}
+
+/** @type {(title: string, trial: Trial, hasRules: boolean) => HTMLElement} */
+function result(title, { gets, because, rules, outcome, value }, hasRules) {
+  const tone = outcome === "cannot_tell" ? "odd" : value === false || outcome !== "value" ? "" : "good";
+  const steps = rules
+    .filter((rule) => rule.result !== "not_reached")
+    .map((rule) =>
+      h(
+        "li",
+        { "data-result": rule.result },
+        icon(rule.result === "yes" ? "yes" : "no"),
+        h("span", {}, h("b", {}, `Rule ${rule.number}: `), rule.because),
+      ),
+    );
+  return h(
+    "div",
+    { class: "result", role: "group", "aria-label": title },
+    h("p", { class: "row" }, h("span", {}, title), h("b", { class: `tag gets ${tone}` }, gets)),
+    h("small", {}, sentence(because)),
+    hasRules && h("ul", {}, steps),
+  );
+}

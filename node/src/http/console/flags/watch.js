@@ -1,0 +1,71 @@
+// Follows an environment: its newest version, its rollout, and whether the node's answers can be trusted.
+
+import { clock, sentence } from "../words.js";
+import { oneAtATime } from "./html.js";
+
+/** @import {Environment} from "./environment.js" */
+/** @import {Listing, Refusal} from "./types.js" */
+
+/** The page polls, because a stream would hold one of the listener's few connections. */
+const POLL_INTERVAL_MS = 2_000;
+
+/** A node that hangs is reported after this time, long before the request gives up. */
+const SILENT_AFTER_MS = 6_000;
+
+/** Sends the event `news` after each poll, and `version` if the objects may have changed. */
+export class Watch extends EventTarget {
+  /** @type {Refusal | null} */
+  error = null;
+  #answeredAt = Date.now();
+
+  /**
+   * @param {Environment} environment
+   * @param {Listing} news The first answer.
+   * @param {AbortSignal} signal Ends the polling.
+   */
+  constructor(environment, news, signal) {
+    super();
+    this.environment = environment;
+    this.news = news;
+    const poll = () => document.hidden || this.poll();
+    const timer = setInterval(poll, POLL_INTERVAL_MS);
+    document.addEventListener("visibilitychange", poll, { signal });
+    signal.addEventListener("abort", () => clearInterval(timer));
+  }
+
+  get version() {
+    return this.news.release?.version ?? 0;
+  }
+
+  /** Why the page may show old flags. Empty if it is up to date. */
+  get doubt() {
+    if (this.error?.status === 401) return `Your sign-in has ended. What you see is from ${clock(this.#answeredAt)}.`;
+    if (this.error) return `${sentence(this.error.message)} What you see is from ${clock(this.#answeredAt)}.`;
+    const { stale, text } = this.news.freshness;
+    return stale ? sentence(text.replace(/\.$/, "")) : "";
+  }
+
+  poll = oneAtATime(async () => {
+    /** @type {(news: Listing) => string} */
+    const mark = ({ release, regions, pins, last_changes_pending }) =>
+      String([release?.version, regions, pins.length, last_changes_pending]);
+    const before = mark(this.news);
+    const silence = setTimeout(() => this.#report(new Error("the node does not answer")), SILENT_AFTER_MS);
+    try {
+      this.news = await this.environment.list({ limit: 1 });
+      this.#answeredAt = Date.now();
+      const hadError = this.error !== null;
+      this.#report(null);
+      if (hadError || mark(this.news) !== before) this.dispatchEvent(new Event("version"));
+    } catch (error) {
+      this.#report(/** @type {Refusal} */ (error));
+    }
+    clearTimeout(silence);
+  });
+
+  /** @param {Refusal | null} error */
+  #report(error) {
+    this.error = error;
+    this.dispatchEvent(new Event("news"));
+  }
+}

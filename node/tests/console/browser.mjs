@@ -1,0 +1,105 @@
+// Starts `meridian dev` and Chromium, and gives the tools with which tests use both.
+
+import { execFile, spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+import { axeFindsNothing, everythingFits } from "./accessibility.mjs";
+
+const { chromium } = await import(process.env.DRIVER);
+const run = promisify(execFile);
+
+/** Timeout of each step. */
+const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
+
+export async function start(binary, executablePath, screenshots) {
+  const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], { stdio: ["pipe", "pipe", "inherit"] });
+  const { value: line } = await createInterface(dev.stdout)[Symbol.asyncIterator]().next();
+  if (!line) throw new Error("meridian dev did not start");
+  const cluster = JSON.parse(line);
+  const env = { ...process.env, MERIDIAN_ENDPOINTS: Object.values(cluster.grpc).join(), MERIDIAN_TOKEN: cluster.operator_token };
+  const meridian = async (...args) => (await run(binary, args, { env, maxBuffer: 1 << 26 })).stdout;
+
+  // Chromium does not run its sandbox for root.
+  const args = ["--disable-background-networking", ...(process.getuid() === 0 ? ["--no-sandbox"] : [])];
+  const browser = await chromium.launch({ executablePath, args });
+  const complaints = [];
+
+  /** A tab, with a pasted token if one is given. */
+  async function newTab(token, options) {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: "reduce", ...options });
+    page.setDefaultTimeout(PATIENCE_MS);
+    page.on("pageerror", (error) => complaints.push(error.stack));
+    page.on("console", (message) => {
+      // Some steps cause refused requests and lost nodes on purpose.
+      if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) complaints.push(message.text());
+    });
+    if (token) await page.addInitScript((token) => sessionStorage.length === 0 && sessionStorage.setItem("operator-token", token), token);
+    if (process.env.FILES_FROM_DISK) await page.route(/\/console\/($|\?|.*\.(html|css|js|svg))/, fromDisk);
+    return toolsOf(page);
+  }
+
+  function toolsOf(page) {
+    /** A control that no dialog covers. */
+    const control = (role, name, within = page) =>
+      within.getByRole(role, { name, exact: true }).and(page.locator("dialog[open] *, body:not(:has(dialog[open])) *"));
+    const sees = (text, within = page) => within.getByText(text).and(page.locator(":not(.unseen)")).filter({ visible: true }).first().waitFor();
+    return {
+      page,
+      control,
+      sees,
+      /** Uses a control by keyboard. */
+      press: (name, role = "button", key = "Enter") => control(role, name).press(key),
+      open(path, parameters, region = Object.keys(cluster.admin)[0]) {
+        const [project, environment] = path.split("/");
+        return page.goto(`http://${cluster.admin[region]}/console/flags.html?${new URLSearchParams({ project, environment, ...parameters })}`);
+      },
+      /** Ends the open review. */
+      async publish(result, reason = "a test") {
+        await page.locator("#publish:enabled").waitFor();
+        await control("textbox", "Reason").fill(reason);
+        await page.keyboard.press("Enter");
+        if (result) await sees(typeof result === "number" ? `Version ${result} is published` : result);
+      },
+      /** Checks accessibility on a dark phone and a light desktop. */
+      async inspect(name) {
+        for (const [file, colorScheme, width] of [[`${name}-phone`, "dark", 320], [name, "light", 1280]]) {
+          await page.emulateMedia({ colorScheme });
+          await page.setViewportSize({ width, height: 800 });
+          if (screenshots) await page.screenshot({ path: `${screenshots}/${file}.png` });
+          await axeFindsNothing(page);
+          await everythingFits(page);
+        }
+      },
+    };
+  }
+
+  return {
+    binary,
+    cluster,
+    env,
+    meridian,
+    complaints,
+    newTab,
+    step: (text) => console.log(`== ${text}`),
+    tokenOf: async (name, project, role = "publisher") => (await meridian("operator", "create", name, "--role", role, "--project", project)).trim(),
+    async put(environment, format, document, ...flags) {
+      const child = run(binary, ["publish", environment, "-", "--format", format, ...flags], { env });
+      child.child.stdin.end(document);
+      await child;
+    },
+    async stop(error) {
+      const pages = browser.contexts().flatMap((context) => context.pages());
+      if (error) for (const page of pages) console.error(`${page.url()}\n${await page.locator("body").ariaSnapshot()}\n`, complaints);
+      await browser.close();
+      dev.stdin.end();
+      if (error) throw error;
+    },
+  };
+}
+
+function fromDisk(route) {
+  const name = new URL(route.request().url()).pathname.replace(/^\/console\/(files\/\w+\/)?/, "") || "console.html";
+  return route.fulfill({ path: fileURLToPath(new URL(`../../src/http/console/${name}`, import.meta.url)) });
+}

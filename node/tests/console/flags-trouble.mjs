@@ -1,0 +1,214 @@
+// The flags page with bad input, colleagues, rollouts and lost answers.
+
+import assert from "node:assert/strict";
+
+const flag = (more) => ({ state: "ENABLED", variants: { on: true, off: false }, defaultVariant: "off", ...more });
+const STAFF = { ends_with: [{ var: "email" }, "@example.com"] };
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+export async function testTrouble(tools) {
+  const { meridian, put, newTab, tokenOf } = tools;
+  await meridian("project", "create", "web");
+  for (const name of ["staging", "live", "settings"]) await meridian("env", "create", `web/${name}`);
+  const flags = { checkout: flag({ defaultVariant: "on" }), banner: flag() };
+  await put("web/live", "flagd", JSON.stringify({ flags }));
+  const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
+  await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
+  const tab = await newTab(await tokenOf("cy", "web"));
+  for (const test of [badInput, copies, colleagues, rollout, plainJson]) await test({ ...tools, ...tab });
+  await tab.page.close();
+}
+
+/** The message that describes a field. */
+async function complaint(page, field, pattern) {
+  await field.and(page.locator("[aria-invalid]")).waitFor();
+  assert.match(await page.locator(`#${await field.getAttribute("aria-describedby")}`).textContent(), pattern);
+}
+
+async function badInput({ page, meridian, tokenOf, step, open, control, press, sees, publish, inspect }) {
+  step("bad input gets a message at its field, and stays after a reload");
+  await open("web/staging");
+  await press("New flag");
+  await control("textbox", "Name").fill("checkout");
+  await control("textbox", "Description").fill(MARKUP);
+  await press("Create flag");
+  await complaint(page, control("textbox", "Name"), /exists/);
+  await page.reload();
+  await press("New flag");
+  await control("textbox", "Name").fill("prices");
+  await press("Create flag");
+  await press("Add a rule");
+  const [values, share] = [control("combobox", "Values"), control("textbox", "Share in percent")];
+  await complaint(page, values, /value/i);
+  await values.fill("Narnia");
+  await sees(/Narnia/, page.locator(".problem"));
+  await values.fill("France, de");
+  await share.fill("ten");
+  await complaint(page, share, /number/);
+  await share.fill("150");
+  await sees(/150|100/, page.locator(".problem").filter({ hasNotText: "is a number" }));
+  await page.reload();
+  await complaint(page, share, /100/);
+  await control("button", "Remove France").waitFor();
+  assert.equal(await control("textbox", "Description").inputValue(), MARKUP);
+  await inspect("flags-problems");
+  await press("Review and publish");
+  await sees(/^Rule 1: /);
+  await press("Open prices", "link");
+  await share.fill("12,5 %");
+  await sees(/12\.5 % in FR/);
+
+  step("the draft outlives a sign-in");
+  const { operators } = JSON.parse(await meridian("operator", "list", "--output", "json"));
+  await meridian("operator", "revoke", operators.find(({ name }) => name === "cy").id);
+  await sees("Your sign-in has ended");
+  await press("Sign in again");
+  await page.getByLabel("Operator token").fill(await tokenOf("dee", "web"));
+  await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
+  await press("Review and publish");
+  await publish(2, MARKUP);
+  await press("History", "link");
+  await sees(MARKUP, control("list", "History"));
+  await press("All flags", "link");
+  await sees(MARKUP, control("table", "Flags"));
+  assert.equal(await page.locator("main img").count(), 0);
+}
+
+async function copies({ page, step, open, control, press, sees, publish, inspect }) {
+  step("a copy brings its segment, and is refused without it");
+  await press("Compare", "link");
+  await sees("Also copies staff");
+  await press("refunds", "checkbox", "Space");
+  await inspect("flags-compare");
+  await press("Copy 1 to live");
+  await press("Discard the change of staff");
+  await sees(/staff/, page.getByRole("dialog").locator(".findings"));
+  await page.keyboard.press("Escape");
+  await press("Copy 1 to live");
+  await publish(2);
+  await open("web/live", { search: "refunds" });
+  await sees("nobody (stopped)");
+
+  step("a change of a segment names the flags that it reaches, and a rule can use a segment");
+  await open("web/staging", { id: "flag/banner" });
+  await press("Add a rule");
+  await control("combobox", "Attribute").selectOption("Segment");
+  await control("combobox", "Segment").selectOption("staff");
+  await sees(/segment staff/, page.locator(".effect .after"));
+  await press("Discard changes");
+  await control("group", "Rule 1").waitFor({ state: "detached" });
+  await open("web/staging", { id: "evaluator/staff" });
+  await control("textbox", /^Values?$/).fill("@example.org");
+  await press("Review and publish");
+  await sees("This also changes 1 flag");
+  await publish(3);
+}
+
+async function colleagues({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
+  step("an edit leaves a colleague's stop in force, and lifting the stop needs a tick");
+  await open("web/staging", { id: "flag/prices" });
+  await control("textbox", "Share in percent").fill("25");
+  await meridian("flag", "disable", "web/staging", "prices", "--now", "--reason", "INC-812 <b>charges twice</b>");
+  await sees("INC-812 <b>charges twice</b>");
+  await press("Review and publish");
+  await publish(5);
+  const stored = async () => JSON.parse(await meridian("get", "web/staging")).flags.prices;
+  assert.equal((await stored()).state, "DISABLED");
+  await press("Switch on");
+  await sees("Switches it ON");
+  await publish();
+  await control("checkbox", /although .*INC-812/).and(page.locator(":focus")).waitFor();
+  await inspect("flags-pin");
+  await page.keyboard.press("Space");
+  await publish(6);
+  assert.equal((await stored()).state, "ENABLED");
+
+  step("a conflict says who and why, and has two ways out");
+  for (const [description, way] of [["theirs", "Take theirs"], ["theirs again", "Put mine on top"]]) {
+    await sees(way === "Take theirs" ? "Version 6 by" : "Version 7 by");
+    await page.reload();
+    await control("textbox", "Share in percent").fill("30");
+    const document = JSON.parse(await meridian("get", "web/staging"));
+    document.flags.prices.metadata.description = description;
+    await put("web/staging", "flagd", JSON.stringify(document), "--message", `because of ${description}`);
+    await press("Review and publish");
+    await sees(`because of ${description}`, page.getByRole("dialog"));
+    await press(way);
+  }
+  await publish(9);
+  await sees("30 % in FR");
+}
+
+async function rollout({ page, meridian, step, open, control, press, sees, publish, inspect }) {
+  step("a change waits in the queue behind a rollout, and a stop does not");
+  await meridian("rollout", "policy", "set", "slow", "--stages", "ap-south", "--bake", "10m", "--guard", "service-level=off");
+  await meridian("rollout", "use", "web/live", "slow");
+  const describe = async (id) => {
+    await open("web/live", { id });
+    await control("textbox", "Description").fill("for the sale");
+    await press("Review and publish");
+  };
+  await describe("flag/banner");
+  await sees("It goes in stages");
+  await publish(3);
+  await sees("has reached ap-south");
+  await describe("flag/refunds");
+  await sees("It waits in the queue");
+  await control("button", "Queue for live").waitFor();
+  await publish("Queued.");
+  await sees("waits for the running rollout");
+  assert.match(await meridian("queue", "list", "web/live"), /flag\/refunds/);
+
+  await press("All flags", "link");
+  const place = () => control("table", "Flags").boundingBox();
+  await press("checkout is active", "switch", "Space");
+  const before = await place();
+  await press("Review and publish");
+  await publish("checkout is stopped in all regions", "INC-9");
+  await sees(/Pinned by dee: INC-9/);
+  assert.equal((await place()).y, before.y, "news does not move the rows");
+  await inspect("flags-list");
+}
+
+async function plainJson({ page, meridian, put, step, open, control, press, sees, publish }) {
+  step("names stay text, and the search is in the address");
+  const name = `${MARKUP}\u202egnp.\u001b[2J\n../?&#%${"w".repeat(60)}`;
+  const many = Array.from({ length: 60 }, (_, index) => `"x${index}":1`);
+  const limits = '{"z":12345678901234567890,"10":1.0,"2":{"enabled":true},"enabled":true,"mb":5}';
+  const original = `{"limits":${limits},${JSON.stringify(name)}:{"enabled":true},${many.join()}}`;
+  await put("web/settings", "json", original);
+  await open("web/settings");
+  await press("Show more");
+  await sees(/^6\d results/);
+  await page.keyboard.type("/IM");
+  await sees(/^2 results/);
+  await page.reload();
+  await sees(/^2 results/);
+  await press(/^<img.*\\u202egnp\.\\u001b\[2J/, "link");
+  await page.getByRole("heading", { name: MARKUP }).waitFor();
+  await page.goBack();
+
+  step("an edit as JSON keeps numbers and order, and a lost answer is repeated with its request id");
+  await press("limits", "link");
+  const text = control("textbox", "Definition, as JSON");
+  const edited = (await text.inputValue()).replace('"mb": 5', '"mb": 6');
+  await text.fill("null");
+  await complaint(page, text, /Delete/);
+  await text.fill(`${edited},`);
+  await page.reload();
+  await complaint(page, text, /not valid JSON/);
+  await text.fill(edited);
+  const bodies = [];
+  await page.route((url) => url.pathname.startsWith("/objects/") && !url.search, async (route) => {
+    bodies.push(route.request().postData());
+    const response = await route.fetch();
+    await (bodies.length <= 3 ? route.abort() : route.fulfill({ response }));
+  });
+  await press("Review and publish");
+  await publish("may have been published");
+  await page.reload();
+  await sees("Version 2 is published");
+  assert.deepEqual([bodies.length, new Set(bodies).size], [4, 1]);
+  assert.equal((await meridian("get", "web/settings")).trim(), original.replace('"mb":5', '"mb":6'));
+  await page.locator("#draft").waitFor({ state: "hidden" });
+}

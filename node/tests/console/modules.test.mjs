@@ -1,0 +1,52 @@
+// The modules of the flags page that need no browser.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { requestBody, shareOf, unsendable } from "../../src/http/console/flags/changes.js";
+import { countries, countryCode } from "../../src/http/console/flags/countries.js";
+import { isProduction } from "../../src/http/console/flags/environment.js";
+import { changedLines } from "../../src/http/console/flags/lines.js";
+
+test("a request keeps the numbers and the order of a text", () => {
+  const text = '{"z": 12345678901234567890, "10": 1.0}';
+  const changes = [
+    { id: 'entry/"a"', edit: { kind: "text", text }, active: false },
+    { id: "flag/b", name: "b", edit: { kind: "create", model: { rules: [] } }, format: "flagd" },
+    { id: "flag/c", edit: { kind: "delete" } },
+  ];
+  const body = requestBody(changes, { queue: true });
+  assert(body.includes(text));
+  const { text: _, ...rest } = JSON.parse(body);
+  assert.deepEqual(rest, { active: { 'entry/"a"': false }, create: { b: { rules: [] } }, put: { "flag/c": null }, format: "flagd", queue: true });
+});
+
+test("a text that would change the request is not sent", () => {
+  for (const text of ["", "null", '{}, "flag/other": null', "{“a”: 1}"]) {
+    assert.equal(unsendable({ id: "entry/a", edit: { kind: "text", text } }).length, 1, text);
+  }
+});
+
+test("a share is read as people type it, or not at all", () => {
+  for (const [typed, share] of [["10", 10], [" 12,5 % ", 12.5], ["0.01", 0.01], ["150", 150]]) assert.equal(shareOf(typed), share);
+  for (const typed of ["", "ten", "-1", "1e2", "1,000", "0x10"]) assert.equal(shareOf(typed), typed);
+});
+
+test("a country has its current code", () => {
+  for (const [typed, code] of [["germany", "DE"], ["de", "DE"], ["UK", "GB"], ["Serbia", "RS"], ["Narnia", "Narnia"]]) {
+    assert.equal(countryCode(typed), code);
+  }
+  // ISO 3166-1, and Kosovo.
+  assert.equal(countries().size, 250);
+});
+
+test("an unknown name counts as production", () => {
+  for (const name of ["production", "live", "eu", "latest", "devices", "prod-test"]) assert(isProduction(name), name);
+  for (const name of ["staging", "dev", "qa2", "eu-staging", "pre-prod"]) assert(!isProduction(name), name);
+});
+
+test("a difference has both texts, and no needless line", () => {
+  assert.deepEqual(changedLines("a\nb\nc\nd\ne", "a\nx\nc\ne\ne"), [" a", "-b", "+x", " c", "-d", "+e", " e"]);
+  assert.deepEqual(changedLines("", "a"), ["+a"]);
+  assert.deepEqual(changedLines("a\na", "a"), [" a", "-a"]);
+});

@@ -74,7 +74,7 @@ async function badInput({ page, meridian, tokenOf, step, open, control, press, s
   assert.equal(await page.locator("main img").count(), 0);
 }
 
-async function copies({ page, step, open, control, press, sees, publish, inspect }) {
+async function copies({ page, meridian, step, open, control, press, sees, publish, inspect }) {
   step("a copy brings its segment, and is refused without it");
   await press("Compare", "link");
   await sees("Also copies staff");
@@ -102,6 +102,34 @@ async function copies({ page, step, open, control, press, sees, publish, inspect
   await press("Review and publish");
   await sees("This also changes 1 flag");
   await publish(3);
+
+  step("a new segment and a new text flag that uses it are published together");
+  await open("web/live", { role: "segment" });
+  await press("New segment");
+  await control("textbox", "Name").fill("beta");
+  await press("Create segment");
+  await control("textbox", "Values").fill("u-1, u-2");
+  await sees("u-2", page.locator(".effect .after"));
+  await open("web/live");
+  await press("New flag");
+  await control("textbox", "Name").fill("greeting");
+  await press("Text", "radio", "Space");
+  await press("Create flag");
+  await press("Add a value");
+  await page.keyboard.insertText('Say "hi"');
+  await control("textbox", /^Name of value/).last().fill("hi");
+  await page.keyboard.press("Tab");
+  await control("textbox", "Value of hi").waitFor();
+  await press("Add a rule");
+  await control("combobox", "Attribute").selectOption("Segment");
+  await control("combobox", "Segment").selectOption("beta");
+  await control("combobox", "Gives").selectOption("hi");
+  await control("textbox", "User id").fill("u-2");
+  await sees(/hi/, control("group", "With your changes").locator(".gets"));
+  await inspect("flags-values");
+  await press("Review and publish");
+  await publish(3);
+  assert.equal(JSON.parse(await meridian("get", "web/live")).flags.greeting.variants.hi, 'Say "hi"');
 }
 
 async function colleagues({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
@@ -150,7 +178,7 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   };
   await describe("flag/banner");
   await sees("It goes in stages");
-  await publish(3);
+  await publish(4);
   await sees("has reached ap-south");
   await describe("flag/refunds");
   await sees("It waits in the queue");

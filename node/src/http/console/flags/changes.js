@@ -47,7 +47,7 @@ export function unsendable({ id, edit }) {
     }
   }
   if (!edit || !("model" in edit)) return [];
-  const shares = (edit.model.rules ?? []).flatMap((rule, index) => [
+  const shares = edit.model.rules.flatMap((rule, index) => [
     { field: `rules[${index}].share`, share: rule.share },
     ...(rule.also ?? []).map(({ share }, part) => ({ field: `rules[${index}].also[${part}].share`, share })),
   ]);

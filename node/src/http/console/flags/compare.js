@@ -8,8 +8,8 @@ import { openReview } from "./review.js";
 /** @import {Environment} from "./environment.js" */
 /** @import {Comparison, Difference, Page} from "./types.js" */
 
-/** Keeps the address of one request short. */
-const IDS_AT_ONCE = 20;
+/** Keeps the address of the request short. */
+const MAX_COPIES = 100;
 
 /** From a rehearsal to production, whichever of them is open.
  * @type {(page: Page) => string} */
@@ -31,31 +31,21 @@ export function compare(source, destination, ids = []) {
  * @param {boolean} activates Whether a flag that is new there, and active in the source, is switched on.
  */
 export async function copy(source, destination, ids, activates) {
+  if (ids.length > MAX_COPIES) throw new Error(`choose at most ${MAX_COPIES} at once`);
+  // One request, because the node numbers the segments that come along.
+  const { copies = [], differing = [], differences, destination_version: version, format } = await compare(source, destination, ids);
+  const note = differing.length > 0 ? notCopied(differing) : "";
   /** @type {import("./changes.js").Change[]} */
-  const changes = [];
-  for (let start = 0; start < ids.length; start += IDS_AT_ONCE) {
-    const {
-      copies = [],
-      differing = [],
-      differences,
-      destination_version: version,
-      format,
-    } = await compare(source, destination, ids.slice(start, start + IDS_AT_ONCE));
-    for (const { id, text } of copies) {
-      const found = differences.find((it) => it.id === id);
-      const drafted = destination.draft.get(id);
-      if (drafted?.edit && drafted.edit.kind !== "copy") {
-        throw new Error(`you have an unpublished edit of ${drafted.name} in ${destination.name}: publish or discard it first`);
-      }
-      const isOn = activates && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
-      const about = { id, name: found?.name ?? nameOf(id), role: found?.role ?? "segment", version, format: version ? undefined : format };
-      changes.push({
-        ...about,
-        edit: { kind: "copy", text, note: differing.length > 0 ? notCopied(differing) : "" },
-        active: isOn ? true : drafted?.active,
-      });
+  const changes = copies.map(({ id, text }) => {
+    const found = differences.find((it) => it.id === id);
+    const drafted = destination.draft.get(id);
+    if (drafted?.edit && !(drafted.edit.kind === "copy" && drafted.edit.text === text)) {
+      throw new Error(`you have an unpublished change of ${drafted.name} in ${destination.name}: publish or discard it first`);
     }
-  }
+    const isOn = activates && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
+    const about = { id, name: found?.name ?? nameOf(id), role: found?.role ?? "segment", version, format: version ? undefined : format };
+    return { ...about, edit: { kind: "copy", text, note: found ? note : "" }, active: isOn ? true : drafted?.active };
+  });
   for (const change of changes) destination.setChange(change.id, change);
 }
 

@@ -1,11 +1,12 @@
 // The dialog for a new flag or segment. The node checks the name, and gives the rules with which the form begins.
 
+import { blankCondition } from "./condition.js";
 import { openDialog } from "./dialog.js";
 import { button, byKey, checkbox, failure, h, redraw, select, showProblems } from "./html.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Environment} from "./environment.js" */
-/** @import {Model, Page, Refusal} from "./types.js" */
+/** @import {Abilities, Model, Page, Refusal} from "./types.js" */
 
 /** @type {Record<string, string>} */
 export const TYPES = { boolean: "On or off", text: "Text", number: "Number", json: "JSON" };
@@ -35,9 +36,9 @@ export function openCreate(page, kind) {
   const keep = (fields) => void environment.remember(`new ${kind}`, Object.assign(typed, fields));
 
   const types = h("fieldset", { class: "choices holder" });
-  const abilities = () => session.formats.find(({ name }) => name === typed.format)?.form;
+  const abilities = () => (session.formats.find(({ name }) => name === typed.format) ?? session.formats[0]).form;
   function showTypes() {
-    const names = abilities()?.value_types ?? [];
+    const names = abilities().value_types;
     if (!names.includes(typed.value_type)) keep({ value_type: names[0] });
     const radios = names.map((name) => {
       const radio = h("input", {
@@ -80,7 +81,7 @@ export function openCreate(page, kind) {
     const chosen = [environment, ...siblings.filter(({ name }) => typed.also.includes(name))];
     const changes = [];
     try {
-      for (const place of chosen) changes.push(await checked(place, kind, typed));
+      for (const place of chosen) changes.push(await checked(place, kind, typed, abilities()));
     } catch (error) {
       const { message, findings = [] } = /** @type {Refusal} */ (error);
       const where = changes.length > 0 ? `in ${chosen[changes.length].name}: ` : "";
@@ -101,7 +102,7 @@ export function openCreate(page, kind) {
     "form",
     { id: "create", "aria-label": `New ${kind}`, onsubmit: submit },
     field("name", "Name", kind === "flag" ? "Like checkout_new_flow" : "Like beta_testers"),
-    (kind === "flag" || abilities()?.describes_segments) &&
+    (kind === "flag" || abilities().describes_segments) &&
       field("description", "Description", kind === "flag" ? "What it changes for users" : "Which users it holds"),
     !given && h("label", { class: "field" }, "Your applications use", select(formats, typed.format, chooseFormat, {})),
     kind === "flag" && types,
@@ -128,23 +129,33 @@ export function openCreate(page, kind) {
  * @param {Environment} environment
  * @param {string} kind
  * @param {Typed} typed
+ * @param {Abilities} abilities
  * @returns {Promise<Change>}
  */
-async function checked(environment, kind, typed) {
+async function checked(environment, kind, typed, abilities) {
   const name = typed.name.trim();
-  if ([...environment.draft.values()].some((change) => change.name === name && change.role === kind)) {
-    throw Object.assign(new Error(), {
-      findings: [{ field: "name", message: `your unpublished changes have ${name} already: choose another name` }],
-    });
-  }
   const { release } = await environment.list({ limit: 1 });
   const targets = typed.targets
     .split(",")
     .map((target) => target.trim())
     .filter(Boolean);
-  const model = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets });
+  // The node refuses a segment without members, so the name is checked with one, whom the form then leaves out.
+  const member = { ...blankCondition(abilities, abilities.attributes[0]), values: ["example"] };
+  const rules = kind === "segment" ? [{ conditions: [member], share: 100, gives: "on" }] : [];
+  const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets, rules });
   const change = { id: name, name, role: kind, version: release?.version ?? 0, format: release ? undefined : typed.format };
-  const { changed } = await environment.dryRun([{ ...change, edit: { kind: "create", model } }], { queue: true });
-  const { id, rules } = changed.find(({ rules }) => rules) ?? changed[0];
-  return { ...change, id, edit: { kind: "create", model: rules ?? model } };
+  const { changed } = await environment.dryRun([{ ...change, edit: { kind: "create", model: asked } }], {
+    queue: true,
+    again: true,
+    reason: "a preview",
+  });
+  const { id, rules: model } = changed.find(({ rules }) => rules) ?? changed[0];
+  const drafted = environment.draft.get(id);
+  if (drafted) {
+    throw Object.assign(new Error(), {
+      findings: [{ field: "name", message: `publish or discard ${drafted.name} first, which is among your changes` }],
+    });
+  }
+  member.values = [];
+  return { ...change, id, edit: { kind: "create", model: { ...(model ?? asked), rules } } };
 }

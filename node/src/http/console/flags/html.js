@@ -94,9 +94,9 @@ export const failure = (error) => h("p", { class: "refusal", role: "alert" }, se
 /** @type {(name: string) => string} */
 export const spaced = (name) => name.replaceAll("_", " ");
 
-/** An id without its type.
+/** An id without its type. A mere number keeps it, as in "segment 3".
  * @type {(id: string) => string} */
-export const nameOf = (id) => id.slice(id.indexOf("/") + 1);
+export const nameOf = (id) => (/^\w+\/\d+$/.test(id) ? id.replace("/", " ") : id.slice(id.indexOf("/") + 1));
 
 /** How long ago something was, with the exact time as its title.
  * @type {(time_ms: number) => HTMLElement} */

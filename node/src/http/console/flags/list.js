@@ -37,7 +37,7 @@ export async function listView(page) {
   );
   /** @type {Record<string, string>} */
   const filters = Object.fromEntries(
-    ["search", "role", "kind", "target", "active", "order"].map((name) => [name, address.get(name) ?? ""]),
+    ["search", "role", "kind", "target", "enabled", "order"].map((name) => [name, address.get(name) ?? ""]),
   );
   const role = filters.role || (roles[0]?.[0] ?? "flag");
   let limit = ROWS;
@@ -71,7 +71,7 @@ export async function listView(page) {
     const advice = listing.more && limit === MAX_ROWS ? ": search to find the others" : "";
     write(found, listing.more ? `${count(rows.length)} of ${count(listing.total)} results${advice}` : several(rows.length, "result"));
     more.hidden = !listing.more || limit === MAX_ROWS;
-    const isFiltered = ["search", "kind", "target", "active"].some((name) => filters[name]);
+    const isFiltered = ["search", "kind", "target", "enabled"].some((name) => filters[name]);
     write(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : (NONE_YET[role] ?? ""));
     redraw(problem);
     showRows();
@@ -185,7 +185,7 @@ export async function listView(page) {
           "All applications",
           watch.news.targets.map((value) => ({ value, label: value })),
         ),
-        choice("active", "State", "Any state", [
+        choice("enabled", "State", "Any state", [
           { value: "true", label: "Active" },
           { value: "false", label: "Stopped" },
         ]),

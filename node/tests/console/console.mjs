@@ -35,7 +35,7 @@ async function openAtFollower() {
     const leader = nodes.find(({ is_leader }) => is_leader);
     const follower = nodes.find(({ is_leader }) => !is_leader);
     if (!leader) continue;
-    await page.goto(`http://${cluster.admin[follower.region]}/`);
+    await page.goto(`http://${cluster.admin[follower.region]}/console/`);
     const headline = page.getByRole("heading", { level: 1, name: `${leader.region} leads` });
     const isThere = await headline.waitFor({ timeout: 5_000 }).then(() => true, () => false);
     if (isThere) return { leader, follower };

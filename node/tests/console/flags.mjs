@@ -32,15 +32,18 @@ function keyboardOf(page) {
 const MOUSE = { use: (control) => control.click(), type: (control, text) => control.fill(text), choose: (control, label) => control.selectOption({ label }) };
 
 export async function testFlags(tools) {
-  for (const format of ["flagd", "statsig", "unleash"]) await tasks(tools, format, format === "flagd");
+  for (const format of ["flagd", "statsig", "unleash"]) await tasks(tools, format, format === "statsig");
 }
 
-async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByKeyboard) {
+async function tasks({ cluster, meridian, put, newTab, step, tokenOf }, format, isByKeyboard) {
   const project = `${format}-shop`;
   await meridian("project", "create", project);
   const sdk = {};
+  // flagd's providers hash differently, so the node can tell a user's share only if the set names the hash.
+  const seeds = format === "flagd" ? 1 : 0;
   for (const name of ["staging", "production"]) {
     await meridian("env", "create", `${project}/${name}`);
+    if (seeds) await put(`${project}/${name}`, format, '{"flags": {}, "metadata": {"fractionalHash": "text"}}');
     sdk[name] = sdkOf(format, cluster, (await meridian("key", "create", `${project}/${name}`)).trim(), "new_checkout", USERS);
   }
   let tab, hands;
@@ -58,8 +61,8 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
     await tab.page.locator("#publish:enabled").waitFor();
     await type("Reason", reason);
     await hands.use(tab.page.locator("#publish"));
-    await tab.sees(`Version ${version} is published`);
-    await tab.sees(`Version ${version} by`);
+    await tab.sees(`Version ${version + seeds} is published`);
+    await tab.sees(`Version ${version + seeds} by`);
   }
   /** The SDK gives the flag to this share in Germany, and to no other user. The page says the same of single users. */
   async function sdkAgrees(environment, percent) {
@@ -77,13 +80,13 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
     }
   }
 
-  step(`${format}: a new flag in an empty environment reaches no user`);
+  step(`${format}: a new flag reaches no user`);
   await arrive("ann", "staging");
   await use("New flag");
   await type("Name", "new_checkout");
   await type("Description", "One-page checkout");
   const menu = tab.control("combobox", "Your applications use");
-  await hands.choose(menu, await menu.locator(`[value=${format}]`).textContent());
+  if (!seeds) await hands.choose(menu, await menu.locator(`[value=${format}]`).textContent());
   await inspect("flags-new");
   await use("Create flag");
   await use("Review and publish");
@@ -128,10 +131,10 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await use("History", "link");
   const newest = tab.control("list", "History").getByRole("listitem").first();
   for (const text of [`ann-${format}`, "too bold", "10 % in DE", "60 % in DE"]) await tab.sees(text, newest);
-  await use("Difference of version 2");
+  await use(`Difference of version ${2 + seeds}`);
   await tab.sees("60", newest.locator("ins"));
   await inspect("flags-history");
-  await use("Restore version 1");
+  await use(`Restore version ${1 + seeds}`);
   await publish(3, "back to ten");
   await use("Rules", "link");
   await usersGet("10 % in DE");
@@ -141,6 +144,8 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await usersGet("nobody");
   await sdkAgrees("production", 0);
   await use("Delete");
+  await tab.sees("The document becomes empty");
+  await use("Go on anyway");
   await publish(5, "not needed");
   await tab.sees("It does not exist here");
   await tab.page.close();

@@ -52,15 +52,16 @@ async function shoot(page, directory, name, { height = 800, fullPage = false } =
   }
 }
 
-async function flags({ cluster, meridian, newTab, tokenOf, directory }) {
+async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
   await meridian("project", "create", "shop");
   const tokens = {};
   for (const name of new Set(CHANGES.map(([author]) => author))) tokens[name] = await tokenOf(name, "shop");
   for (const environment of ["staging", "production"]) {
     await meridian("env", "create", `shop/${environment}`);
     await meridian("key", "create", `shop/${environment}`);
+    await put(`shop/${environment}`, "flagd", '{"flags": {}, "metadata": {"fractionalHash": "text"}}');
     for (const [author, message, change] of CHANGES) {
-      const request = { method: "POST", headers: { authorization: `Bearer ${tokens[author]}` }, body: JSON.stringify({ ...change, message, format: "flagd" }) };
+      const request = { method: "POST", headers: { authorization: `Bearer ${tokens[author]}` }, body: JSON.stringify({ ...change, message }) };
       const response = await fetch(`http://${Object.values(cluster.admin)[0]}/objects/shop/${environment}`, request);
       if (!response.ok) throw new Error(await response.text());
     }
@@ -78,8 +79,12 @@ async function flags({ cluster, meridian, newTab, tokenOf, directory }) {
   await sees("25 % in", page.locator(".effect .after"));
   await control("combobox", "Country").fill("Austria");
   await control("textbox", "Email").fill("eva@mail.example");
-  await control("textbox", "User id").fill("u-17");
-  await sees(/this user is at/, control("group", "With your changes"));
+  for (let number = 17; ; number += 1) {
+    const tried = page.waitForResponse((response) => response.request().postData()?.includes(`"u-${number}"`));
+    await control("textbox", "User id").fill(`u-${number}`);
+    if ((await (await tried).json()).changed.value) break;
+  }
+  await sees(/^on$/, control("group", "With your changes"));
   await shoot(page, directory, "flags", { height: 880 });
   await press("Review and publish");
   await page.locator("#publish:enabled").waitFor();

@@ -85,7 +85,7 @@ export async function trialPanel({ environment }, subject) {
 function result(title, { gets, because, rules, outcome, value }, hasRules) {
   const tone = outcome === "cannot_tell" ? "odd" : value === false || outcome !== "value" ? "" : "good";
   const steps = rules
-    .filter((rule) => rule.result !== "not_reached")
+    .filter((rule) => rule.result !== "not_reached" && rule.because !== because)
     .map((rule) =>
       h(
         "li",

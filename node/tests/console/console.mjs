@@ -79,11 +79,11 @@ async function testFrontPage() {
   step("the keyboard reaches everything");
   const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
   const reached = [];
-  for (let presses = 0; presses < 10; presses += 1) {
+  for (let presses = 0; presses < 9; presses += 1) {
     await page.keyboard.press("Tab");
     reached.push(await focused());
   }
-  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "warnings-count", "demo/production", "demo/production", "project", "production", "events", "colours"]);
+  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "warnings-count", "demo/production", "project", "production", "events", "colours"]);
   await page.getByRole("link", { name: "Skip to the cluster" }).focus();
   await page.keyboard.press("Enter");
   await page.keyboard.press("Tab");

@@ -85,7 +85,7 @@ async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
     if ((await (await tried).json()).changed.value) break;
   }
   await sees(/^on$/, control("group", "With your changes"));
-  await shoot(page, directory, "flags", { height: 880 });
+  await shoot(page, directory, "flags", { height: 902 });
   await press("Review and publish");
   await page.locator("#publish:enabled").waitFor();
   await shoot(page, directory, "review");

@@ -117,7 +117,15 @@ export async function compareView(page) {
     try {
       const { differences, alike, total } = await compare(source, environment);
       for (const id of chosen) if (!differences.some((it) => it.id === id)) chosen.delete(id);
-      const tally = (/** @type {string} */ state) => count(differences.filter((it) => it.state === state).length);
+      const states = Object.entries({
+        differs: "different",
+        only_source: `only in ${source.name}`,
+        only_destination: `only in ${environment.name}`,
+      });
+      const tally = states.flatMap(([state, words]) => {
+        const number = differences.filter((it) => it.state === state).length;
+        return number > 0 ? `${count(number)} ${words} · ` : [];
+      });
       const cut = total > differences.length ? ` · the first ${count(differences.length)} of ${several(total, "difference")}` : "";
       const head = h(
         "tr",
@@ -127,11 +135,7 @@ export async function compareView(page) {
       const onchange = () => (activates = !activates);
       redraw(
         result,
-        h(
-          "p",
-          { class: "tally" },
-          `${tally("differs")} differ · ${tally("only_source")} only in ${source.name} · ${tally("only_destination")} only in ${environment.name} · ${count(alike)} alike${cut}`,
-        ),
+        h("p", { class: "tally" }, `${tally.join("")}${count(alike)} alike${cut}`),
         differences.length === 0
           ? h("p", { class: "blank" }, "Both environments have the same rules.")
           : [

@@ -133,7 +133,7 @@ function effectOf({ object, change, preview, problems, warnings, found }) {
     ? object.summary && audience(object)
     : h("span", { class: "empty" }, change || found ? "Not published" : "It does not exist here. Its history can restore it.");
   const after = preview?.rules?.summary || preview?.after || preview?.effect;
-  const blocked = problems.length > 0 && h("span", { class: "empty" }, "Not ready: see below");
+  const blocked = problems.length > 0 && h("span", { class: "empty" }, "Not ready to publish");
   const notes = (preview?.rules ?? object?.rules)?.notes ?? [];
   return [
     published && h("p", {}, h("small", {}, object?.role === "segment" ? "Members now" : "Users get now"), published),

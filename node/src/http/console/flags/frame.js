@@ -83,13 +83,10 @@ function showPlaces({ environment, address, go }, all) {
       };
       return h("a", properties, other.name, h("span", { class: "count", title: "Unpublished changes" }));
     });
-    redraw(
-      find("places"),
-      choose,
-      h("nav", { "aria-label": "Environments" }, links),
-      environment.isProduction && h("span", { class: "real" }, "Real users"),
-    );
-    links[own.indexOf(environment)]?.scrollIntoView({ block: "nearest", inline: "nearest" });
+    redraw(find("places"), choose, h("nav", { "aria-label": "Environments" }, links));
+    const current = links[own.indexOf(environment)];
+    if (environment.isProduction) current.after(h("span", { class: "real" }, "Real users"));
+    current.scrollIntoView({ block: "nearest", inline: "nearest" });
   }
   const counts = find("places").querySelectorAll(".count");
   own.forEach(({ draft }, index) => write(counts[index], draft.size > 0 ? count(draft.size) : ""));

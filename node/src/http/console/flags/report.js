@@ -3,6 +3,7 @@
 import { count, duration, list, person, sentence, several } from "../words.js";
 import { action } from "./changes.js";
 import { checkbox, h, nameOf, since, tag } from "./html.js";
+import { changedLines } from "./lines.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "./html.js" */
@@ -25,13 +26,21 @@ export function timing({ blocks_for_ms, rollout, queued, freshness }) {
 }
 
 /** @type {(before: string, after: string, labels?: string[]) => HTMLElement} */
-export const beforeAndAfter = (before, after, labels = ["Before", "After"]) =>
-  h(
-    "dl",
-    { class: "before-after" },
-    h("div", {}, h("dt", {}, labels[0]), h("dd", {}, before)),
-    h("div", {}, h("dt", {}, labels[1]), h("dd", {}, after)),
-  );
+export function beforeAndAfter(before, after, labels = ["Before", "After"]) {
+  const words = changedLines(before.replaceAll(" ", "\n"), after.replaceAll(" ", "\n"));
+  /** The words that only this side has are bold.
+   * @type {(label: string, sign: string) => HTMLElement} */
+  const side = (label, sign) => {
+    const own = words.filter((word) => word[0] === " " || word[0] === sign);
+    return h(
+      "div",
+      {},
+      h("dt", {}, label),
+      h("dd", {}, own.flatMap((word) => [" ", word[0] === sign ? h("b", {}, word.slice(1)) : word.slice(1)]).slice(1)),
+    );
+  };
+  return h("dl", { class: "before-after" }, side(labels[0], "-"), side(labels[1], "+"));
+}
 
 /** @type {(name: string, marks: Child[], tool: Child, ...content: (Child | Child[])[]) => HTMLElement} */
 export const card = (name, marks, tool, ...content) =>

@@ -231,6 +231,8 @@ impl Job<'_> {
     pub(super) fn maker(&self, origin: Origin) -> Maker {
         let options = &self.write.options;
         let texts = [&options.reason, &options.message].into_iter().filter(|text| !text.is_empty());
+        // The console has one field for both.
+        let texts = texts.take(if options.reason == options.message { 1 } else { 2 });
         Maker {
             origin,
             is_emergency: options.pace == Pace::Now,

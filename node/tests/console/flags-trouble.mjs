@@ -180,6 +180,7 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   await sees("It goes in stages");
   await publish(4);
   await sees("has reached ap-south");
+  await sees("So far only in ap-south");
   await describe("flag/refunds");
   await sees("It waits in the queue");
   await control("button", "Queue for live").waitFor();
@@ -193,7 +194,7 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   const before = await place();
   await press("Review and publish");
   await publish("checkout is stopped in all regions", "INC-9");
-  await sees(/Pinned by dee: INC-9/);
+  await sees(/^Pinned by dee: INC-9$/);
   assert.equal((await place()).y, before.y, "news does not move the rows");
   await inspect("flags-list");
 }

@@ -85,8 +85,7 @@ async function tasks({ cluster, meridian, put, newTab, step, tokenOf }, format, 
   await use("New flag");
   await type("Name", "new_checkout");
   await type("Description", "One-page checkout");
-  const menu = tab.control("combobox", "Your applications use");
-  if (!seeds) await hands.choose(menu, await menu.locator(`[value=${format}]`).textContent());
+  if (!seeds) await hands.choose(tab.control("combobox", "Your applications use the SDKs of"), format);
   await inspect("flags-new");
   await use("Create flag");
   await use("Review and publish");

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { requestBody, shareOf, unsendable } from "../../src/http/console/flags/changes.js";
 import { countries, countryCode } from "../../src/http/console/flags/countries.js";
 import { isProduction } from "../../src/http/console/flags/environment.js";
-import { changedLines } from "../../src/http/console/flags/lines.js";
+import { changedLines, folded } from "../../src/http/console/flags/lines.js";
 
 test("a request keeps the numbers and the order of a text", () => {
   const text = '{"z": 12345678901234567890, "10": 1.0}';
@@ -49,4 +49,5 @@ test("a difference has both texts, and no needless line", () => {
   assert.deepEqual(changedLines("a\nb\nc\nd\ne", "a\nx\nc\ne\ne"), [" a", "-b", "+x", " c", "-d", "+e", " e"]);
   assert.deepEqual(changedLines("", "a"), ["+a"]);
   assert.deepEqual(changedLines("a\na", "a"), [" a", "-a"]);
+  assert.deepEqual(folded(changedLines("1\n2\n3\n4\n5\n6\n7", "1\n2\n3\n4\n5\n6")), [" …", " 3", " 4", " 5", " 6", "-7"]);
 });

@@ -31,7 +31,7 @@ export function openCreate(page, kind) {
     format: "",
     also: [],
   };
-  typed.format = given ?? (typed.format || session.formats[0].name);
+  typed.format = given ?? typed.format;
   /** @type {(fields: Partial<Typed>) => void} */
   const keep = (fields) => void environment.remember(`new ${kind}`, Object.assign(typed, fields));
 
@@ -64,7 +64,7 @@ export function openCreate(page, kind) {
     });
     return h("div", { class: "holder" }, h("label", { class: "field" }, label, input));
   };
-  const formats = session.formats.map(({ name, title }) => ({ value: name, label: title }));
+  const formats = session.formats.map(({ name }) => ({ value: name, label: name }));
   const refusal = h("div");
   const chooseFormat = (/** @type {string} */ format) => {
     keep({ format });
@@ -104,12 +104,11 @@ export function openCreate(page, kind) {
     field("name", "Name", kind === "flag" ? "Like checkout_new_flow" : "Like beta_testers"),
     (kind === "flag" || abilities().describes_segments) &&
       field("description", "Description", kind === "flag" ? "What it changes for users" : "Which users it holds"),
-    !given && h("label", { class: "field" }, "Your applications use", select(formats, typed.format, chooseFormat, {})),
+    !given &&
+      h("label", { class: "field" }, "Your applications use the SDKs of", select(formats, typed.format, chooseFormat, { required: true })),
     kind === "flag" && types,
     kind === "flag" && field("targets", "Applications", "All applications"),
-    kind === "flag" &&
-      others.length > 0 &&
-      h("fieldset", { class: "choices plain" }, h("legend", {}, "Also add it to your changes in"), others),
+    kind === "flag" && others.length > 0 && h("fieldset", { class: "choices" }, h("legend", {}, "Also add it to your changes in"), others),
     refusal,
     h(
       "div",

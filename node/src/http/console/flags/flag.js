@@ -50,7 +50,7 @@ export async function flagView(page) {
     drawn = text;
   };
   const showEffect = () => {
-    redraw(effect, effectOf(subject));
+    redraw(effect, effectOf(subject, subject.object ? watch.underWay(subject.object) : ""));
     showTop();
   };
   subject.addEventListener("checked", showEffect);
@@ -127,8 +127,8 @@ function heading(page, subject) {
   ];
 }
 
-/** @param {Subject} subject */
-function effectOf({ object, change, preview, problems, warnings, found }) {
+/** @type {(subject: Subject, underWay: string) => import("./html.js").Child[]} */
+function effectOf({ object, change, preview, problems, warnings, found }, underWay) {
   const published = object
     ? object.summary && audience(object)
     : h("span", { class: "empty" }, change || found ? "Not published" : "It does not exist here. Its history can restore it.");
@@ -139,6 +139,7 @@ function effectOf({ object, change, preview, problems, warnings, found }) {
     published && h("p", {}, h("small", {}, object?.role === "segment" ? "Members now" : "Users get now"), published),
     change && published && icon("arrow"),
     change && h("p", { class: "after" }, h("small", {}, "With your changes"), blocked || h("bdi", {}, after ?? "the same")),
+    underWay && h("small", { class: "note odd" }, `${underWay}. The other regions serve the rules from before the rollout.`),
     ...notes.map((note) => h("small", { class: "note" }, note)),
     ...warnings.map(({ message }) => h("small", { class: "note odd" }, sentence(message))),
   ];

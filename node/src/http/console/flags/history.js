@@ -3,7 +3,7 @@
 import { ask } from "../api.js";
 import { person } from "../words.js";
 import { button, failure, h, icon, nameOf, oneAtATime, redraw, tag } from "./html.js";
-import { changedLines } from "./lines.js";
+import { changedLines, folded } from "./lines.js";
 import { difference } from "./report.js";
 import { openReview } from "./review.js";
 
@@ -119,7 +119,7 @@ function item(page, { id, object }, entry, isNewest) {
       toggle.ariaExpanded = String(!diff.hidden);
       try {
         const [old, now] = await Promise.all([previous ? environment.find(id, previous) : null, environment.find(id, version)]);
-        redraw(diff, difference(changedLines(old?.object?.text ?? "", now?.object?.text ?? "")));
+        redraw(diff, difference(folded(changedLines(old?.object?.text ?? "", now?.object?.text ?? ""))));
       } catch (error) {
         redraw(diff, failure(error));
       }

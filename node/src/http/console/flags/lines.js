@@ -3,6 +3,8 @@
 /** Bounds the table of the comparison. Beyond it, all lines between the common start and end count as changed. */
 const MAX_CELLS = 1_000_000;
 
+const CONTEXT_LINES = 4;
+
 /**
  * @param {string} before
  * @param {string} after
@@ -20,6 +22,17 @@ export function changedLines(before, after) {
     ...aligned(old.slice(start, old.length - end), now.slice(start, now.length - end)),
     ...old.slice(old.length - end).map(same),
   ];
+}
+
+/**
+ * Replaces the unchanged lines that are far from a change by an ellipsis.
+ * @param {string[]} lines
+ */
+export function folded(lines) {
+  const isNear = lines.map((_, index) =>
+    lines.slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1).some((line) => line[0] !== " "),
+  );
+  return lines.flatMap((line, index) => (isNear[index] ? line : index === 0 || isNear[index - 1] ? " …" : []));
 }
 
 /** Keeps the longest common subsequence.

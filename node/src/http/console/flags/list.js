@@ -92,7 +92,7 @@ export async function listView(page) {
       create,
       (/** @type {HTMLElement} */ line, /** @type {Row | Change} */ row) => {
         const change = environment.draft.get(row.id);
-        const state = JSON.stringify([row, change && action(change), change?.active, listing.regions, watch.news.queue]);
+        const state = JSON.stringify([row, change && action(change), change?.active, watch.news.regions, watch.news.queue]);
         if (drawn.get(line) === state) return;
         drawn.set(line, state);
         line.toggleAttribute("data-pending", Boolean(change));
@@ -274,7 +274,7 @@ function cells(page, row, { counts, regions }) {
       "td",
       { role: "cell" },
       row.summary ? audience(row) : h("span", { class: "empty" }, "–"),
-      byRegion,
+      byRegion || (watch.underWay(row) && h("small", { class: "odd" }, watch.underWay(row))),
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),
     h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),

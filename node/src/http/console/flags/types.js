@@ -7,7 +7,7 @@
  * @typedef {{ids: string[], by: string, message: string, time_ms: number, paused: boolean}} Queued
  * @typedef {{path: string, rule: string, message: string, id?: string, field?: string}} Finding
  * @typedef {Error & {status?: number, reason?: string, findings?: Finding[], inDoubt?: boolean}} Refusal
- * @typedef {{operator: string, may_publish: boolean, environments: string[], formats: {name: string, title: string, form: Abilities}[]}} Session
+ * @typedef {{operator: string, may_publish: boolean, environments: string[], formats: {name: string, form: Abilities}[]}} Session
  */
 
 /**

@@ -1,10 +1,10 @@
 // Follows an environment: its newest version, its rollout, and whether the node's answers can be trusted.
 
-import { clock, sentence } from "../words.js";
+import { clock, list, sentence } from "../words.js";
 import { oneAtATime } from "./html.js";
 
 /** @import {Environment} from "./environment.js" */
-/** @import {Listing, Refusal} from "./types.js" */
+/** @import {Listing, Refusal, Row} from "./types.js" */
 
 /** The page polls, because a stream would hold one of the listener's few connections. */
 const POLL_INTERVAL_MS = 2_000;
@@ -43,6 +43,15 @@ export class Watch extends EventTarget {
     if (this.error) return `${sentence(this.error.message)} What you see is from ${clock(this.#answeredAt)}.`;
     const { stale, text } = this.news.freshness;
     return stale ? sentence(text.replace(/\.$/, "")) : "";
+  }
+
+  /**
+   * Says that the running rollout carries the object's last change, which other regions do not serve yet.
+   * @param {Row} row
+   */
+  underWay({ last_change }) {
+    const { rollout, regions } = this.news;
+    return rollout && regions.length > 0 && last_change?.version === rollout.version ? `So far only in ${list(regions)}` : "";
   }
 
   poll = oneAtATime(async () => {

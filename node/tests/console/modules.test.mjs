@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { requestBody, shareOf, unsendable } from "../../src/http/console/flags/changes.js";
 import { countries, countryCode } from "../../src/http/console/flags/countries.js";
 import { isProduction } from "../../src/http/console/flags/environment.js";
+import { tabsOf } from "../../src/http/console/flags/kinds.js";
 import { changedLines, folded } from "../../src/http/console/flags/lines.js";
 
 test("a request keeps the numbers and the order of a text", () => {
@@ -43,6 +44,11 @@ test("a country has its current code", () => {
 test("an unknown name counts as production", () => {
   for (const name of ["production", "live", "eu", "latest", "devices", "prod-test"]) assert(isProduction(name), name);
   for (const name of ["staging", "dev", "qa2", "eu-staging", "pre-prod"]) assert(!isProduction(name), name);
+});
+
+test("the tab of the flags comes before a larger one of experiments", () => {
+  const counts = [["experiment", "flag", 56], ["feature_gate", "flag", 9], ["store", "other", 1]].map(([kind, role, count]) => ({ kind, role, count }));
+  assert.deepEqual(tabsOf(counts, true).map(({ label, count }) => `${label} ${count}`), ["Flags 9", "Segments 0", "Experiments 56", "Other 1"]);
 });
 
 test("a difference has both texts, and no needless line", () => {

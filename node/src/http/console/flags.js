@@ -72,7 +72,7 @@ function route(session) {
     (kept || find("main")).focus({ preventScroll: true });
   }
 
-  addEventListener("popstate", () => location.hash || show());
+  addEventListener("popstate", show);
   addEventListener("click", (event) => {
     const link = /** @type {Element} */ (event.target).closest("a[href^='?']");
     if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
@@ -126,6 +126,11 @@ find("sign").addEventListener("click", async () => {
   } catch (error) {
     find("view").prepend(failure(error));
   }
+});
+// A fragment in the address would load the view again.
+find("skip").addEventListener("click", (/** @type {Event} */ event) => {
+  event.preventDefault();
+  find("main").focus();
 });
 addEventListener("signed-in", () => showSession().catch(() => {}));
 start();

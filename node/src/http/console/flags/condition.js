@@ -1,6 +1,6 @@
 // One condition of a rule, as a line of controls.
 
-import { h, iconButton, select } from "./html.js";
+import { h, iconButton, nameOf, select } from "./html.js";
 import { attributeLabel, chips, COUNTRY } from "./values.js";
 
 /** @import {Form} from "./rules.js" */
@@ -18,6 +18,11 @@ const EXAMPLES = { text: "A text", number: "A number", version: "Like 2.4.0", ti
 export function blankCondition({ attributes, operators }, attribute = attributes.includes(COUNTRY) ? COUNTRY : attributes[0]) {
   return { kind: "attribute", attribute, operator: operators[0].name, values: [] };
 }
+
+/** What the form cannot edit, and keeps as it is.
+ * @type {(words: string, json?: string | null) => HTMLElement} */
+export const customPart = (words, json) =>
+  h("details", {}, h("summary", {}, words), h("pre", {}, json), h("small", {}, "You can edit this in the tab JSON."));
 
 /**
  * @param {Form} form
@@ -38,7 +43,7 @@ export function conditionLine(form, conditions, index, rule) {
   };
   const controls =
     condition.kind === "custom"
-      ? [h("p", { class: "custom" }, h("small", {}, "Custom condition"), h("code", {}, condition.json))]
+      ? [customPart(condition.sentence ?? "a custom condition holds", condition.json)]
       : [
           subjectMenu(form, condition, path, replace),
           ...(condition.kind === "segment" ? segmentControls : attributeControls)(form, condition, path),
@@ -72,13 +77,16 @@ function subjectMenu({ abilities, segments }, condition, path, replace) {
 
 /** @type {(form: Form, condition: Condition, path: string) => HTMLElement[]} */
 function segmentControls({ abilities, segments, save }, condition, path) {
+  const { segment: id } = condition;
+  // A stored rule can name another flag.
+  const options = id && !segments.some(({ value }) => value === id) ? [{ value: id, label: nameOf(id) }, ...segments] : segments;
   const ways = [{ value: "in", label: "is" }, ...(abilities.negates_segments ? [{ value: "out", label: "is not" }] : [])];
   return [
     select(ways, condition.negated ? "out" : "in", (way) => save(condition, { negated: way === "out" }), {
       "aria-label": "Operator",
       "data-key": `${path}.negated`,
     }),
-    select(segments, condition.segment ?? "", (segment) => save(condition, { segment }), {
+    select(options, condition.segment ?? "", (segment) => save(condition, { segment }), {
       class: "grow",
       "aria-label": "Segment",
       "data-key": `${path}.segment`,

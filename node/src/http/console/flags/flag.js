@@ -5,6 +5,7 @@ import { action } from "./changes.js";
 import { environmentsTab } from "./environments.js";
 import { historyTab } from "./history.js";
 import { audience, button, h, icon, nameOf, redraw, showProblems, since, spaced, tag } from "./html.js";
+import { isPlainFlag } from "./kinds.js";
 import { openReview } from "./review.js";
 import { rulesForm } from "./rules.js";
 import { Subject } from "./subject.js";
@@ -103,7 +104,7 @@ function heading(page, subject) {
           "div",
           { class: "name" },
           h("h1", {}, h("bdi", {}, name)),
-          object && object.kind !== "flag" && tag(spaced(object.kind)),
+          object && !isPlainFlag(object.kind) && tag(spaced(object.kind)),
           object?.enabled === false && tag(isStopped ? "Stopped" : "Off", "bad"),
           change && tag(action(change), "odd"),
         ),

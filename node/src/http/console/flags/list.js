@@ -6,17 +6,16 @@ import { action } from "./changes.js";
 import { compareAddress } from "./compare.js";
 import { openCreate } from "./create.js";
 import { audience, button, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag } from "./html.js";
+import { isPlainFlag, tabsOf } from "./kinds.js";
 
 /** @import {Change} from "./changes.js" */
-/** @import {Listing, Page, Row} from "./types.js" */
+/** @import {Page, Row} from "./types.js" */
 
 /** More than a large screen shows, and few enough to draw at each key. */
 const ROWS = 50;
 
 /** The most that the node lists at once. */
 const MAX_ROWS = 1_000;
-
-const ROLES = { flag: "Flags", segment: "Segments", other: "Other" };
 
 /** @type {Record<string, string>} */
 const NONE_YET = {
@@ -29,17 +28,18 @@ export async function listView(page) {
   const { environment, watch, address, signal } = page;
   if (!watch.news.release) {
     watch.addEventListener("version", () => page.go(environment.address()), { signal });
-    return emptyView(page);
+    const empty = h("div", {}, emptyView(page));
+    environment.addEventListener("draft", () => redraw(empty, emptyView(page)), { signal });
+    return empty;
   }
   const canCreate = page.session.formats.some(({ name }) => name === watch.news.format);
-  const roles = Object.entries(ROLES).filter(
-    ([role]) => (canCreate && role !== "other") || watch.news.counts.some((it) => it.role === role),
-  );
   /** @type {Record<string, string>} */
   const filters = Object.fromEntries(
     ["search", "role", "kind", "target", "enabled", "order"].map((name) => [name, address.get(name) ?? ""]),
   );
-  const role = filters.role || (roles[0]?.[0] ?? "flag");
+  const all = tabsOf(watch.news.counts, canCreate);
+  const chosen = all.find(({ role, kind }) => role === filters.role && kind === filters.kind) ?? all[0];
+  const { role } = chosen;
   let limit = ROWS;
   let isNews = false;
   /** @type {Row[]} */
@@ -61,7 +61,9 @@ export async function listView(page) {
 
   const load = oneAtATime(async () => {
     try {
-      listing = await environment.list({ ...filters, role, order: filters.order || "changed", limit });
+      // A search covers all tabs.
+      const scope = filters.search ? { role: "", kind: "" } : { role, kind: chosen.kind };
+      listing = await environment.list({ ...filters, ...scope, order: filters.order || "changed", limit });
     } catch (error) {
       return redraw(problem, failure(error));
     }
@@ -71,7 +73,7 @@ export async function listView(page) {
     const advice = listing.more && limit === MAX_ROWS ? ": search to find the others" : "";
     write(found, listing.more ? `${count(rows.length)} of ${count(listing.total)} results${advice}` : several(rows.length, "result"));
     more.hidden = !listing.more || limit === MAX_ROWS;
-    const isFiltered = ["search", "kind", "target", "enabled"].some((name) => filters[name]);
+    const isFiltered = ["search", "target", "enabled"].some((name) => filters[name]);
     write(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : (NONE_YET[role] ?? ""));
     redraw(problem);
     showRows();
@@ -79,10 +81,9 @@ export async function listView(page) {
 
   function showRows() {
     const create = () => h("tr", { role: "row" });
-    const added = [...environment.draft.values()].filter(
-      (change) => change.role === role && ["create", "copy"].includes(change.edit?.kind ?? ""),
-    );
-    const unlisted = added.filter(({ id, name }) => !rows.some((row) => row.id === id) && name.includes(filters.search));
+    const added = [...environment.draft.values()].filter(({ edit }) => edit?.kind === "create" || edit?.kind === "copy");
+    const matches = (/** @type {Change} */ change) => (filters.search ? change.name.includes(filters.search) : change.role === role);
+    const unlisted = added.filter((change) => matches(change) && !rows.some((row) => row.id === change.id));
     table.hidden = unlisted.length + rows.length === 0;
     nothing.hidden = !table.hidden;
     each(
@@ -92,11 +93,12 @@ export async function listView(page) {
       create,
       (/** @type {HTMLElement} */ line, /** @type {Row | Change} */ row) => {
         const change = environment.draft.get(row.id);
-        const state = JSON.stringify([row, change && action(change), change?.active, watch.news.regions, watch.news.queue]);
+        const hasKind = "kind" in row && !isPlainFlag(row.kind) && Boolean(filters.search);
+        const state = JSON.stringify([row, hasKind, change && action(change), change?.active, watch.news.regions, watch.news.queue]);
         if (drawn.get(line) === state) return;
         drawn.set(line, state);
         line.toggleAttribute("data-pending", Boolean(change));
-        redraw(line, "digest" in row ? cells(page, row, listing) : unpublishedCells(page, row));
+        redraw(line, "digest" in row ? cells(page, row, hasKind) : unpublishedCells(page, row));
       },
     );
   }
@@ -110,6 +112,7 @@ export async function listView(page) {
     isNews = false;
     history.replaceState(null, "", environment.address(filters));
     environment.remember("filters", filters);
+    showTabs();
     if (name === "order") showHead();
     await load();
     announce(`${found.textContent}.`);
@@ -136,14 +139,17 @@ export async function listView(page) {
   const choice = (name, label, all, options) =>
     (options.length > 1 || filters[name] !== "") &&
     select([{ value: "", label: all }, ...options], filters[name], (value) => filter(name, value), { "aria-label": label });
-  const counts = watch.news.counts;
-  const kinds = counts.filter((it) => it.role === role).map(({ kind }) => ({ value: kind, label: spaced(kind) }));
   const tabs = h("nav", { class: "tabs", "aria-label": "Kinds of objects" });
   function showTabs() {
-    const links = roles.map(([name, label]) => {
-      const total = watch.news.counts.reduce((sum, it) => sum + (it.role === name ? it.count : 0), 0);
-      const properties = { href: environment.address({ role: name }), "aria-current": name === role && "page", "data-key": `role ${name}` };
-      return h("a", properties, canCreate ? label : "Objects", h("span", { class: "count" }, count(total)));
+    const links = tabsOf(watch.news.counts, canCreate).map((tab) => {
+      const isChosen = !filters.search && tab.label === chosen.label;
+      const href = environment.address({ role: tab.role, kind: tab.kind });
+      return h(
+        "a",
+        { href, "aria-current": isChosen && "page", "data-key": `kind ${tab.label}` },
+        tab.label,
+        h("span", { class: "count" }, count(tab.count)),
+      );
     });
     redraw(tabs, links);
   }
@@ -178,7 +184,6 @@ export async function listView(page) {
         "div",
         { class: "filters" },
         tabs,
-        choice("kind", "Kind", "All kinds", kinds),
         choice(
           "target",
           "Application",
@@ -232,12 +237,12 @@ const unpublishedCells = (page, change) => [
   h("td", { role: "cell", class: "empty", colspan: "3" }, "Not published yet"),
 ];
 
-/** @type {(page: Page, row: Row, listing: Listing) => HTMLElement[]} */
-function cells(page, row, { counts, regions }) {
+/** @type {(page: Page, row: Row, hasKind: boolean) => HTMLElement[]} */
+function cells(page, row, hasKind) {
   const { id, name, role, enabled: active, elsewhere, last_change: last } = row;
   const { environment, watch } = page;
   const change = environment.draft.get(id);
-  const usual = counts.filter((it) => it.role === role).toSorted((a, b) => b.count - a.count)[0];
+  const { regions } = watch.news;
   const pin = row.pins.at(-1);
   const differs = elsewhere !== null;
   const toggle = h("input", {
@@ -263,13 +268,7 @@ function cells(page, row, { counts, regions }) {
     );
   const isQueued = watch.news.queue.some(({ ids }) => ids.includes(id));
   return [
-    nameCell(
-      page,
-      row,
-      row.kind !== usual?.kind && tag(spaced(row.kind)),
-      change && tag(action(change), "odd"),
-      isQueued && tag("Queued", "odd"),
-    ),
+    nameCell(page, row, hasKind && tag(spaced(row.kind)), change && tag(action(change), "odd"), isQueued && tag("Queued", "odd")),
     h(
       "td",
       { role: "cell" },

@@ -63,6 +63,8 @@ class Review {
     /** @type {Sent | null} */
     this.sent = environment.recall("sending");
     this.isDraft = !plan;
+    /** The person has asked for this, and must not take the outcome of the earlier request for its outcome. */
+    this.next = this.sent && plan;
     this.changes = (this.sent ?? plan)?.changes ?? [...environment.draft.values()];
     this.title = (this.sent ?? plan)?.title ?? "Review your changes";
 
@@ -368,5 +370,6 @@ class Review {
     this.dialog.close();
     toast(text);
     this.page.watch.poll();
+    if (this.next) openReview(this.page, this.next);
   }
 }

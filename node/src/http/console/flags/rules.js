@@ -2,7 +2,7 @@
 
 import { write } from "../dom.js";
 import { action, shareOf } from "./changes.js";
-import { blankCondition, conditionLine } from "./condition.js";
+import { blankCondition, conditionLine, customPart } from "./condition.js";
 import { detailsPanel, variantOptions } from "./details.js";
 import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "./html.js";
 
@@ -140,12 +140,7 @@ function ruleCard(form, rule, index) {
     parts.push({ share: 0, gives: unused?.name ?? rule.gives });
     rebuild(`${path}.also[${parts.length - 1}].gives`);
   };
-  const custom = h(
-    "div",
-    { class: "line" },
-    h("span", { class: "word" }, "give"),
-    h("p", { class: "custom" }, h("small", {}, "Custom rule, which you can edit as JSON"), h("code", {}, rule.custom)),
-  );
+  const custom = h("div", { class: "line" }, h("span", { class: "word" }, "give"), customPart("what a custom rule decides", rule.custom));
   const gives = rule.custom
     ? [custom]
     : [

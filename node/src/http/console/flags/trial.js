@@ -83,7 +83,7 @@ export async function trialPanel({ environment }, subject) {
 
 /** @type {(title: string, trial: Trial, hasRules: boolean) => HTMLElement} */
 function result(title, { gets, because, rules, outcome, value }, hasRules) {
-  const tone = outcome === "cannot_tell" ? "odd" : value === false || outcome !== "value" ? "" : "good";
+  const tone = outcome === "cannot_tell" ? "odd" : value === true ? "good" : "";
   const steps = rules
     .filter((rule) => rule.result !== "not_reached" && rule.because !== because)
     .map((rule) =>

@@ -63,6 +63,7 @@
  * @property {string} [segment]
  * @property {boolean} [negated]
  * @property {string} [json]
+ * @property {string} [sentence]
  */
 
 /**

@@ -229,8 +229,8 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     it.run("pin mode warn ENV").ok();
     vendor.serve(project(1, &[]));
     it.once().ok();
-    let polled = http_get(&it.cluster.http["solo"], &format!("/v2/download_config_specs/{KEY}.json"));
-    assert!(format!("{polled:?}").contains("feature_gates"), "{polled:?}");
+    let poll = || http_get(&it.cluster.http["solo"], &format!("/v2/download_config_specs/{KEY}.json"));
+    until("the source's key reads here", || poll().is_some_and(|(_, body)| body.contains("feature_gates")));
     vendor.serve(project(2, &["b"]));
     it.once().ok();
     assert_eq!(it.pins(), [""; 0]);

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.error
 import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -79,8 +80,16 @@ def shell(line):
 
 
 def request(url, headers, body=None):
-    with urllib.request.urlopen(urllib.request.Request(f"http://{url}", body, headers)) as response:
-        return response.read().decode()
+    """Asks again after 429, because a node on a busy machine sheds load."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            with urllib.request.urlopen(urllib.request.Request(f"http://{url}", body, headers)) as response:
+                return response.read().decode()
+        except urllib.error.HTTPError as error:
+            if error.code != 429 or time.monotonic() > deadline:
+                raise
+            time.sleep(0.5)
 
 
 def follow(page, environment, is_on, while_mirrored):

@@ -19,7 +19,7 @@ const CHANGES = [
   ["mei", "half and half", { create: { search_ranking_v2: flag("Rank results by what sells", on(50)) } }],
   ["mei", "launch", { create: { pay_later: flag("Pay in three instalments", on(100, inCountries("SE", "NO"))) } }],
   ["ann", "launch", { create: { free_shipping_banner: flag("Free shipping from 50 €", on(100, inCountries("FR", "BE"))) } }],
-  ["on-call", "INC-812", { active: { "flag/pay_later": false }, now_reason: "INC-812, charges twice" }],
+  ["on-call", "", { active: { "flag/pay_later": false }, now_reason: "INC-812, charges twice" }],
   ["ann", "first step", { create: { one_page_checkout: flag("Address, delivery and payment on one page", on(100, inSegment("staff")), on(10, inCountries("DE"))) } }],
 ];
 
@@ -69,7 +69,7 @@ async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
   const { page, open, control, press, sees } = await newTab(tokens.ann, { deviceScaleFactor: 1.5 });
   await open("shop/staging");
   await sees("just now", control("table", "Flags"));
-  await shoot(page, directory, "flag-list", { height: 720 });
+  await shoot(page, directory, "flag-list", { height: 740 });
 
   await open("shop/production", { id: "flag/one_page_checkout" });
   const rule = control("group", "Rule 2");

@@ -40,6 +40,12 @@ export function announce(text) {
 /** A message of the node, in which backticks enclose commands. */
 export const withCode = (text) => text.split(/`([^`]*)`/).map((part, index) => (index % 2 ? make("code", {}, part) : visible(part)));
 
+/** Writes such a message, unless it is there already. */
+export function writeWithCode(element, text) {
+  const parts = make("span", {}, ...withCode(text));
+  if (element.textContent !== parts.textContent) element.replaceChildren(...parts.childNodes);
+}
+
 export function mark(element, name, value) {
   if (value) element.dataset[name] = value;
   else delete element.dataset[name];
@@ -101,6 +107,6 @@ function say(cell, said, isLively) {
   }
   write(cell.firstElementChild, text);
   if (note && !cell.lastElementChild.matches("small")) cell.append(make("small"));
-  if (cell.lastElementChild.matches("small")) write(cell.lastElementChild, note ?? "");
+  if (cell.lastElementChild.matches("small")) writeWithCode(cell.lastElementChild, note ?? "");
   mark(cell, "tone", tone);
 }

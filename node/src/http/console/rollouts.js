@@ -1,8 +1,8 @@
 // The running rollouts of all projects, and the dialog in which an operator changes one.
 
 import { commit, requestId } from "./api.js";
-import { each, find, make, mark, write } from "./dom.js";
-import { count, duration, list, sentence, several } from "./words.js";
+import { each, find, make, mark, write, writeWithCode } from "./dom.js";
+import { count, duration, list, person, sentence, several } from "./words.js";
 
 const ACTIONS = {
   pause: { label: "Pause", effect: () => "No further region gets it until you resume. The guards can still revert it." },
@@ -60,8 +60,8 @@ function showCard(card, rollout, mayPublish) {
   const { text, note, tone } = summary(rollout);
   const switched = newest_version === version ? "" : ` (now ${newest_version})`;
   write(part("h3"), `${project}/${environment}, version ${version}${switched}: ${text}`);
-  write(part(".about"), `${message && `“${message}” `}by ${author}, policy ${policy}`);
-  write(part(".why"), tone ? `${state === "paused" ? "Paused by" : "It waits:"} ${note}` : "");
+  write(part(".about"), `${message && `“${message}” `}by ${person(author)}, policy ${policy}`);
+  writeWithCode(part(".why"), tone ? `${state === "paused" ? "Paused by" : "It waits:"} ${note}` : "");
   write(part(".watched"), dry_run && sentence(dry_run));
   write(part(".next"), `Next: ${stages[stage] ? regions(stages[stage]) : "the end"}, ${begins(rollout, stage + 1)}.`);
   mark(card, "tone", tone);

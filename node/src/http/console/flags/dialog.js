@@ -16,7 +16,7 @@ const TOAST_MS = 12_000;
  */
 export function openDialog({ environment, watch, signal }, title, ...content) {
   const opener = document.activeElement;
-  const doubt = h("p", { class: "doubt", role: "alert" }, watch.doubt);
+  const doubt = h("p", { id: "dialog-doubt", class: "doubt" }, watch.doubt);
   const band = h(
     "div",
     { class: "band" },
@@ -25,7 +25,15 @@ export function openDialog({ environment, watch, signal }, title, ...content) {
   );
   const heading = h("h2", { id: "dialog-title", tabindex: "-1", autofocus: true }, title);
   const status = h("p", { class: "unseen", role: "status" });
-  const dialog = h("dialog", { class: "sheet", "aria-labelledby": heading.id }, band, doubt, heading, status, ...content);
+  const dialog = h(
+    "dialog",
+    { class: "sheet", "aria-labelledby": heading.id, "aria-describedby": doubt.id },
+    band,
+    doubt,
+    heading,
+    status,
+    ...content,
+  );
   const showDoubt = () => write(doubt, watch.doubt);
   watch.addEventListener("news", showDoubt);
   signal.addEventListener("abort", () => dialog.close());

@@ -206,9 +206,19 @@ function aboutPanel(page, subject) {
     const remove = () => openReview(page, { title: `Delete ${object?.name}`, changes: alone(subject, { edit: { kind: "delete" } }) });
     redraw(
       panel,
-      code && h("div", {}, h("h2", {}, "In your code"), h("pre", {}, code)),
       links("Used by", found?.to_it.map(({ from }) => from) ?? []),
       links("Uses", found?.from_it.map(({ to }) => to).filter((to) => !to.startsWith("target/")) ?? []),
+      code &&
+        h(
+          "div",
+          {},
+          h("h2", {}, "In your code"),
+          h(
+            "pre",
+            {},
+            code.split(/(?<=\()/).flatMap((part) => [part, h("wbr")]),
+          ),
+        ),
       object &&
         h(
           "div",

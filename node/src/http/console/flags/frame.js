@@ -26,11 +26,13 @@ export function showFrame(page, all, signInAgain) {
       announce(`Version ${release.version} is out, by ${person(release.author)}.`);
     version = watch.version;
     const status = statusOf(page);
-    // A screen reader would repeat an alert that is drawn again.
+    // An unchanged link keeps the focus.
     if (shown === `${watch.doubt}${status.textContent}`) return;
     shown = `${watch.doubt}${status.textContent}`;
     redraw(find("status"), status);
     write(find("doubt-text"), watch.doubt);
+    // Once, because the age in it changes at each poll.
+    if (watch.doubt && find("doubt").hidden) announce(watch.doubt);
     find("doubt").hidden = !watch.doubt;
     find("sign-again").hidden = watch.error?.status !== 401;
   }

@@ -40,6 +40,7 @@ mod id_lists;
 mod init;
 mod large;
 mod members;
+mod mirrors;
 mod objects;
 mod pins;
 mod publish_and_read;

@@ -74,6 +74,7 @@ impl Job<'_> {
             }
         });
         let verdict = held.await.map_err(|_| WriteError::Interrupted)?;
+        self.must_leave_off(directory, &draft.newest)?;
         self.must_be_allowed_to_undo(&self.writer(directory, origin), &verdict)?;
         Ok(self.record(directory, verdict, answer))
     }

@@ -79,15 +79,17 @@ async function testFrontPage() {
   step("the keyboard reaches everything");
   const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
   const reached = [];
-  for (let presses = 0; presses < 9; presses += 1) {
+  for (let presses = 0; presses < 30 && reached.at(-1) !== "colours"; presses += 1) {
     await page.keyboard.press("Tab");
-    reached.push(await focused());
+    const name = await focused();
+    // A busy machine causes problems, which link to their runbooks.
+    if (name !== "Runbook") reached.push(name);
   }
   assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "warnings-count", "demo/production", "project", "production", "events", "colours"]);
   await page.getByRole("link", { name: "Skip to the cluster" }).focus();
   await page.keyboard.press("Enter");
-  await page.keyboard.press("Tab");
-  await page.keyboard.press("Enter");
+  assert.equal(await focused(), "main");
+  await page.locator("#warnings-count").press("Enter");
   await page.getByText("insecure = true").waitFor();
   await page.keyboard.press("Enter");
   await page.getByRole("button", { name: "Pause" }).focus();

@@ -117,6 +117,7 @@ impl<'a> Walk<'a> {
         let id = id_attribute(rule.id_type.as_deref());
         if self.user.get(&id).is_none() {
             verdict.because += &format!(", like all users without {}", short(&id));
+            verdict = verdict.without_id(Some(&id));
         }
         Ok(verdict)
     }

@@ -89,6 +89,9 @@ pub struct TriedRule {
     /// The smallest share, in percent, that has this user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<f64>,
+    /// The attribute that selects the share, if the user is outside of the share and lacks it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_id: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,6 +184,7 @@ impl Subject {
             result: verdict.result,
             because: verdict.because,
             position: verdict.position,
+            missing_id: verdict.missing_id,
         });
         let (outcome, answer) = match answer {
             Ok(answer) if answer.value.is_some() => (Outcome::Value, answer),
@@ -231,10 +235,11 @@ impl fmt::Display for Trial {
                 writeln!(f, "This user gets {}, because {}.", self.gets, self.because)?;
             }
         }
-        for TriedRule { number, sentence, result, because, .. } in &self.rules {
+        for TriedRule { number, sentence, result, because, missing_id, .. } in &self.rules {
             let result = match result {
                 Applies::Yes => "yes",
                 Applies::No => "no",
+                Applies::OutsideShare if missing_id.is_some() => "needs an id",
                 Applies::OutsideShare => "outside of the share",
                 Applies::NotReached => "not reached",
                 Applies::CannotTell => "cannot tell",

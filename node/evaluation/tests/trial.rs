@@ -291,3 +291,32 @@ fn bad_input_names_its_cause_and_texts_stay_texts() {
     let shown = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap().to_string();
     assert!(!shown.contains(['\u{1b}', '\u{9b}']), "{shown}");
 }
+
+#[test]
+fn flagd_list_with_values_and_their_texts_takes_both() {
+    for (list, given, expected) in [
+        (json!(["true", true]), json!(true), "on"),
+        (json!(["true", true]), json!("true"), "on"),
+        (json!(["true", true]), json!(false), "off"),
+        (json!(["true", true]), json!(1), "SDKs may disagree"),
+        (json!(["1", 1]), json!(1), "on"),
+        (json!(["1", 1]), json!("1"), "on"),
+        (json!(["1", 1]), json!(true), "SDKs may disagree"),
+    ] {
+        let document = flag_set(json!({"if": [{"in": [{"var": "a"}, list]}, "on"]}));
+        assert_gets(&attempt(Format::Flagd, &document, "flag/f", &json!({"a": given})).unwrap(), expected);
+    }
+}
+
+#[test]
+fn share_names_the_id_that_is_missing() {
+    for (format, document, id, missing) in [
+        (Format::Flagd, flag_set(json!({"fractional": [["on", 50], ["off", 50]]})), "flag/f", "targetingKey"),
+        (Format::Statsig, json!({"feature_gates": {"g": gate(&[rule(&[], 0.01)])}}), "gate/g", "userID"),
+        (Format::Unleash, features(json!([rollout("50", "userId")])), "feature/f", "userId"),
+    ] {
+        let shown = attempt(format, &document, id, &json!({})).unwrap().to_string();
+        assert!(shown.contains("needs an id") && shown.contains(missing), "{shown}");
+        assert!(!shown.contains("outside of the share"), "{shown}");
+    }
+}

@@ -55,6 +55,9 @@ struct Place {
     is_needed: bool,
     /// Providers find that 0 and false loosely equal null, and the engine does not.
     is_beside_null: bool,
+    /// The provider for Python finds true in a list with 1, and 0 in a list with false.
+    is_beside_boolean: bool,
+    is_beside_bit: bool,
     is_hashed: bool,
 }
 
@@ -115,6 +118,11 @@ impl Scope<'_> {
             ("in", [_, Value::String(_)]) | ("substr", _) => Place { is_needed: true, ..of(Kind::Text) },
             ("in", [Value::String(_), _]) => Place { may_be_list: true, ..of(Kind::Text) },
             ("in", [item, Value::Object(_)]) if !item.is_object() => of(Kind::List),
+            ("in", [_, Value::Array(items)]) if has_values_with_their_texts(items) => Place {
+                is_beside_boolean: items.iter().any(Value::is_boolean),
+                is_beside_bit: items.iter().any(is_bit),
+                ..single
+            },
             ("in", [_, Value::Array(items)]) => Place { kind: items.iter().find_map(kind_of), ..single },
             ("in", _) => Place { is_needed: true, may_be_list: true, ..of(Kind::Text) },
             ("==" | "!=" | "===" | "!==", [a, b]) if !a.is_array() && !b.is_array() => {
@@ -151,6 +159,8 @@ impl Place {
         match (value, self.kind) {
             (None, _) => !self.is_needed,
             (Some(value), _) if self.is_beside_null && (*value == false || *value == 0.0) => false,
+            (Some(value), _) if self.is_beside_boolean && is_bit(value) => false,
+            (Some(Value::Bool(_)), _) if self.is_beside_bit => false,
             (Some(Value::Array(_)), kind) => self.may_be_list || kind == Some(Kind::List),
             // Only the provider for Python reads `1.2-beta`.
             (Some(Value::String(text)), Some(Kind::Version)) => {
@@ -193,6 +203,12 @@ impl Part {
         }
     }
 
+    /// An attribute that selects the share, and that the user lacks.
+    pub(super) fn missing_id(&self, user: &User) -> Option<&str> {
+        let mut hashed = self.reads.attributes.iter().filter(|(_, place)| place.is_hashed);
+        hashed.find(|(name, _)| user.get(name).is_none()).map(|(name, _)| &**name)
+    }
+
     pub(super) fn describe(&self, user: &User) -> String {
         let fact = |(name, _): &(String, Place)| Fact { holds: true, because: user.describe(name) };
         if self.reads.attributes.is_empty() {
@@ -200,6 +216,17 @@ impl Part {
         }
         Fact::all(&Vec::from_iter(self.reads.attributes.iter().map(fact))).because
     }
+}
+
+/// Whether the list is like `["2",2]`, in which the type of an attribute does not matter.
+fn has_values_with_their_texts(items: &[Value]) -> bool {
+    let texts = BTreeSet::from_iter(items.iter().filter_map(Value::as_str));
+    let mut values = items.iter().filter(|item| !item.is_string()).peekable();
+    values.peek().is_some() && values.all(|it| kind_of(it).is_some() && texts.contains(&*it.to_string()))
+}
+
+fn is_bit(value: &Value) -> bool {
+    *value == 0.0 || *value == 1.0
 }
 
 /// `None` unless it is a single value.

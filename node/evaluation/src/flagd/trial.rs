@@ -154,14 +154,15 @@ impl Link {
         let Some(part) = &self.result else { return Ok(verdict) };
         let result = part.run(user)?;
         let name = result.as_str().map_or_else(|| result.to_string(), str::to_owned);
-        Ok(match &self.shares {
+        let verdict = match &self.shares {
             None => verdict,
             Some(_) if result.is_null() => verdict.share(false, &part.describe(user.typed)),
             Some(shares) => verdict.share(
                 shares.contains(&name),
                 &format!("this user is in the share that gets {}", short(&name)),
             ),
-        })
+        };
+        Ok(verdict.without_id(part.missing_id(user.typed)))
     }
 }
 

@@ -49,6 +49,7 @@ pub(crate) struct Verdict {
     pub(crate) result: Applies,
     pub(crate) because: String,
     pub(crate) position: Option<f64>,
+    pub(crate) missing_id: Option<String>,
 }
 
 impl Unknown {
@@ -76,8 +77,13 @@ impl Answer {
     /// The answer of the last of these rules, without its value.
     pub(crate) fn by_last(verdicts: &[Verdict]) -> Self {
         let number = verdicts.len();
-        let because = match verdicts.last().map(|verdict| verdict.result) {
-            Some(Applies::OutsideShare) => format!("this user is outside of the share of rule {number}"),
+        let because = match verdicts.last() {
+            Some(Verdict { missing_id: Some(id), .. }) => {
+                format!("the share of rule {number} goes by {id}, which is not given")
+            }
+            Some(Verdict { result: Applies::OutsideShare, .. }) => {
+                format!("this user is outside of the share of rule {number}")
+            }
             _ => format!("rule {number} applies"),
         };
         Self { rule: Some(number), because, ..Self::default() }
@@ -124,7 +130,7 @@ impl Fact {
     pub(crate) fn verdict(self) -> Verdict {
         let result = if self.holds { Applies::Yes } else { Applies::No };
         let because = if self.because.is_empty() { Verdict::FOR_ALL.to_owned() } else { self.because };
-        Verdict { result, because, position: None }
+        Verdict { result, because, position: None, missing_id: None }
     }
 }
 
@@ -132,7 +138,7 @@ impl Verdict {
     const FOR_ALL: &str = "the rule is for all users";
 
     pub(crate) fn not_reached(because: &str) -> Self {
-        Self { result: Applies::NotReached, because: because.to_owned(), position: None }
+        Self { result: Applies::NotReached, because: because.to_owned(), position: None, missing_id: None }
     }
 
     /// Adds the verdict on a rule, or that a node cannot tell.
@@ -142,6 +148,7 @@ impl Verdict {
             result: Applies::CannotTell,
             because,
             position: None,
+            missing_id: None,
         }));
         result
     }
@@ -160,6 +167,11 @@ impl Verdict {
     pub(crate) fn at(self, position: f64, is_inside: bool) -> Self {
         let because = format!("this user is at {position} of 100");
         Self { position: Some(position), ..self.share(is_inside, &because) }
+    }
+
+    /// Names the attribute whose absence keeps the user out of the share.
+    pub(crate) fn without_id(self, id: Option<&str>) -> Self {
+        Self { missing_id: id.filter(|_| self.result == Applies::OutsideShare).map(short), ..self }
     }
 
     pub(crate) fn empty_share(self) -> Self {

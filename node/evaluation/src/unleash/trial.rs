@@ -277,7 +277,8 @@ impl Walk<'_> {
         match percent {
             0 => return Ok(verdict.empty_share()),
             _ if id.is_none() && !may_be_random => {
-                return Ok(verdict.share(false, &self.user.describe(share.stickiness)));
+                let verdict = verdict.share(false, &self.user.describe(share.stickiness));
+                return Ok(verdict.without_id(Some(share.stickiness)));
             }
             100 => return Ok(verdict),
             _ => {}

@@ -175,3 +175,18 @@ fn flagd_comparison_of_numbers_leaves_out_users_without_the_attribute() {
     assert_eq!(object(&new, "flag/f")["targeting"], json!({"if": [guarded, "on"]}));
     assert_eq!(summary(&new, "flag/f"), "everybody whose age is below 18");
 }
+
+#[test]
+fn flagd_choice_matches_a_boolean_or_number_and_its_text() {
+    let typed = ["true", "2", "-1.5", "007", "1.10", "-0", "NaN", "9007199254740993"];
+    let stored = json!(["true", true, "2", 2, "-1.5", -1.5, "007", "1.10", "-0", "NaN", "9007199254740993"]);
+    for (name, stored) in [("a", stored), ("targetingKey", json!(typed))] {
+        let wanted = rules_of(json!([{"conditions": [attribute(name, "is_one_of", &typed)]}]));
+        let new = edit(&flagd(json!({})), "flag/f", |flag| flag.rules.clone_from(&wanted));
+        assert_eq!(object(&new, "flag/f")["targeting"]["if"][0]["in"][1], stored);
+        let read = rules::read(&new, "flag/f").unwrap();
+        assert_eq!(read.rules[0].conditions[0].test, wanted[0].conditions[0].test);
+    }
+    let without_text = flagd(json!({"targeting": {"if": [{"in": [{"var": "a"}, ["1", 2]]}, "on"]}}));
+    assert!(rules::read(&without_text, "flag/f").unwrap().is_custom());
+}

@@ -1,12 +1,13 @@
 //! JSONLogic as conditions of the model of rules.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use super::GRAMMAR;
 use crate::formats::json::{Kind, Node};
 use crate::objects::Type;
 use crate::objects::text::quoted;
-use crate::rules::grammar::{Pair, compact, condition, list, list_of_texts, texts};
+use crate::rules::grammar::{Pair, compact, condition, list};
 use crate::rules::{Condition, Operator, Takes, Test};
 
 /// A negative operator is its opposite inside of `!`. The word of a version has the comparison after a space.
@@ -113,7 +114,7 @@ fn test(node: Node<'_>) -> Option<Test> {
             others.iter().try_fold(test(*first)?, |all, it| either(all, test(*it)?))
         }
         ("in", [attribute, values]) if values.kind() == Kind::Array => {
-            Some(Test::attribute(&variable(*attribute)?, Operator::IsOneOf, texts(*values)?))
+            Some(Test::attribute(&variable(*attribute)?, Operator::IsOneOf, read_choices(*values)?))
         }
         ("in", [part, attribute]) => one(*attribute, Operator::Contains, &part.string()?),
         ("==" | "===", [a, b]) => equality(&name, *a, *b).or_else(|| equality(&name, *b, *a)),
@@ -130,6 +131,32 @@ fn test(node: Node<'_>) -> Option<Test> {
         }
         _ => None,
     }
+}
+
+/// The texts of a list for `in`. `None` if it has a boolean or a number without its text.
+fn read_choices(list: Node<'_>) -> Option<Vec<String>> {
+    let (texts, others): (Vec<_>, Vec<_>) =
+        list.items().into_iter().partition(|it| it.kind() == Kind::String);
+    let texts: Vec<_> =
+        texts.into_iter().map(|it| it.string().map(Cow::into_owned)).collect::<Option<_>>()?;
+    let literals: HashSet<_> = texts.iter().map(String::as_str).filter(|text| is_literal(text)).collect();
+    others.iter().all(|other| literals.contains(other.text())).then_some(texts)
+}
+
+/// Providers compare types too, so `2` becomes `["2",2]`. The id of a user is always a text.
+fn write_choices(attribute: &str, values: &[String]) -> String {
+    let is_id = GRAMMAR.abilities.attributes.first() == Some(&attribute);
+    let literal = |value: &String| (!is_id && is_literal(value)).then(|| value.clone());
+    list(values.iter().flat_map(|value| [Some(quoted(value)), literal(value)]).flatten())
+}
+
+/// Whether a boolean or a number is written exactly so. `007` and `1.10` are only texts.
+fn is_literal(text: &str) -> bool {
+    /// JavaScript rounds larger numbers, which would then match their neighbours.
+    const MAX_EXACT: f64 = 9_007_199_254_740_991.0;
+    // Adding zero turns -0 into 0.
+    let is_exact = |number: f64| number.abs() <= MAX_EXACT && (number + 0.0).to_string() == text;
+    matches!(text, "true" | "false") || text.parse().is_ok_and(is_exact)
 }
 
 fn equality(name: &str, attribute: Node<'_>, value: Node<'_>) -> Option<Test> {
@@ -213,14 +240,14 @@ fn write_test(test: &Test) -> String {
     let word = GRAMMAR.abilities.word(operator).unwrap_or_default();
     let (name, comparison) = word.split_once(' ').unwrap_or((word, ""));
     let guard = holds_for_zero(test).then(|| guard(attribute));
-    let attribute = format!(r#"{{"var":{}}}"#, quoted(attribute));
-    let compare = |value: &str| format!(r#"{{"{name}":[{attribute},{value}]}}"#);
+    let variable = format!(r#"{{"var":{}}}"#, quoted(attribute));
+    let compare = |value: &str| format!(r#"{{"{name}":[{variable},{value}]}}"#);
     let each =
         |test: &dyn Fn(&str) -> String| joined("or", values.iter().map(|it| test(&quoted(it))).collect());
     let json = match (operator, operator.takes()) {
-        (Operator::IsOneOf | Operator::IsNoneOf, _) => compare(&list_of_texts(values)),
+        (Operator::IsOneOf | Operator::IsNoneOf, _) => compare(&write_choices(attribute, values)),
         (Operator::Contains | Operator::ContainsNone, _) => {
-            each(&|part| format!(r#"{{"in":[{part},{attribute}]}}"#))
+            each(&|part| format!(r#"{{"in":[{part},{variable}]}}"#))
         }
         (_, Takes::Nothing) => compare(&(operator == Operator::IsTrue).to_string()),
         (_, Takes::Number) => joined("and", guard.into_iter().chain([compare(&values.concat())]).collect()),

@@ -157,6 +157,12 @@ impl Vendor {
         let request = self.client.post(format!("{}{path}", url.trim_end_matches('/')));
         let response =
             request.headers(headers.clone()).header(AUTHORIZATION, key).body(body.clone()).send().await;
-        response.map(|response| response.status()).map_err(|error| with_causes(&error))
+        let response = response.map_err(|error| with_causes(&error))?;
+        let media_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let is_page = media_type.is_some_and(|it| it.to_ascii_lowercase().starts_with("text/html"));
+        if is_page && response.status() == StatusCode::OK {
+            return Err("the answer is a web page, such as the login page of a proxy".to_owned());
+        }
+        Ok(response.status())
     }
 }

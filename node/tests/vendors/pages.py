@@ -19,6 +19,7 @@ STATSIG_KEY = "secret-of-the-stand-in-for-statsig"
 UNLEASH_KEY = "*:production.0123456789abcdef0123456789abcdef"
 STAFF = b"+" + base64.b64encode(hashlib.sha256(b"u7").digest()[:6]) + b"\r\n"
 PATIENCE_S = 60
+CREATE_PROJECT = "meridian project create shop"
 
 GATE = {"type": "feature_gate", "entity": "feature_gate", "salt": "s", "enabled": True, "defaultValue": False, "idType": "userID"}
 PROJECT = {
@@ -33,13 +34,17 @@ FLAGS = "flags:\n  checkout:\n    state: ENABLED\n    variants: {on: true, off: 
 
 class Vendor(BaseHTTPRequestHandler):
     is_down = False
+    has_login_page = True
     reports = []  # noqa: RUF012
 
     def do_GET(self):
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
         path = self.path.split("?")[0]
         is_unleash = self.headers.get("authorization") == UNLEASH_KEY
-        if Vendor.is_down:
+        if path == "/api/client/register" and Vendor.has_login_page:
+            Vendor.has_login_page = False
+            self.answer(200, b"<html>Sign in</html>", "text/html; charset=utf-8")
+        elif Vendor.is_down:
             self.answer(503, b"")
         elif path == f"/v2/download_config_specs/{STATSIG_KEY}.json":
             self.answer(200, json.dumps(PROJECT).encode())
@@ -58,8 +63,9 @@ class Vendor(BaseHTTPRequestHandler):
 
     do_POST = do_GET
 
-    def answer(self, status, body):
+    def answer(self, status, body, media_type="application/json"):
         self.send_response(status)
+        self.send_header("content-type", media_type)
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -96,20 +102,23 @@ def follow(page, environment, is_on, while_mirrored):
     """Types each line of the page. The vendor is down for the kill switch, and back before the flag is enabled."""
     text = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", (GUIDE / page).read_text()))
     mirror, looking, drills = None, None, 0
+    first, *lines = re.sub(r"https://[\w.]+", f"http://{VENDOR}", text).splitlines()
+    assert first == CREATE_PROJECT, "the page works on a new cluster"
     try:
-        for line in re.sub(r"https://[\w.]+", f"http://{VENDOR}", text).splitlines():
+        for line in lines:
             if line.endswith("&"):
                 assert " --url " in line, f"this would call the real vendor: {line}"
                 looking = line.removesuffix("&")
                 mirror = subprocess.Popen(f"exec {looking} --interval 200ms", shell=True)
                 until("the mirror is current", lambda: " current " in shell(f"meridian mirror status {environment}"))
                 continue
-            if " disable " in line:
+            is_drill = " disable " in line or " stop " in line
+            if is_drill:
                 assert is_on()
                 while_mirrored()
                 Vendor.is_down = True
             shell(line)
-            if " disable " in line:
+            if is_drill:
                 Vendor.is_down = False
                 shell(f"{looking} --once")
                 assert not is_on()
@@ -163,7 +172,7 @@ host, port = VENDOR.split(":")
 threading.Thread(target=ThreadingHTTPServer((host, int(port)), Vendor).serve_forever, daemon=True).start()
 for name, content in [("statsig.key", STATSIG_KEY), ("unleash.key", UNLEASH_KEY), ("flags.yaml", FLAGS)]:
     Path(name).write_text(content + "\n")
-shell("meridian project create shop")
+shell(CREATE_PROJECT)
 follow("from-statsig.md", "shop/live", gate_is_on, list_is_copied)
 follow("from-unleash-edge.md", "shop/flags", feature_is_on, relay_outlasts_an_outage_within_its_bound)
 follow("from-flagd.md", "shop/flagd", flag_is_on, config_of_the_manual_runs)

@@ -101,6 +101,7 @@ fn flag_is_created_tried_and_copied_in_each_format() {
         let created =
             staging.http("/objects/ENV", json!({"create": {"staff": staff}, "format": format}), 200);
         let segment = created["changed"][0]["id"].as_str().unwrap();
+        assert!(staging.run("flag list ENV").contains("staff"), "{format}");
         staging.run(&format!("flag create ENV checkout --segment {segment} --when country=DE,AT"));
         let gets = |place: &Place, country: &str| {
             place.json(&format!("flag try ENV checkout id=u1 team=core country={country}"))["published"]["value"].take()
@@ -155,6 +156,32 @@ fn flag_is_created_tried_and_copied_in_each_format() {
 }
 
 #[test]
+fn condition_on_the_command_line_means_what_it_says() {
+    let live = Place::with_flags("flags-when/live", json!({"old": flag("on")}));
+    let create =
+        |name: &str, when: &str| shared().meridian(&["flag", "create", &live.0, name, "--when", when]);
+    for (name, when, inside, outside) in [
+        ("a", "country!=DE,AT", json!({"country": "US"}), json!({"country": "AT"})),
+        ("b", "email ends_with @shop.com", json!({"email": "a@shop.com"}), json!({"email": "a@b.com"})),
+        ("c", "beta=true", json!({"beta": true}), json!({"beta": false})),
+        ("d", "tier = 2", json!({"tier": 2}), json!({"tier": 3})),
+        ("e", "plan=free trial", json!({"plan": "free trial"}), json!({"plan": "free"})),
+        ("f", "beta is_true", json!({"beta": true}), json!({})),
+    ] {
+        create(name, when).ok();
+        let gets = |user| {
+            live.http("/evaluate/ENV", json!({"id": name, "context": user}), 200)["published"]["value"].take()
+        };
+        assert_eq!([inside, outside].map(gets), [true, false], "{when}");
+    }
+    for when in ["age>=18", "age>18", "a==b", "a^=b", "a~=b", "=b", "a"] {
+        create("g", when).fails(2, &["age at_least 18"]);
+    }
+    assert!(create("g", "email ends @shop.com").stderr.contains("`ends`"));
+    assert_eq!(create("g", "country=Germany").stderr.matches("such as DE").count(), 1);
+}
+
+#[test]
 fn comparison_needs_a_reader_of_both_environments() {
     let [own, other] =
         ["flags-own/live", "flags-other/live"].map(|name| Place::with_flags(name, json!({"a": flag("on")})));
@@ -185,11 +212,11 @@ fn edit_keeps_a_newer_stop_and_a_conflict_names_its_author() {
     let live = Place::with_flags("flags-edit/live", json!({"checkout": flag("off")}));
     let mut rules = live.object("checkout")["rules"].take();
     rules["rules"] = json!([{"conditions": [], "share": 25, "gives": "on"}]);
-    live.run("flag stop ENV checkout --message INC-812");
+    live.run("flag stop ENV checkout --message INC-812 --now --reason INC-812");
 
     let on_top = json!({"rules": {"checkout": rules}, "active": {"checkout": true}, "based_on_version": 1});
     let conflict = live.http("/objects/ENV", on_top, 409)["findings"][0]["message"].to_string();
-    assert!(conflict.contains("in version 2 by ") && conflict.contains("INC-812"), "{conflict}");
+    assert!(conflict.contains("in version 2 by ") && conflict.matches("INC-812").count() == 1, "{conflict}");
     live.http("/objects/ENV", json!({"rules": {"checkout": rules}, "based_on_version": 1}), 200);
     assert_eq!(live.object("checkout")["stopped"], true);
     let kept = live.http("/objects/ENV", json!({"text": {"flag/checkout": flag("on")}}), 200);
@@ -247,6 +274,11 @@ fn stop_outlasts_abort_rollback_and_apply() {
     };
     at.write("ENV.flagd.json", document("off"));
     at.run("apply DIR").ok();
+    let older = "the rollout of 2 has not reached serve an older one";
+    for line in ["flag list ENV", "flag try ENV checkout"] {
+        assert!(at.run(line).stderr.contains(older), "{line}");
+    }
+    assert!(!at.run("flag list ENV --version 1").stderr.contains(older));
     at.run("flag create ENV young --queue").says(&["queued behind version 2"]);
     at.run("flag stop ENV checkout --now --reason INC-1").says(&["flag/checkout is stopped in all regions"]);
     at.run("rollout abort ENV --reason wrong").ok();

@@ -95,7 +95,9 @@ pub enum ObjectCommand {
         "meridian flag disable shop/live checkout --now --reason 'INC-812: charges twice'"
     ))]
     Disable(Named),
-    /// Switch flags off for all users, whatever default their application has
+    /// Switch flags off, whatever default their application has
+    ///
+    /// Under a rollout policy, a stop without --now goes by stages, and by default another operator's `publish` can undo it.
     #[command(after_help = examples!("meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'"))]
     Stop(Named),
     /// Delete objects that no remaining object refers to
@@ -199,6 +201,15 @@ impl Freshness {
         if let Some(Self { stale: true, text, .. }) = freshness {
             output.warn(text);
         }
+    }
+}
+
+/// `rollout` is the version of the running rollout, or 0.
+fn note_rollout(rollout: u64, output: Output) {
+    if rollout > 0 {
+        output.note(&format!(
+            "this is the newest version; regions that the rollout of {rollout} has not reached serve an older one"
+        ));
     }
 }
 

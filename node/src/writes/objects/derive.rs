@@ -184,7 +184,11 @@ fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
     };
     let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
     let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
-    let why = [&release.message, &release.provenance.reason].into_iter().filter(|text| !text.is_empty());
+    let (message, reason) = (&release.message, &release.provenance.reason);
+    let is_repeated =
+        message.strip_suffix(&**reason).is_some_and(|rest| rest.is_empty() || rest.ends_with(": "));
+    let why =
+        [message, reason].into_iter().take(if is_repeated { 1 } else { 2 }).filter(|text| !text.is_empty());
     let why = String::from_iter(why.map(|text| format!(": {}", Shown(text))));
     Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
 }

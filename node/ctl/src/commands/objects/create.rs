@@ -3,10 +3,9 @@
 use clap::Args;
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::{Edit, Objects, edit};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::change::{self, Terms};
-use super::{Attribute, attribute};
 use crate::flags::or_empty;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
@@ -25,9 +24,12 @@ pub struct Create {
     /// An application that reads the flag. May be repeated
     #[arg(long, value_name = "NAME")]
     target: Vec<String>,
-    /// Only users whose attribute has one of these values. May be repeated, and all must hold
-    #[arg(long, value_name = "ATTRIBUTE=VALUE,…", value_parser = attribute)]
-    when: Vec<Attribute>,
+    /// Only users who meet this: country=DE,AT or 'country!=DE' or 'email ends_with @shop.com'. May be repeated, and all
+    /// must hold
+    ///
+    /// Other operators include contains, starts_with, below, at_least, version_at_least and is_true.
+    #[arg(long, value_name = "CONDITION", value_parser = condition)]
+    when: Vec<Value>,
     /// Only users in this segment, by its id in `flag list`. May be repeated
     #[arg(long, value_name = "ID")]
     segment: Vec<String>,
@@ -43,11 +45,7 @@ pub struct Create {
 
 pub(super) async fn run(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
     let segments = create.segment.iter().map(|id| json!({"kind": "segment", "segment": id}));
-    let attributes = create.when.iter().map(|Attribute { name, value }| {
-        let values = Vec::from_iter(value.split(',').map(str::trim));
-        json!({"kind": "attribute", "attribute": name, "operator": "is_one_of", "values": values})
-    });
-    let conditions = Vec::from_iter(segments.chain(attributes));
+    let conditions = Vec::from_iter(segments.chain(create.when));
     let share = create.share.or((!conditions.is_empty()).then_some(100.0));
     let rules =
         Vec::from_iter(share.map(|share| json!({"conditions": conditions, "share": share, "gives": "on"})));
@@ -60,6 +58,44 @@ pub(super) async fn run(client: &Client, create: Create, output: Output) -> Resu
     objects.edits = vec![edit];
     objects.format = or_empty(create.format);
     change::send(client, &create.environment, objects, 0, create.terms, output).await
+}
+
+/// The node knows the operators, and refuses an unknown one.
+fn condition(text: &str) -> Result<Value, &'static str> {
+    const FORMS: &str =
+        "write it as country=DE,AT or 'country!=DE', or with a named operator, as 'age at_least 18'";
+    let is_sign = |c: char| "=!<>~".contains(c);
+    let (first, rest) = first_word(text);
+    let (second, rest) = first_word(rest);
+    let is_named = !second.is_empty() && second.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+    let (attribute, operator, values) = if is_named && !first.contains(is_sign) {
+        (first, second, rest)
+    } else {
+        let (attribute, rest) = text.split_at(text.find(is_sign).ok_or(FORMS)?);
+        let values = rest.trim_start_matches(is_sign);
+        let operator = match &rest[..rest.len() - values.len()] {
+            "=" => "is_one_of",
+            "!=" => "is_none_of",
+            _ => return Err(FORMS),
+        };
+        (attribute.trim(), operator, values)
+    };
+    if attribute.is_empty() || attribute.ends_with(|c| "^$*+-/%&|?:".contains(c)) {
+        return Err(FORMS);
+    }
+    let values = match operator {
+        _ if values.is_empty() => Vec::new(),
+        // A comma is a part of a pattern.
+        "matches" => vec![values],
+        _ => values.split(',').map(str::trim).collect(),
+    };
+    Ok(json!({"kind": "attribute", "attribute": attribute, "operator": operator, "values": values}))
+}
+
+/// The first word, and the rest.
+fn first_word(text: &str) -> (&str, &str) {
+    let text = text.trim();
+    text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
 }
 
 fn percent(text: &str) -> Result<f64, String> {

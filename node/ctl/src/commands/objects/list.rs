@@ -84,6 +84,9 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
             first = page(client, &request).await?;
         }
     }
+    if version == 0 {
+        super::note_rollout(first.rollout, output);
+    }
     let mut all = Objects::from(first);
     while let Some(last) = all.objects.last().filter(|_| all.more) {
         let base = request.base.get_or_insert_default();

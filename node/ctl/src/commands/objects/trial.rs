@@ -4,8 +4,9 @@ use std::io::{self, Write};
 
 use clap::Args;
 use meridian_client::Client;
+use meridian_client::proto::admin::ListObjectsRequest;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Trial, TryUserRequest, TryUserResponse};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -42,6 +43,13 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     let has_changes = request.changes.is_some();
     let tried = Tried { has_changes, ..client.try_user(request).await?.into() };
     Freshness::warn(tried.freshness.as_ref(), output);
+    let (project, environment) = asked.environment.parts();
+    let mut listing = DescribeObjectsRequest::default();
+    listing.base = Some(ListObjectsRequest { project, environment, limit: 1, ..Default::default() });
+    // An environment without a release has no list, but a trial of changes works there.
+    if let Ok(listed) = client.describe_objects(listing).await {
+        super::note_rollout(listed.rollout, output);
+    }
     output.show(&tried)
 }
 

@@ -27,7 +27,10 @@ pub struct Create {
     /// Only users who meet this: country=DE,AT or 'country!=DE' or 'email ends_with @shop.com'. May be repeated, and all
     /// must hold
     ///
-    /// Other operators include contains, starts_with, below, at_least, version_at_least and is_true.
+    /// The operators, of which each format has most: is_one_of, is_none_of, contains, contains_none, starts_with,
+    /// starts_with_none, ends_with, ends_with_none, matches, equals, below, at_most, above, at_least, version_is,
+    /// version_is_not, version_below, version_at_most, version_above, version_at_least, version_same_major,
+    /// version_same_minor, before, after, is_true, is_false, is_set, is_not_set, in_id_list, not_in_id_list.
     #[arg(long, value_name = "CONDITION", value_parser = condition)]
     when: Vec<Value>,
     /// Only users in this segment, by its id in `flag list`. May be repeated

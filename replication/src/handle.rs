@@ -138,6 +138,9 @@ impl Handle {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
         }
+        if let Some(version) = self.version_of_new_format(&mutation) {
+            Box::pin(state_version::require_of_edges(&self.state.coordinator, version)).await?;
+        }
         ticks::agree_on_time(&self.state.coordinator).await;
         let command =
             Command { request_id: Some(request_id), actor, origin, time_ms: self.now_ms(), mutation, facts };
@@ -175,6 +178,16 @@ impl Handle {
         self.check_leader()?;
         let coordinator = &self.state.coordinator;
         state_version::require(coordinator, coordinator.max_state_version, Instant::now() + timeout).await
+    }
+
+    /// The state version of a later format that a publish brings into an environment. Further releases are not asked
+    /// about, because an old edge must not block a kill switch.
+    fn version_of_new_format(&self, mutation: &Mutation) -> Option<u32> {
+        let Mutation::Publish { environment, document, .. } = mutation else { return None };
+        let version = Some(document.format.state_version()).filter(|version| *version > 1)?;
+        let view = self.catalog().view();
+        let newest = view.directory.releases(environment, 0..u64::MAX).next_back();
+        newest.is_none_or(|newest| newest.format != document.format).then_some(version)
     }
 
     /// The newest view, if its state version is below `version`. A new leader may not have applied a raise yet.

@@ -341,6 +341,30 @@ async fn compressed_write_that_expands_too_far_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn older_edge_holds_back_a_new_format_but_not_its_next_release() {
+    let features = |is_on: bool| {
+        let mut document = Document::default();
+        document.format = "unleash".to_owned();
+        document.content = format!(r#"{{"version":2,"features":[{{"name":"a","enabled":{is_on}}}]}}"#).into();
+        request(What::Document(document), |_| {})
+    };
+    let connect_older_edge =
+        |node: &Node| node.handle.catalog().edge_versions().report(3, || "old".to_owned());
+    let node = Node::start().await;
+    node.write(OPERATOR, features(true)).await.unwrap();
+    connect_older_edge(&node);
+    node.write(OPERATOR, features(false)).await.unwrap();
+    node.stop().await;
+
+    let node = Node::start().await;
+    node.handle.raise_state_version(crate::node::PATIENCE).await.unwrap();
+    connect_older_edge(&node);
+    let refused = node.write(OPERATOR, features(true)).await.unwrap_err();
+    assert!(refused.message().contains("the edge at old"), "{refused:?}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retry_of_large_write_gets_first_outcome_after_setting_is_off() {
     let node = Node::start().await;
     node.take_large_documents(true).await;

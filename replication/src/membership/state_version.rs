@@ -45,22 +45,51 @@ pub(crate) async fn require(
     raised.map_err(|_| ProposeError::Busy)
 }
 
+/// Refuses while an edge that does not know `version` is connected. Such an edge may connect after the state was raised,
+/// and would stop following at the first release that it cannot read. A silent member prevents nothing.
+pub(crate) async fn require_of_edges(cluster: &Coordinator, version: u32) -> Result<(), ProposeError> {
+    let mut asked = Vec::new();
+    for (id, progress) in cluster.roster().members.into_iter().filter(|(_, progress)| progress.answers) {
+        asked.push(async move {
+            older_edge(ask(cluster, id, &progress.member.peer_address).await?.edge, version)
+        });
+    }
+    let nodes: Vec<String> = join_all(asked).await.into_iter().flatten().take(MAX_NAMED_NODES).collect();
+    if nodes.is_empty() { Ok(()) } else { Err(ProposeError::UpgradeNeeded { version, nodes }) }
+}
+
 /// Says why a member prevents `version`, if it does.
 async fn obstacle(cluster: &Coordinator, node_id: u64, address: &str, version: u32) -> Option<String> {
-    let (known, edge) = if node_id == cluster.raft.id {
-        (cluster.max_state_version, cluster.catalog.edge_versions().oldest())
-    } else {
-        match identify_peer(&cluster.peers, address).await {
-            Ok(answer) if answer.node_id == node_id => (
-                answer.state_version.max(1),
-                answer.oldest_edge.map(|edge| (edge.state_version, edge.address)),
-            ),
-            _ => return Some(format!("node {node_id} does not answer")),
-        }
+    let Some(Known { node, edge }) = ask(cluster, node_id, address).await else {
+        return Some(format!("node {node_id} does not answer"));
     };
-    if known < version {
-        return Some(format!("node {node_id} allows only version {known}"));
+    if node < version {
+        return Some(format!("node {node_id} allows only version {node}"));
     }
-    let (known, address) = edge.filter(|(known, _)| *known < version)?;
+    older_edge(edge, version)
+}
+
+fn older_edge(oldest: Option<(u32, String)>, version: u32) -> Option<String> {
+    let (known, address) = oldest.filter(|(known, _)| *known < version)?;
     Some(format!("the edge at {address}, or an edge behind it, knows only version {known}"))
+}
+
+/// The state versions that a member and its oldest edge know.
+struct Known {
+    node: u32,
+    /// With its address.
+    edge: Option<(u32, String)>,
+}
+
+async fn ask(cluster: &Coordinator, node_id: u64, address: &str) -> Option<Known> {
+    if node_id == cluster.raft.id {
+        return Some(Known {
+            node: cluster.max_state_version,
+            edge: cluster.catalog.edge_versions().oldest(),
+        });
+    }
+    let answer =
+        identify_peer(&cluster.peers, address).await.ok().filter(|answer| answer.node_id == node_id)?;
+    let edge = answer.oldest_edge.map(|edge| (edge.state_version, edge.address));
+    Some(Known { node: answer.state_version.max(1), edge })
 }

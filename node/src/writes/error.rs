@@ -122,11 +122,12 @@ pub(crate) enum Conflict {
     OtherSource { at: EnvironmentRef, format: Format, differs: &'static str },
     /// `ids` is never empty.
     #[error(
-        "the mirror keeps {}{} off: switch it on at the source, or first run `meridian mirror pause {at} --reason TEXT`",
+        "the mirror keeps {}{} off: switch it on at the source{}, or first run `meridian mirror pause {at} --reason TEXT`",
         Shown(&.ids[0]),
-        and_more(.ids.len() - 1)
+        and_more(.ids.len() - 1),
+        if *.has_pin { " and end its pin with `meridian pin remove`" } else { "" }
     )]
-    OffAtSource { at: EnvironmentRef, ids: Vec<Id> },
+    OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
 }
 
 impl WriteError {

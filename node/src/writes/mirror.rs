@@ -13,7 +13,7 @@ use meridian_model::formats::change::Accepted;
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::objects::{Id, Index, Shown};
-use meridian_model::pin::Pin;
+use meridian_model::pin::{Cause, Pin};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal};
 
@@ -82,12 +82,16 @@ pub(crate) fn must_mirror<'d>(
     Err(Conflict::OtherSource { at: at.clone(), format, differs }.into())
 }
 
-/// The objects that are off in `off`, and on in `next`. A switch with one of these pins was set here, and is left out.
+/// Whether an operator, and not the mirror, has set the switch of an object.
+fn is_switched_here(id: &Id, pins: &[(u64, Arc<Pin>)]) -> bool {
+    pins.iter().any(|(_, pin)| pin.id == *id && pin.has_switch() && !pin.was_off_at_source)
+}
+
+/// The objects that are off in `off`, and on in `next`, except for those whose switch an operator has set.
 pub(super) fn switched_on(off: &Index, next: &Index, pins: &[(u64, Arc<Pin>)]) -> Vec<Id> {
-    let is_pinned = |id: &Id| pins.iter().any(|(_, pin)| pin.id == *id && pin.has_switch());
     let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
     let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
-    ids.filter(|id| is_on(id) && !is_pinned(id)).cloned().collect()
+    ids.filter(|id| is_on(id) && !is_switched_here(id, pins)).cloned().collect()
 }
 
 /// Tells an operator that a write pauses the mirror, or that it leaves objects off.
@@ -115,11 +119,26 @@ impl Job<'_> {
         self.refuse_off_at_source(&switched_on(&newest.old, &newest.new, &self.pins(directory)))
     }
 
+    /// Marks the new pins of switches that the mirror had set already.
+    pub(super) fn mark_off_at_source(&self, directory: &Directory, before: &Index, new: &mut [Pin]) {
+        if !directory.follows_mirror(&self.write.at) {
+            return;
+        }
+        let pins = self.pins(directory);
+        for pin in new {
+            let was_off = before.get(&pin.id).is_some_and(|object| object.enabled == Some(false));
+            pin.was_off_at_source = was_off && pin.cause == Cause::Off && !is_switched_here(&pin.id, &pins);
+        }
+    }
+
     pub(super) fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
         if ids.is_empty() {
             return Ok(());
         }
-        Err(Conflict::OffAtSource { at: self.write.at.clone(), ids: ids.to_vec() }.into())
+        let at = self.write.at.clone();
+        let has_pin =
+            self.view().directory.pins(&at).any(|(_, pin)| pin.was_off_at_source && ids.contains(&pin.id));
+        Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
     }
 }
 

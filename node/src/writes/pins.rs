@@ -236,6 +236,7 @@ impl Job<'_> {
                 .filter(|_| !self.sender.author.is_policy_only()),
             over: options.over.clone(),
             again: options.again,
+            keeps: options.keep_pins,
             pinning: directory.pinning(&self.write.at).cloned().unwrap_or_default(),
         }
     }

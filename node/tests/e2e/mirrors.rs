@@ -239,8 +239,12 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     it.is_held(7, "answers 503");
     it.run("rollback ENV").fails(1, &["keeps gate/b off", "mirror pause killed/live"]);
     it.run("flag enable ENV b").fails(1, &["keeps gate/b off"]);
+    it.run("flag disable ENV b").ok();
+    it.run("flag enable ENV b").fails(1, &["keeps gate/b off", "pin remove"]);
     it.write("all", &project(1, &[]).to_string());
     it.run("publish ENV DIR/all --format statsig").fails(1, &["keeps gate/b off"]);
+    it.run("flag disable ENV a").ok();
+    it.run("flag enable ENV a").ok();
     it.run("flag disable ENV a").ok();
 
     vendor.serve(salted(project(3, &["b"]), "a", "new"));
@@ -369,6 +373,20 @@ fn kill_switch_passes_a_rollout_and_a_malformed_gate() {
     it.once().says(&["unchanged"]);
     it.run("pin remove ENV h --reason fine").ok();
     it.once().says(&["published"]);
+}
+
+#[test]
+fn source_deletes_a_flag_that_was_edited_here() {
+    let (it, vendor) = Mirrored::of_stand_in("archived", "statsig");
+    vendor.serve(project(1, &[]));
+    it.once().ok();
+    it.write("edit", r#"{"gate/a": {"description": "one page"}}"#);
+    it.run("object set ENV DIR/edit --merge").ok();
+    let mut archived = project(2, &[]);
+    archived["feature_gates"].as_object_mut().unwrap().remove("a");
+    vendor.serve(archived);
+    it.once().ok();
+    assert_eq!(it.served()["feature_gates"].get("a"), None);
 }
 
 #[test]

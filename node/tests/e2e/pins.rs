@@ -52,6 +52,24 @@ fn pin_mode_decides_between_refusal_and_warning() {
 }
 
 #[test]
+fn keep_pins_also_keeps_a_switch_that_does_not_bind() {
+    let team = Team::new("pins-keep-any");
+    team.bob.run("flag disable ENV cart").ok();
+    team.ann.publish(11, 1, "--keep-pins").says(&["pin/kept"]);
+    assert_eq!(team.cart_and_price(), (false, 11));
+}
+
+#[test]
+fn repeated_kill_switch_gets_no_advice_that_switches_on() {
+    let team = Team::new("pins-kill-again");
+    team.bob.run("flag disable ENV cart").ok();
+    team.ann.run("rollback ENV").ok();
+    assert_eq!(team.pins(), ["entry/cart taken_back"]);
+    assert_eq!(team.bob.json(KILL)["warnings"], serde_json::json!([]));
+    assert_eq!(team.pins(), ["entry/cart off"]);
+}
+
+#[test]
 fn pin_ends_by_name() {
     let team = Team::new("pins-end");
     team.bob.run(KILL).ok();

@@ -770,7 +770,8 @@ pub struct ListEnvironmentsResponse {
     /// Below 4 the cluster keeps no origins, pins or queues.
     #[prost(uint32, tag = "1")]
     pub state_version: u32,
-    /// Unless the request names an environment, only those that have a source, a pin mode, pins, a queue or large documents.
+    /// For a project, only those that have a source, a pin mode, pins, a queue or large documents. For the whole cluster,
+    /// only those that have a pin mode, or ever had a pin or a queued change.
     #[prost(message, repeated, tag = "2")]
     pub environments: ::prost::alloc::vec::Vec<Environment>,
 }

@@ -340,6 +340,8 @@ pub struct Pin {
     pub ends_with: ::core::option::Option<u64>,
     #[prost(uint32, tag = "14")]
     pub origin: u32,
+    #[prost(bool, tag = "15")]
+    pub was_off_at_source: bool,
     #[prost(oneof = "pin::Pinned", tags = "11, 12, 13")]
     pub pinned: ::core::option::Option<pin::Pinned>,
 }

@@ -39,6 +39,8 @@ pub struct Pin {
     pub last_publisher: Option<String>,
     /// The rollout that ends the pin when it is done.
     pub ends_with: Option<Version>,
+    /// A mirror had switched the object off before, so the pin gives no right to switch it on.
+    pub was_off_at_source: bool,
 }
 
 /// The numbers are stored.

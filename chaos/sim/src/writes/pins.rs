@@ -86,6 +86,7 @@ impl Pin {
             _ if write.is_mirror() => true,
             (What::List { .. }, _) => mode != Mode::Warn,
             (What::Document(_), _) if write.is_source => mode != Mode::Warn || is_change_of_object,
+            (What::Document(_), Cause::Off) if options.keep_pins => true,
             (What::Document(_) | What::Rollback(_), _) if !is_guarded || options.based_on >= version => false,
             (What::Document(_), Cause::Off) => is_whole(self) || mode == Mode::Strict,
             (What::Document(_), Cause::TakenBack) => take_back.all(is_whole),

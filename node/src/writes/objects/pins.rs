@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::objects::{Id, Index, ObjectEdit, Shown};
-use meridian_model::pin::{Cause, Maker, NewPins, Step, Writer};
+use meridian_model::pin::{Cause, Effect, Maker, NewPins, Step, Writer};
 use meridian_model::state::Directory;
 use meridian_replication::platform::offload;
 
@@ -66,14 +66,15 @@ impl Job<'_> {
                 }
             }
             let switched = on.iter().chain(&off).map(|id| &**id).collect();
-            Verdict {
-                facts: Some(facts),
-                met: writer.meet_objects(&pins, &steps, &switched),
-                new,
-                ..Verdict::default()
+            let mut met = writer.meet_objects(&pins, &steps, &switched);
+            // A kill switch needs no warning, whose way back would switch the object on.
+            for met in met.iter_mut().filter(|met| met.pin.cause != Cause::Off && off.contains(&met.pin.id)) {
+                met.effect = Effect::Adopted;
             }
+            Verdict { facts: Some(facts), met, new, ..Verdict::default() }
         });
-        let verdict = held.await.map_err(|_| WriteError::Interrupted)?;
+        let mut verdict = held.await.map_err(|_| WriteError::Interrupted)?;
+        self.mark_off_at_source(directory, &draft.newest.old, &mut verdict.new.pins);
         self.must_leave_off(directory, &draft.newest)?;
         self.must_be_allowed_to_undo(&self.writer(directory, origin), &verdict)?;
         Ok(self.record(directory, verdict, answer))

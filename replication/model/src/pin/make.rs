@@ -139,6 +139,7 @@ impl Maker {
             time_ms: 0,
             last_publisher: None,
             ends_with: None,
+            was_off_at_source: false,
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct Writer {
     pub over: Vec<String>,
     /// The write may undo take-backs.
     pub again: bool,
+    /// The operator has asked to keep pins, so a publish undoes no kill switch.
+    pub keeps: bool,
     pub pinning: Pinning,
 }
 
@@ -76,6 +78,9 @@ impl Writer {
                 Cause::TakenBack => !corrected.contains(&pin.version),
                 Cause::Off | Cause::ByHand => found == Return::WholeObject,
             };
+            // A deletion also takes an added field away. It passes all the same, because a vendor ends a flag by it.
+            let is_deleted = self.origin == Origin::Mirror && next.get(&pin.id).is_none();
+            let found = if is_deleted && found == Return::Field { Return::Nothing } else { found };
             let effect = match found {
                 Return::Nothing => self.without_return(pin, served.last().copied(), next)?,
                 // A document that could not be compared has brought the value back.
@@ -151,6 +156,7 @@ impl Writer {
             }
             // In every mode, because no operator reads a mirror's warnings.
             (Origin::Mirror, _) => true,
+            (Origin::Publish, Cause::Off) if self.keeps => true,
             (Origin::Publish, Cause::Off) => is_guarded && !is_seen && (is_whole || mode == PinMode::Strict),
             (Origin::Publish, Cause::TakenBack) => is_guarded && !is_seen && is_whole,
             (Origin::Rollback, Cause::Off) => is_guarded && !is_seen,

@@ -40,6 +40,7 @@ fn writer(origin: Origin, principal: &str, mode: PinMode) -> Writer {
         based_on: None,
         over: Vec::new(),
         again: false,
+        keeps: false,
         pinning,
     }
 }

@@ -204,6 +204,7 @@ fn pin_to_proto(pin: &Pin) -> pb::Pin {
         is_emergency: pin.is_emergency,
         last_publisher: pin.last_publisher.clone(),
         ends_with: pin.ends_with,
+        was_off_at_source: pin.was_off_at_source,
         pinned: Some(pinned),
     }
 }
@@ -235,6 +236,7 @@ fn pin_from_proto(pin: pb::Pin) -> Result<Pin, DecodeError> {
         time_ms: pin.time_ms,
         last_publisher: pin.last_publisher,
         ends_with: pin.ends_with,
+        was_off_at_source: pin.was_off_at_source,
     })
 }
 

@@ -97,6 +97,7 @@ fn pin(id: &str, cause: Cause) -> Pin {
         time_ms: 0,
         last_publisher: None,
         ends_with: None,
+        was_off_at_source: false,
     }
 }
 

@@ -43,6 +43,7 @@ fn pin() -> impl Strategy<Value = Pin> {
                 time_ms: 0,
                 last_publisher: None,
                 ends_with: None,
+                was_off_at_source: false,
             }
         },
     )

@@ -270,7 +270,7 @@ class Review {
     // Other readers can fill the queue of dry runs, and must not keep a stop out.
     const mayPublish = isCheck && status >= 500 && this.changes.every(isStop);
     if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
-    else if (!isCheck && status === 503) text = "This node cannot reach a leader. Try again, or use the console of another node.";
+    else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
     else if (cause === "rollout-running") {
       text = `${sentence(message.replace(/: (wait with|switch it|take it back) .*$/s, ""))} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
     } else if (cause === "reverted-before") {

@@ -176,6 +176,11 @@ impl Session {
         self.caller.additions_to(answer)
     }
 
+    /// `None` if this node cannot tell, because it lags.
+    pub(crate) async fn undone_by_abort(&self, aborted: &Rollout) -> Option<Vec<String>> {
+        self.caller.undone_by_abort(aborted).await
+    }
+
     pub async fn sign_out(&self) -> Result<(), Status> {
         let asked = SignOutRequest::default();
         match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {

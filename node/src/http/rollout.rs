@@ -12,8 +12,10 @@ use axum::response::Response;
 use axum::routing::post;
 use http_body_util::BodyExt as _;
 use meridian_model::Role;
-use meridian_proto::admin::ChangeRolloutRequest;
+use meridian_model::formats::rule;
 use meridian_proto::admin::change_rollout_request::Action;
+use meridian_proto::admin::finding::Severity;
+use meridian_proto::admin::{ChangeRolloutRequest, Finding};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
 use serde::Deserialize;
@@ -53,43 +55,69 @@ async fn change(
     request: Request,
 ) -> Response {
     let mut query = Query::of(&request);
-    let served = source.serve(request, Role::Publisher, Some(format!("{project}/{environment}")), |session, body| async move {
-        let webhook = Webhook::of(&mut query)?;
-        query.finish("action, and reason and version with it")?;
-        let is_webhook = webhook.is_some();
-        let step = match webhook {
-            Some(webhook) => webhook.step(body).await,
-            None => Some(gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?),
-        };
-        let Some(Step { action, reason, version, stage, request_id }) = step else {
-            return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await;
-        };
-        let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
-        let action = action
-            .ok_or_else(|| {
-                Status::invalid_argument("action is missing or unknown: use pause, resume, advance or abort")
-            })?
-            .into();
-        let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
-        match session.change_rollout(asked.clone()).await {
-            Ok(rollout) => {
-                let additions = session.additions_to(&rollout);
-                let json =
-                    move || json!({ "rollout": meridian_ctl::json::rollout(rollout, additions.as_ref()) });
-                gateway::respond(json).await
+    let served = source.serve(
+        request,
+        Role::Publisher,
+        Some(format!("{project}/{environment}")),
+        |session, body| async move {
+            let webhook = Webhook::of(&mut query)?;
+            query.finish("action, and reason and version with it")?;
+            let is_webhook = webhook.is_some();
+            let step = match webhook {
+                Some(webhook) => webhook.step(body).await,
+                None => {
+                    Some(gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?)
+                }
+            };
+            let Some(Step { action, reason, version, stage, request_id }) = step else {
+                return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await;
+            };
+            let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
+            let action = action
+                .ok_or_else(|| {
+                    Status::invalid_argument(
+                        "action is missing or unknown: use pause, resume, advance or abort",
+                    )
+                })?
+                .into();
+            let asked =
+                ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
+            match session.change_rollout(asked.clone()).await {
+                Ok(rollout) => {
+                    let additions = session.additions_to(&rollout);
+                    let undone = match asked.action() {
+                        Action::Abort if !is_webhook => Some(session.undone_by_abort(&rollout).await),
+                        _ => None,
+                    };
+                    let json = move || {
+                        let mut json =
+                            json!({ "rollout": meridian_ctl::json::rollout(rollout, additions.as_ref()) });
+                        if let Some(undone) = undone {
+                            json["warnings"] =
+                                undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());
+                        }
+                        json
+                    };
+                    gateway::respond(json).await
+                }
+                // Alerts also fire between rollouts, and their sender would report a failed notification.
+                Err(status)
+                    if is_webhook
+                        && status.code() == Code::FailedPrecondition
+                        && session.is_idle(&asked.project, &asked.environment).await? =>
+                {
+                    gateway::respond(|| json!({ "ignored": "no rollout is running" })).await
+                }
+                Err(status) => Err(status),
             }
-            // Alerts also fire between rollouts, and their sender would report a failed notification.
-            Err(status)
-                if is_webhook
-                    && status.code() == Code::FailedPrecondition
-                    && session.is_idle(&asked.project, &asked.environment).await? =>
-            {
-                gateway::respond(|| json!({ "ignored": "no rollout is running" })).await
-            }
-            Err(status) => Err(status),
-        }
-    });
+        },
+    );
     served.await
+}
+
+fn pin_ended(message: String) -> Value {
+    let severity = Severity::Warning.into();
+    meridian_ctl::json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
 }
 
 /// The parameters in the address.

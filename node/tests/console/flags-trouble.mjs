@@ -9,13 +9,13 @@ const MARKUP = "<img src=x onerror=alert(1)>";
 export async function testTrouble(tools) {
   const { meridian, put, newTab, tokenOf } = tools;
   await meridian("project", "create", "web");
-  for (const name of ["staging", "live", "settings"]) await meridian("env", "create", `web/${name}`);
+  for (const name of ["staging", "live", "eu", "settings"]) await meridian("env", "create", `web/${name}`);
   const flags = { checkout: flag({ defaultVariant: "on" }), banner: flag() };
   await put("web/live", "flagd", JSON.stringify({ flags }));
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stagedStops, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
 }
 
@@ -197,6 +197,81 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   await sees(/^Pinned by dee: INC-9$/);
   assert.equal((await place()).y, before.y, "news does not move the rows");
   await inspect("flags-list");
+}
+
+async function stagedStops({ page, cluster, meridian, put, step, open, control, press, sees, publish, inspect }) {
+  step("a share before another rule gets a hint");
+  await put("web/eu", "flagd", JSON.stringify({ flags: { cart: flag({ defaultVariant: "on" }), gift: flag({ defaultVariant: "on" }), sale: flag() } }));
+  await open("web/eu", { id: "flag/sale" });
+  const hint = page.getByText("skip the rules below");
+  await press("Add a rule");
+  await control("combobox", "Values").fill("de");
+  await control("textbox", "Share in percent").fill("10");
+  assert.equal(await hint.count(), 0, "the last rule hides none");
+  await press("Add a rule");
+  await sees("The other 90 % of these users skip the rules below", control("group", "Rule 1"));
+  await inspect("flags-share-hint");
+  await control("textbox", "Share in percent").first().fill("100");
+  assert.equal(await hint.count(), 0);
+  await press("Remove rule 2");
+
+  step("the notice after a publish names a stop from after the review");
+  await control("textbox", "Share in percent").fill("25");
+  await press("Review and publish");
+  await sees("25 % in DE", page.getByRole("dialog"));
+  await meridian("flag", "stop", "web/eu", "sale", "--now", "--reason", "INC-30");
+  await publish(/Version 3 is published.* sale is still stopped by .*: INC-30/);
+
+  step("an abort names the stops that it lifts, and no others, and needs a tick");
+  await meridian("rollout", "use", "web/eu", "slow");
+  await meridian("flag", "stop", "web/eu", "cart", "-m", "INC-31 <b>twice</b>");
+  await meridian("flag", "stop", "web/eu", "gift", "--now", "--reason", "INC-32");
+  const isStopped = async (name) => "targeting" in JSON.parse(await meridian("get", "web/eu")).flags[name];
+  const dialog = page.getByRole("dialog");
+  await page.goto(`http://${cluster.admin["us-east"]}/console/`);
+  await sees(/web\/eu, version 4 \(now 6\)/);
+  await page.route("**/objects/**", (route) => route.abort());
+  await press("Abort the rollout of web/eu");
+  await sees("cannot find out whether the abort switches a stopped flag back on");
+  await control("checkbox", "Abort anyway").waitFor();
+  await page.keyboard.press("Escape");
+  await page.unroute("**/objects/**");
+
+  // The operator is faster than the check.
+  let answer;
+  const answered = new Promise((resolve) => (answer = resolve));
+  await page.route("**/objects/**", (route) => answered.then(() => route.continue()));
+  await press("Abort the rollout of web/eu");
+  await control("textbox", "Reason").fill("wrong rollout");
+  await page.keyboard.press("Enter");
+  answer();
+  await control("checkbox", "Switch it back on").and(page.locator(":focus")).waitFor();
+  await page.unroute("**/objects/**");
+  assert.match(await dialog.getByRole("listitem").textContent(), /^cart, stopped by .*: INC-31 <b>twice<\/b>$/);
+  assert(await isStopped("cart"));
+  await inspect("rollout-abort");
+  await press("Switch it back on", "checkbox", "Space");
+  await press("Abort");
+  await sees(/undoes a pinned change: .* stopped flag\/cart .*INC-31/, page.getByRole("alert"));
+  assert.deepEqual([await isStopped("cart"), await isStopped("gift")], [false, true]);
+  await inspect("rollout-aborted");
+
+  step("the dialog of a stop shows no command");
+  await open("web/eu", { id: "flag/cart" });
+  await press("Stop for everybody");
+  await sees("Notes for developers");
+  assert.doesNotMatch(await dialog.innerText(), /meridian |warning/);
+  await inspect("flags-stop");
+  await page.keyboard.press("Escape");
+
+  step("a staged stop says that the flag is still on elsewhere, and can go to all regions");
+  await meridian("flag", "stop", "web/eu", "cart", "-m", "INC-33", "--again");
+  for (const text of ["Partly stopped", "It is still ON in the other regions", "Users in ap-south get now"]) await sees(text);
+  await inspect("flags-staged-stop");
+  await press("Stop in all regions now");
+  await publish("cart is stopped in all regions");
+  await sees(/^Stopped$/);
+  assert.equal(await page.getByText("other regions").count(), 0);
 }
 
 async function plainJson({ page, meridian, put, step, open, control, press, sees, publish }) {

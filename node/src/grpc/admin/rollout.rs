@@ -1,5 +1,7 @@
 //! The admin calls for rollouts. This file has an operator's steps: advance, pause, resume, abort, and a passed check.
 
+use std::time::Duration;
+
 use meridian_model::audit::{Record, action};
 use meridian_model::rollout::{Rollout, RolloutState, Step};
 use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId, Version};
@@ -22,6 +24,9 @@ const MAX_SEARCHED_RECORDS: usize = 1_000;
 
 /// The time between an operator's look at the status and the command.
 const REACTION_S: u64 = 10;
+
+/// A follower that lags more than this must not hold up the answer to an abort.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Caller {
     pub(super) async fn change_rollout(
@@ -84,6 +89,22 @@ impl Caller {
         let at = EnvironmentRef::parse(&answer.project, &answer.environment).ok()?;
         let directory = &self.handle().catalog().view().directory;
         wire::rollout_additions(directory, directory.rollout_of(&at, answer.version)?, &Default::default())
+    }
+
+    /// The first warnings about the pins that an abort has undone. Waits until this node has the abort's release.
+    pub(crate) async fn undone_by_abort(&self, aborted: &admin::Rollout) -> Option<Vec<String>> {
+        let at = EnvironmentRef::parse(&aborted.project, &aborted.environment).ok()?;
+        let catalog = self.handle().catalog();
+        let mut subscription = catalog.subscribe(&at, ());
+        let arrival = async {
+            loop {
+                if let Some(release) = catalog.view().directory.release(&at, aborted.newest_version + 1) {
+                    return release.provenance.undid.clone();
+                }
+                subscription.changed().await;
+            }
+        };
+        tokio::time::timeout(ARRIVAL_TIMEOUT, arrival).await.ok()
     }
 
     /// An abort makes a release, so it is a write.

@@ -13,6 +13,9 @@ const PAUSES_MS = [250, 1_000];
 /** The statuses with which the cluster refuses a change. */
 const DECISIONS = [400, 404, 409];
 
+/** The most objects that the node lists at once. */
+const PAGE_SIZE = 1_000;
+
 export const token = () => sessionStorage.getItem(TOKEN);
 export const keepToken = (secret) => sessionStorage.setItem(TOKEN, secret);
 export const forgetToken = () => sessionStorage.removeItem(TOKEN);
@@ -60,6 +63,22 @@ export async function ask(path, { body, secret = token() } = {}) {
   }
   if (response.ok) return json;
   throw Object.assign(new Error(json.error), json, { status: response.status });
+}
+
+/**
+ * All objects of a version whose switch is on, or all whose switch is off.
+ * @param {string} route
+ * @param {number} version
+ * @param {boolean} enabled
+ * @returns {Promise<import("./flags/types.js").Row[]>}
+ */
+export async function objectsBySwitch(route, version, enabled) {
+  const rows = [];
+  for (;;) {
+    const { objects, more } = await ask(`${route}?${new URLSearchParams({ version, enabled, limit: PAGE_SIZE, offset: rows.length })}`);
+    rows.push(...objects);
+    if (!more) return rows;
+  }
 }
 
 /**

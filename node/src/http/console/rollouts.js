@@ -1,8 +1,11 @@
 // The running rollouts of all projects, and the dialog in which an operator changes one.
 
-import { commit, requestId } from "./api.js";
-import { each, find, make, mark, write, writeWithCode } from "./dom.js";
-import { count, duration, list, person, sentence, several } from "./words.js";
+import { commit, objectsBySwitch, requestId } from "./api.js";
+import { each, find, make, mark, withCode, write, writeWithCode } from "./dom.js";
+import { count, duration, list, person, sentence, several, stoppedBy } from "./words.js";
+
+/** A slow node must not hold up an abort for longer. */
+const CHECK_TIMEOUT_MS = 10_000;
 
 const ACTIONS = {
   pause: { label: "Pause", effect: () => "No further region gets it until you resume. The guards can still revert it." },
@@ -93,6 +96,51 @@ function showStage(item, rollout, number) {
   write(result, stage.result);
 }
 
+/**
+ * The stopped objects that are on in the version to which an abort returns. Pins alone do not tell, because a stop
+ * in all regions is in that version too, and a whole publish stops a flag without a pin.
+ */
+async function liftedStops({ project, environment, newest_version, from_version }) {
+  const rows = (version, enabled) => objectsBySwitch(`../objects/${project}/${environment}`, version, enabled);
+  const [off, offBefore] = await Promise.all([rows(newest_version, false), rows(from_version, false)]);
+  const before = new Map(offBefore.map((row) => [row.id, row]));
+  // A flag that is only off can still reach users, through the default in an application's code.
+  const newer = off.filter(({ id, stopped }) => !before.has(id) || (stopped && !before.get(id).stopped));
+  if (newer.length === 0) return [];
+  // The abort removes an object that the rollout has added.
+  for (const row of await rows(from_version, true)) before.set(row.id, row);
+  return newer.filter(({ id }) => before.has(id));
+}
+
+/** What the operator has to tick before an abort. The browser refuses to submit the form without the tick. */
+async function abortNotice(rollout) {
+  const tick = (label) => make("label", { class: "box" }, make("input", { type: "checkbox", required: "" }), make("span", {}, label));
+  const timeout = new Promise((_, reject) => setTimeout(reject, CHECK_TIMEOUT_MS, new Error("the node is too slow")));
+  try {
+    const stops = await Promise.race([liftedStops(rollout), timeout]);
+    if (stops.length === 0) return [];
+    const items = stops.map((row) => make("li", {}, make("b", {}, make("bdi", {}, row.name)), `, stopped${stoppedBy(row)}`));
+    return [
+      make("p", {}, `The abort switches ${several(stops.length, "stopped flag")} back ON in all regions:`),
+      make("ul", {}, ...items),
+      tick(`Switch ${stops.length === 1 ? "it" : "them"} back on`),
+    ];
+  } catch (error) {
+    return [make("p", {}, `This page cannot find out whether the abort switches a stopped flag back on: ${error.message}.`), tick("Abort anyway")];
+  }
+}
+
+/** Stays until the operator dismisses it, because the rollout's card is gone by then. */
+function showAborted({ project, environment }, warnings) {
+  const texts = warnings?.map(({ message }) => sentence(message)) ?? ["This node lags, so it cannot tell whether that has lifted a stop."];
+  if (texts.length === 0) return;
+  const [title, lines] = find("aborted").children;
+  write(title, `The rollout of ${project}/${environment} is aborted.`);
+  lines.replaceChildren(...texts.map((text) => make("li", {}, ...withCode(text))));
+  find("aborted").hidden = false;
+  find("aborted").focus();
+}
+
 /** The request names the version and the stage that the operator saw, so that a late one changes nothing. */
 function askReason(rollout, action) {
   const { project, environment, version, stage } = rollout;
@@ -104,15 +152,29 @@ function askReason(rollout, action) {
   find("step-send").className = action === "abort" ? "main danger" : "main";
   write(refusal, "");
   Object.assign(reason, { value: "", readOnly: false });
+  // A late answer for an earlier dialog goes into an element that is no longer shown.
+  const stops = make("div", { class: "stack" });
+  find("step-stops").replaceChildren(stops);
+  if (action === "abort") write(stops, "Checking for stopped flags…");
+  const checked =
+    action === "abort" &&
+    abortNotice(rollout).then((notice) => {
+      stops.replaceChildren(...notice);
+      stops.classList.add("notice");
+    });
   let request_id = requestId();
   dialog.onsubmit = async (event) => {
     event.preventDefault();
+    await checked;
+    if (!dialog.open || !stops.isConnected || !event.target.reportValidity()) return;
     // A repeat must be the same request.
     const isRepeat = reason.readOnly;
     reason.readOnly = true;
     try {
-      await commit(`../rollout/${project}/${environment}`, JSON.stringify({ action, reason: reason.value, version, stage, request_id }), isRepeat);
+      const body = JSON.stringify({ action, reason: reason.value, version, stage, request_id });
+      const { warnings } = await commit(`../rollout/${project}/${environment}`, body, isRepeat);
       dialog.close();
+      if (action === "abort") showAborted(rollout, warnings);
     } catch (error) {
       if (error.inDoubt) return write(refusal, `The answer was lost, so this may be done. “${label}” asks again, and never does it twice.`);
       write(refusal, `Nothing was changed: ${error.message}.`);
@@ -124,3 +186,7 @@ function askReason(rollout, action) {
 }
 
 find("step-cancel").addEventListener("click", () => find("step").close());
+find("aborted-dismiss").addEventListener("click", () => {
+  find("aborted").hidden = true;
+  find("main").focus();
+});

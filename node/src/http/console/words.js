@@ -42,6 +42,13 @@ export const sentence = (text) => `${text.replace(/^[a-z](?=[a-z]* )/, (first) =
 /** An author without the id of their token. */
 export const person = (author) => author.replace(/ \([0-9a-f]{16}\)$/, "");
 
+/** Who stopped an object and why, as in ` by bob: INC-31`. Empty if the node does not know. */
+export function stoppedBy({ pins, last_change: last }) {
+  const stops = pins.filter(({ cause }) => cause === "off");
+  if (stops.length === 0 && last?.change === "off") stops.push({ by: last.author, reason: last.reason || last.message });
+  return stops.map(({ by, reason }) => ` by ${person(by)}${reason ? `: ${reason}` : ""}`).join(", and");
+}
+
 /** Spells out control characters and direction marks, with which one name could look like another. */
 export function escaped(text) {
   const hidden = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;

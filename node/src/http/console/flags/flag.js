@@ -1,6 +1,6 @@
 // The page of one object: who gets it, its switch, and the tabs.
 
-import { count, person, sentence } from "../words.js";
+import { count, list, person, sentence } from "../words.js";
 import { action } from "./changes.js";
 import { environmentsTab } from "./environments.js";
 import { historyTab } from "./history.js";
@@ -51,7 +51,7 @@ export async function flagView(page) {
     drawn = text;
   };
   const showEffect = () => {
-    redraw(effect, effectOf(subject, subject.object ? watch.underWay(subject.object) : ""));
+    redraw(effect, effectOf(page, subject));
     showTop();
   };
   subject.addEventListener("checked", showEffect);
@@ -78,11 +78,17 @@ const alone = ({ id, object, found }, fields) => [
   { id, name: object?.name ?? id, role: object?.role ?? "other", version: found?.release.version ?? 0, ...fields },
 ];
 
+/** The regions that a staged stop has reached. Empty unless other regions still have the object on.
+ * @type {(page: Page, subject: Subject) => string} */
+const stoppedOnlyIn = ({ watch }, { object }) =>
+  object?.enabled === false && object.elsewhere ? list(watch.news.regions) || "some regions" : "";
+
 /** @type {(page: Page, subject: Subject) => (HTMLElement | false | undefined)[]} */
 function heading(page, subject) {
   const { id, object, change, found } = subject;
   const name = object?.name ?? change?.name ?? nameOf(id);
-  const label = object?.role === "flag" ? "Stop for everybody" : "Switch off";
+  const onlyIn = stoppedOnlyIn(page, subject);
+  const label = onlyIn ? "Stop in all regions now" : object?.role === "flag" ? "Stop for everybody" : "Switch off";
   const stop = () => openReview(page, { title: `${label}: ${name}`, changes: alone(subject, { active: false }) });
   const start = () => openReview(page, { title: `Switch on: ${name}`, changes: alone(subject, { active: true }) });
   // A flag that is off can still reach users, through the default in an application's code.
@@ -105,7 +111,7 @@ function heading(page, subject) {
           { class: "name" },
           h("h1", {}, h("bdi", {}, name)),
           object && !isPlainFlag(object.kind) && tag(spaced(object.kind)),
-          object?.enabled === false && tag(isStopped ? "Stopped" : "Off", "bad"),
+          object?.enabled === false && (onlyIn ? tag("Partly stopped", "odd") : tag(isStopped ? "Stopped" : "Off", "bad")),
           change && tag(action(change), "odd"),
         ),
         object?.description && h("p", { class: "empty" }, object.description),
@@ -118,6 +124,12 @@ function heading(page, subject) {
         canStop && button([icon("stop"), label], () => stop(), { class: "danger", "data-key": "switch" }),
       ),
     ),
+    onlyIn !== "" &&
+      h(
+        "p",
+        { class: "notice" },
+        h("span", {}, h("b", {}, "It is still ON in the other regions. "), `The stop goes in stages, and has reached only ${onlyIn}.`),
+      ),
     ...pins,
     queued &&
       h(
@@ -128,8 +140,12 @@ function heading(page, subject) {
   ];
 }
 
-/** @type {(subject: Subject, underWay: string) => import("./html.js").Child[]} */
-function effectOf({ object, change, preview, problems, warnings, found }, underWay) {
+/** @type {(page: Page, subject: Subject) => import("./html.js").Child[]} */
+function effectOf(page, subject) {
+  const { object, change, preview, problems, warnings, found } = subject;
+  const onlyIn = stoppedOnlyIn(page, subject);
+  const underWay = object && !onlyIn && page.watch.underWay(object);
+  const who = object?.role === "segment" ? "Members now" : onlyIn ? `Users in ${onlyIn} get now` : "Users get now";
   const published = object
     ? object.summary && audience(object)
     : h("span", { class: "empty" }, change || found ? "Not published" : "It does not exist here. Its history can restore it.");
@@ -137,11 +153,12 @@ function effectOf({ object, change, preview, problems, warnings, found }, underW
   const blocked = problems.length > 0 && h("span", { class: "empty" }, "Not ready to publish");
   const notes = (preview?.rules ?? object?.rules)?.notes ?? [];
   return [
-    published && h("p", {}, h("small", {}, object?.role === "segment" ? "Members now" : "Users get now"), published),
+    published && h("p", {}, h("small", {}, who), published),
     change && published && icon("arrow"),
     change && h("p", { class: "after" }, h("small", {}, "With your changes"), blocked || h("bdi", {}, after ?? "the same")),
     underWay && h("small", { class: "note odd" }, `${underWay}. The other regions serve the rules from before the rollout.`),
-    ...notes.map((note) => h("small", { class: "note" }, note)),
+    ...notes.map((note) => h("small", { class: "note" }, onlyIn ? `In ${onlyIn}: ${note}` : note)),
+    onlyIn && h("small", { class: "note odd" }, "Users in the other regions still get it by the rules from before the rollout."),
     ...warnings.map(({ message }) => h("small", { class: "note odd" }, sentence(message))),
   ];
 }

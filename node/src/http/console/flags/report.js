@@ -90,6 +90,23 @@ export const findingsOf = (findings) =>
     ),
   );
 
+/** The warnings that say what else a stop does to users or colleagues. */
+const SIDE_EFFECTS = ["objects/opens", "queue/dropped"];
+
+/**
+ * A person who stops a flag is in a hurry. So only side effects stand out, and the rest is folded, because it has commands.
+ * @param {Finding[]} warnings
+ */
+export function stopWarnings(warnings) {
+  const effects = warnings.filter(({ rule }) => SIDE_EFFECTS.includes(rule));
+  const others = warnings.filter(({ rule }) => !SIDE_EFFECTS.includes(rule));
+  const lines = effects.map(({ message }) => h("p", {}, sentence(message)));
+  return {
+    notice: lines.length > 0 && h("div", { class: "notice" }, lines),
+    folded: others.length > 0 && h("details", {}, h("summary", {}, "Notes for developers"), findingsOf(others)),
+  };
+}
+
 /** `rules[1].share` is in the second rule.
  * @type {(field?: string) => string} */
 function placeOf(field = "") {

@@ -1,13 +1,13 @@
 // The review: shows a dry run in words, resolves conflicts, and publishes or queues.
 
-import { commit, isSignedIn, requestId } from "../api.js";
+import { commit, isSignedIn, objectsBySwitch, requestId } from "../api.js";
 import { announce, write } from "../dom.js";
 import { signIn } from "../sign-in.js";
-import { list, sentence, several } from "../words.js";
+import { list, sentence, several, stoppedBy } from "../words.js";
 import { action, isStop, requestBody } from "./changes.js";
 import { openDialog, toast } from "./dialog.js";
 import { button, checkbox, h, redraw, tag } from "./html.js";
-import { beforeAndAfter, card, changedCard, findingsOf, logistics, refusal, timing } from "./report.js";
+import { beforeAndAfter, card, changedCard, findingsOf, logistics, refusal, stopWarnings, timing } from "./report.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "./html.js" */
@@ -218,9 +218,14 @@ class Review {
     );
     const hasTick = cards.some((it) => it.querySelector("[required]"));
     const warnings = outcome.warnings.filter(({ rule }) => !(hasTick && rule === "pin/ended"));
-    const notice =
-      warnings.length > 0 && h("div", { class: "notice" }, h("b", {}, several(warnings.length, "warning")), findingsOf(warnings));
-    this.show([notice, h("ul", { class: "stack" }, cards, idleCards), changed.length > 0 && logistics(outcome)], true);
+    const { notice, folded } = this.changes.every(isStop)
+      ? stopWarnings(warnings)
+      : {
+          notice:
+            warnings.length > 0 && h("div", { class: "notice" }, h("b", {}, several(warnings.length, "warning")), findingsOf(warnings)),
+          folded: null,
+        };
+    this.show([notice, h("ul", { class: "stack" }, cards, idleCards), changed.length > 0 && logistics(outcome), folded], true);
     announce(`Checked. ${timing(outcome)}`);
   }
 
@@ -362,7 +367,29 @@ class Review {
       changes.every(isStop) &&
       blocks_for_ms === 0 &&
       `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped in all regions.`;
-    this.conclude(`Version ${release.version} is published to ${environment.name}. ${stopped || timing(outcome)}`);
+    const published = `Version ${release.version} is published to ${environment.name}.`;
+    this.conclude(`${published} ${stopped || timing(outcome)}`);
+    this.stillStopped(outcome).then(
+      (text) => text && toast(`${published} ${text} ${timing(outcome)}`),
+      () => toast(`${published} ${timing(outcome)} The node does not tell whether a colleague has stopped a flag meanwhile.`),
+    );
+  }
+
+  /** An edit keeps a stop, also one from after the review, so users may not get what the review has promised.
+   * @param {Outcome} outcome */
+  async stillStopped({ changed, newest_version }) {
+    const isEdit = (/** @type {Change} */ { id, edit, active }) =>
+      edit &&
+      active === undefined &&
+      !["create", "delete"].includes(edit.kind) &&
+      changed.some((it) => it.id === id && !it.switch && (it.before || edit.kind !== "copy"));
+    const edited = new Set(this.changes.filter(isEdit).map(({ id }) => id));
+    if (edited.size === 0) return "";
+    const off = await objectsBySwitch(this.environment.route("objects"), newest_version, false);
+    const [first, ...others] = off.filter(({ id }) => edited.has(id));
+    if (!first) return "";
+    const which = others.length > 0 ? `${first.name} and ${several(others.length, "other flag")} are` : `${first.name} is`;
+    return `${which} still stopped${others.length > 0 ? "" : stoppedBy(first)}. Your change reaches no user until you switch it on.`;
   }
 
   /** @param {string} text */

@@ -51,7 +51,11 @@ export async function rulesForm({ environment, session, watch }, subject) {
       isLocked &&
       subject.change &&
       h("p", { class: "notice" }, `${action(subject.change)}, and not published. Publish or discard that before you edit the rules.`);
-    const show = () => redraw(fields, note, controls(form));
+    const showHints = () => fields.querySelectorAll(".rule > .hides").forEach((place, index) => write(place, hidesLaterRules(form, index)));
+    const show = () => {
+      redraw(fields, note, controls(form));
+      showHints();
+    };
     /** @type {Form} */
     const form = {
       model,
@@ -60,6 +64,7 @@ export async function rulesForm({ environment, session, watch }, subject) {
       save: (part, values) => {
         Object.assign(part, values);
         keep();
+        showHints();
       },
       rebuild: (focus) => {
         keep();
@@ -110,6 +115,16 @@ function controls(form) {
     !isSegment && otherwiseCard(form),
     detailsPanel(form),
   ];
+}
+
+/** For example, “10 % in DE” before a rule for the staff leaves out 90 % of the staff in Germany.
+ * @type {(form: Form, index: number) => string} */
+function hidesLaterRules({ model, abilities }, index) {
+  const rule = model.rules[index];
+  if (abilities.falls_through || model.kind === "segment" || rule.custom || index === model.rules.length - 1) return "";
+  // Parts such as 33.3, 33.3 and 33.4 do not add up exactly.
+  const rest = Number([rule, ...(rule.also ?? [])].reduce((rest, { share }) => rest - Number(share), 100).toFixed(3));
+  return rest > 0 ? `The other ${rest} % of these users skip the rules below. Move a rule above this one if it must reach them.` : "";
 }
 
 /** @type {(form: Form, rule: Rule, index: number) => HTMLElement} */
@@ -171,6 +186,7 @@ function ruleCard(form, rule, index) {
         button([icon("add"), "Add a condition"], addCondition, { class: "bare", "data-key": `${path}.add` }),
       ),
       model.kind !== "segment" && gives,
+      h("small", { class: "hides odd" }),
       canSplit && h("div", { class: "line more" }, button([icon("add"), "Split further"], addPart, { class: "bare" })),
     ),
   );

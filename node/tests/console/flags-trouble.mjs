@@ -9,7 +9,7 @@ const MARKUP = "<img src=x onerror=alert(1)>";
 export async function testTrouble(tools) {
   const { meridian, put, newTab, tokenOf } = tools;
   await meridian("project", "create", "web");
-  for (const name of ["staging", "live", "eu", "settings"]) await meridian("env", "create", `web/${name}`);
+  for (const name of ["staging", "live", "settings"]) await meridian("env", "create", `web/${name}`);
   const flags = { checkout: flag({ defaultVariant: "on" }), banner: flag() };
   await put("web/live", "flagd", JSON.stringify({ flags }));
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
@@ -199,8 +199,9 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   await inspect("flags-list");
 }
 
-async function stagedStops({ page, cluster, meridian, put, step, open, control, press, sees, publish, inspect }) {
+async function stagedStops({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
   step("a share before another rule gets a hint");
+  await meridian("env", "create", "web/eu");
   await put("web/eu", "flagd", JSON.stringify({ flags: { cart: flag({ defaultVariant: "on" }), gift: flag({ defaultVariant: "on" }), sale: flag() } }));
   await open("web/eu", { id: "flag/sale" });
   const hint = page.getByText("skip the rules below");
@@ -228,7 +229,7 @@ async function stagedStops({ page, cluster, meridian, put, step, open, control, 
   await meridian("flag", "stop", "web/eu", "gift", "--now", "--reason", "INC-32");
   const isStopped = async (name) => "targeting" in JSON.parse(await meridian("get", "web/eu")).flags[name];
   const dialog = page.getByRole("dialog");
-  await page.goto(`http://${cluster.admin["us-east"]}/console/`);
+  await press("Cluster", "link");
   await sees(/web\/eu, version 4 \(now 6\)/);
   await page.route("**/objects/**", (route) => route.abort());
   await press("Abort the rollout of web/eu");

@@ -267,7 +267,7 @@ fn stop_restores_each_byte_and_is_not_mistaken() {
 #[test]
 fn stop_outlasts_abort_rollback_and_apply() {
     let document = |other: &str| json!({"flags": {"checkout": flag("on"), "other": flag(other)}});
-    let at = Staged::new("stopped", "flagd", &document("on").to_string());
+    let at = Staged::new("flags-stopped", "flagd", &document("on").to_string());
     let is_stopped = || {
         let checkout = &at.served()["flags"]["checkout"];
         checkout["state"] == "ENABLED" && checkout["targeting"] == json!({"if": [true, "off"]})

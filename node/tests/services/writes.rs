@@ -345,7 +345,9 @@ async fn older_edge_holds_back_a_new_format_but_not_its_next_release() {
     let features = |is_on: bool| {
         let mut document = Document::default();
         document.format = "unleash".to_owned();
-        document.content = format!(r#"{{"version":2,"features":[{{"name":"a","enabled":{is_on}}}]}}"#).into();
+        document.content =
+            format!(r#"{{"version":2,"features":[{{"name":"a","enabled":{is_on},"strategies":[]}}]}}"#)
+                .into();
         request(What::Document(document), |_| {})
     };
     let connect_older_edge =

@@ -144,10 +144,12 @@ proptest! {
         let mut state = State::default();
         for command in commands {
             let before = state.directory().audit_head().sequence;
+            let paused = |state: &State| state.directory().mirrors().filter(|(_, it)| it.pause.is_some()).count();
+            let paused_before = paused(&state);
             let (tick, changes) = (matches!(command.mutation, Mutation::Tick), state.apply(command).changes);
             let grown = state.directory().audit_head().sequence - before;
-            // The consequences for a rollout, pins and the queue have further records.
-            let rolls = changes.rows.iter().any(|(key, _)| {
+            // The consequences for a mirror, a rollout, pins and the queue have further records.
+            let rolls = paused(&state) > paused_before || changes.rows.iter().any(|(key, _)| {
                 matches!(RowKey::decode(key), Ok(RowKey::Rollout(_) | RowKey::Pin(..) | RowKey::Queued(..)))
             });
             let grown = if rolls { grown.min(1) } else { grown };

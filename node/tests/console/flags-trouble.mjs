@@ -259,8 +259,16 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
 
   step("the dialog of a stop shows no command");
   await open("web/eu", { id: "flag/cart" });
+  // A node warns of a stop only in rare states, such as a full list of pins.
+  const isDryRun = (url) => url.pathname.startsWith("/objects/") && url.searchParams.has("dry_run");
+  await page.route(isDryRun, async (route) => {
+    const response = await route.fetch();
+    const warnings = [{ rule: "pin/full", path: "$", message: "the pins are full: run `meridian pin list web/eu`" }];
+    await route.fulfill({ response, json: { ...(await response.json()), warnings } });
+  });
   await press("Stop for everybody");
   await sees("Notes for developers");
+  await page.unroute(isDryRun);
   assert.doesNotMatch(await dialog.innerText(), /meridian |warning/);
   await inspect("flags-stop");
   await page.keyboard.press("Escape");

@@ -27,6 +27,7 @@ pub mod config;
 pub mod console;
 pub mod cors;
 pub(crate) mod evaluation;
+pub(crate) mod event_stream;
 pub mod events;
 mod gateway;
 pub mod heads;

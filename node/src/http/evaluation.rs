@@ -9,7 +9,7 @@ use axum::http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use foldhash::quality::FixedState;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
@@ -26,9 +26,6 @@ pub(crate) const MAX_CONTEXT_BYTES: usize = 16 << 10;
 
 /// The work of a rule grows with the texts that it reads.
 const MAX_QUICK_CONTEXT_BYTES: usize = 2 << 10;
-
-/// The range of seconds after which a refused `EventSource` comes back.
-const RETRY_AFTER_S: std::ops::Range<u32> = 5..20;
 
 const SEND_A_KEY: &str =
     "send an sdk key as `authorization: Bearer …`; `meridian key create --public` makes one";
@@ -175,21 +172,6 @@ impl Answer {
 }
 
 /// A stream of server-sent events.
-pub(crate) fn event_stream(body: Body) -> Response {
-    // The last one turns off nginx's response buffering.
-    let headers =
-        [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
-    (headers, body).into_response()
-}
-
-/// Turns a refusal into a stream that ends at once. Its comment has the real status.
-pub(super) fn for_event_source(response: Response) -> Response {
-    match response.status() {
-        StatusCode::OK | StatusCode::METHOD_NOT_ALLOWED => response,
-        status => event_stream(format!(": {status}\nretry: {}000\n\n", fastrand::u32(RETRY_AFTER_S)).into()),
-    }
-}
-
 impl From<EvaluationError> for Refusal {
     fn from(error: EvaluationError) -> Self {
         match error {

@@ -16,7 +16,7 @@ use http_body::Body as _;
 use matchit::Match;
 
 use super::cors::Cors;
-use super::{Call, Context, Refusal, evaluation, no_such_path};
+use super::{Call, Context, Refusal, event_stream, no_such_path};
 use crate::admission::Class;
 use crate::listener::{Handler, Origin, RequestBody};
 
@@ -105,19 +105,14 @@ impl Handler for Service {
             let mut response = match routes.table.at(head.uri.path()) {
                 Ok(found) => {
                     let waits = found.value.route.waits;
-                    let response = match routes
-                        .context
-                        .access
-                        .admission
-                        .enter(from.address.ip(), waits.class(&head.uri))
-                    {
+                    let admission = &routes.context.access.admission;
+                    let response = match admission.enter(from.address.ip(), waits.class(&head.uri)) {
                         Ok(()) => routes.call(found, from, &head, body).await,
                         Err(refused) => meridian_ratelimit::http::response(&refused),
                     };
-                    if waits == Waits::AsEventSource {
-                        evaluation::for_event_source(response)
-                    } else {
-                        response
+                    match waits {
+                        Waits::AsEventSource => event_stream::for_event_source(response),
+                        Waits::Never | Waits::IfAsked | Waits::Always => response,
                     }
                 }
                 // Boxed, so that the router does not enlarge the future of a poll.

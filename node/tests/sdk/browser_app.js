@@ -36,7 +36,10 @@ async function ofrep({ address, key, flag }) {
   const { OFREPWebProvider } = await import("@openfeature/ofrep-web-provider");
   await OpenFeature.setContext({ targetingKey: "ann", plan: "free" });
   // It does not poll, so only the event stream can tell it of a change.
-  await OpenFeature.setProviderAndWait(new OFREPWebProvider({ baseUrl: `http://${address}`, headers: [["Authorization", `Bearer ${key}`]] }));
+  const options = { baseUrl: `http://${address}`, headers: [["Authorization", `Bearer ${key}`]] };
+  // A node on a busy machine sheds evaluations.
+  const start = () => OpenFeature.setProviderAndWait(new OFREPWebProvider(options)).catch(() => new Promise((resolve) => setTimeout(resolve, 1000)).then(start));
+  await start();
   window.read = () => {
     const { value, errorCode } = OpenFeature.getClient().getBooleanDetails(flag, false);
     return errorCode ?? value;

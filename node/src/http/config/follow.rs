@@ -8,9 +8,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
+use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http_body::Frame;
@@ -20,8 +19,7 @@ use serde_json::json;
 
 use super::{Call, Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
-use crate::http::caching::NO_STORE;
-use crate::http::polling;
+use crate::http::{event_stream, polling};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::payloads::Held;
@@ -35,10 +33,6 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 
 /// The jittered reconnect delay.
 const RETRY_AFTER_MS: std::ops::Range<u64> = 1_000..3_000;
-
-/// Turns off nginx's response buffering.
-const UNBUFFERED: (HeaderName, HeaderValue) =
-    (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
 
 impl Context {
     /// Waits up to `wait` for a newer release. The caller then takes a new view.
@@ -95,10 +89,9 @@ impl Context {
                 |text: Option<Bytes>| stream::iter(text.map(|text| Ok::<_, Infallible>(Frame::data(text))));
             frame(Some(message.before)).chain(BodyStream::new(document)).chain(frame(message.after))
         });
-        let mut headers = HeaderMap::from_iter([UNBUFFERED, (CACHE_CONTROL, NO_STORE)]);
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-        stamp.write(None, &mut headers);
-        Ok((headers, Body::new(StreamBody::new(frames))).into_response())
+        let mut response = event_stream::response(Body::new(StreamBody::new(frames)));
+        stamp.write(None, response.headers_mut());
+        Ok(response)
     }
 
     /// A node that is leaving service opens no streams.

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http_body::Frame;
@@ -20,7 +19,7 @@ use super::position::{Position, Scope};
 use super::render::{Form, Shape};
 use super::{identify, served};
 use crate::admission::MeteredBody;
-use crate::http::{Call, Refusal};
+use crate::http::{Call, Refusal, event_stream};
 use crate::reads::access::{Access, AccessError};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
@@ -53,9 +52,7 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
         let fields = stream::iter([Ok::<_, Infallible>(Frame::data(message))]);
         fields.chain(BodyStream::new(MeteredBody::new(document, permit)))
     });
-    let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
-    // Turns off nginx's response buffering.
-    Ok((headers, [("x-accel-buffering", "no")], Body::new(StreamBody::new(frames))).into_response())
+    Ok(event_stream::response(Body::new(StreamBody::new(frames))))
 }
 
 struct Events {

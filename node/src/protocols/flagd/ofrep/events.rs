@@ -13,7 +13,7 @@ use futures::stream;
 use meridian_model::{Digest, KeyHash};
 
 use crate::auth::{DeniedError, Holder};
-use crate::http::{Call, Refusal, evaluation};
+use crate::http::{Call, Refusal, evaluation, event_stream};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
@@ -22,8 +22,7 @@ use crate::reads::watch::{Feed, Watch};
 /// Many balancers close a connection after 30 s of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 
-/// Events are spread over this time for each stream of their key, because each causes an evaluation of all flags, and
-/// the provider does not repeat one that the node refuses.
+/// Events are spread over this time for each stream of their key, because each causes an evaluation of all flags.
 const SPREAD_PER_STREAM: Duration = Duration::from_millis(1);
 
 const COMMENT: &str = ":\n\n";
@@ -45,15 +44,17 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let open = access.open_stream(&reader, call.from)?;
     let streams = access.streams.clone();
     let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::NotBegun);
-    let events = stream::unfold((watch, streams, true), move |(mut watch, streams, is_first)| async move {
-        let event = watch.next().await.ok()?.message;
+    let state = (watch, streams, Reminder::default());
+    let events = stream::unfold(state, move |(mut watch, streams, mut reminder)| async move {
+        let is_first = reminder.event.is_none();
+        let event = reminder.pass(watch.next().await.ok()?.message);
         if !is_first && event != COMMENT {
             let spread = SPREAD_PER_STREAM.mul_f64(streams.held_by(&holder) as f64 * fastrand::f64());
             tokio::time::sleep(spread).await;
         }
-        Some((Ok::<_, Infallible>(event), (watch, streams, false)))
+        Some((Ok::<_, Infallible>(event), (watch, streams, reminder)))
     });
-    Ok(evaluation::event_stream(Body::from_stream(events)))
+    Ok(event_stream::response(Body::from_stream(events)))
 }
 
 fn identify(call: &Call<'_>) -> Option<Reader> {
@@ -62,6 +63,26 @@ fn identify(call: &Call<'_>) -> Option<Reader> {
     // Compares hashes, so that the time of the comparison tells nothing about the ticket.
     let is_valid = KeyHash::of(&call.segment("ticket")) == KeyHash::of(&ticket(&key.hash).to_string());
     is_valid.then(|| Reader { environment: key.environment.clone(), holder: Holder::of(key) })
+}
+
+/// Repeats the last event in place of the 1st, 4th, 16th, … heartbeat after it. The provider never repeats an evaluation
+/// that a busy node has refused, so the page would otherwise miss a kill switch until the next release.
+#[derive(Default)]
+struct Reminder {
+    event: Option<Bytes>,
+    heartbeats: u64,
+}
+
+impl Reminder {
+    fn pass(&mut self, message: Bytes) -> Bytes {
+        if message != COMMENT {
+            *self = Self { event: Some(message.clone()), heartbeats: 0 };
+            return message;
+        }
+        self.heartbeats += 1;
+        let is_due = self.heartbeats == 4_u64.pow(self.heartbeats.ilog(4));
+        self.event.clone().filter(|_| is_due).unwrap_or(message)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,5 +124,20 @@ impl Feed for Changes {
 
     fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
         Some(COMMENT.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_event_is_repeated_at_growing_intervals() {
+        let mut reminder = Reminder::default();
+        for event in ["first", "second"] {
+            assert_eq!(reminder.pass(event.into()), event);
+            let repeats = Vec::from_iter((1..=100).filter(|_| reminder.pass(COMMENT.into()) == event));
+            assert_eq!(repeats, [1, 4, 16, 64]);
+        }
     }
 }

@@ -53,17 +53,7 @@ impl Cors {
         Some(response)
     }
 
-    /// Adds the headers that are the same for all requests, so that they can be made once.
-    pub(super) fn allow_in_advance(&self, headers: &mut HeaderMap) {
-        if matches!(self, Self::AnyOrigin) {
-            self.allow(Some(ALL), headers);
-        }
-    }
-
     pub(super) fn allow(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
-        if headers.contains_key(ACCESS_CONTROL_EXPOSE_HEADERS) {
-            return;
-        }
         if let Some(origin) = origin {
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         }

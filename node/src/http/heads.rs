@@ -10,7 +10,6 @@ use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 use super::caching::{Caching, Lifetime};
-use super::cors::Cors;
 use super::negotiation::Tag;
 use crate::config;
 use crate::reads::consistency::{ReleaseId, Stamp, StampValues};
@@ -35,7 +34,6 @@ pub(crate) struct Head {
 
 pub struct Heads {
     caching: Caching,
-    cors: Option<Cors>,
     hasher: RandomState,
     slots: Box<[Mutex<Option<Box<Slot>>>]>,
 }
@@ -49,12 +47,7 @@ struct Slot {
 impl Heads {
     pub fn new(config: &config::Http) -> Self {
         let slots = (0..SLOTS).map(|_| Mutex::default()).collect();
-        Self {
-            caching: Caching::new(config),
-            cors: Cors::new(&config.allowed_origins),
-            hasher: RandomState::default(),
-            slots,
-        }
+        Self { caching: Caching::new(config), hasher: RandomState::default(), slots }
     }
 
     pub(super) fn stamped(&self, head: Head, stamp: &Stamp) -> HeaderMap {
@@ -86,9 +79,6 @@ impl Heads {
         }
         if let Some(release) = head.release {
             release.write(&mut headers);
-        }
-        if let Some(cors) = &self.cors {
-            cors.allow_in_advance(&mut headers);
         }
         headers
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 pub use make::{Maker, NewPins, Step};
-pub use meet::{Effect, Met, Writer};
+pub use meet::{Effect, Met, Switched, Writer};
 
 use crate::bounds::MAX_PINNED_IDS;
 use crate::facts::Origin;

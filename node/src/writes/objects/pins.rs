@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::objects::{Id, Index, ObjectEdit, Shown};
-use meridian_model::pin::{Cause, Effect, Maker, NewPins, Step, Writer};
+use meridian_model::pin::{Cause, Maker, NewPins, Step, Switched, Writer};
 use meridian_model::state::Directory;
 use meridian_replication::platform::offload;
 
@@ -41,16 +41,16 @@ impl Job<'_> {
         let head = directory.environment(&self.write.at).map_or(0, |environment| environment.head);
         facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
         facts.takes = self.queued.iter().map(|(number, _)| *number).collect();
-        let switched = |on| -> BTreeSet<Id> {
+        let set_to = |on| -> BTreeSet<Id> {
             let named = ids.iter().zip(changes).filter(|(_, named)| named.change.switch() == Some(on));
             named.map(|(id, _)| id.clone()).collect()
         };
-        let (on, off) = (switched(true), switched(false));
+        let switched = Switched { on: set_to(true), off: set_to(false) };
         if origin == Origin::Objects {
-            facts.drops = self.overtake_queue(directory, &off, answer);
+            facts.drops = self.overtake_queue(directory, &switched.off, answer);
         }
 
-        let to_pin = self.to_pin(directory, origin, derived, &off);
+        let to_pin = self.to_pin(directory, origin, derived, &switched.off);
         let writer = self.writer(directory, origin);
         let pins = self.pins(directory);
         let documents: Vec<[Arc<Index>; 2]> =
@@ -65,12 +65,7 @@ impl Job<'_> {
                     Cause::TakenBack | Cause::ByHand => new.add_fields(maker, *cause, id, &steps),
                 }
             }
-            let switched = on.iter().chain(&off).map(|id| &**id).collect();
-            let mut met = writer.meet_objects(&pins, &steps, &switched);
-            // A kill switch needs no warning, whose way back would switch the object on.
-            for met in met.iter_mut().filter(|met| met.pin.cause != Cause::Off && off.contains(&met.pin.id)) {
-                met.effect = Effect::Adopted;
-            }
+            let met = writer.meet_objects(&pins, &steps, &switched);
             Verdict { facts: Some(facts), met, new, ..Verdict::default() }
         });
         let mut verdict = held.await.map_err(|_| WriteError::Interrupted)?;

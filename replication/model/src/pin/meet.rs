@@ -7,7 +7,14 @@ use super::{Cause, Pin, PinMode, Pinned, Pinning, Step, names};
 use crate::facts::Origin;
 use crate::id_list::IdListChange;
 use crate::ids::Version;
-use crate::objects::{Index, Object, ObjectValue};
+use crate::objects::{Id, Index, Object, ObjectValue};
+
+/// The objects whose switch a change of objects sets.
+#[derive(Clone, Debug, Default)]
+pub struct Switched {
+    pub on: BTreeSet<Id>,
+    pub off: BTreeSet<Id>,
+}
 
 /// The write that meets pins.
 #[derive(Clone, Debug)]
@@ -95,16 +102,21 @@ impl Writer {
     }
 
     /// The pins that a change of objects undoes. It names its objects, so no pin stops it.
-    pub fn meet_objects(&self, pins: &[Numbered], steps: &[Step<'_>], switched: &BTreeSet<&str>) -> Vec<Met> {
+    pub fn meet_objects(&self, pins: &[Numbered], steps: &[Step<'_>], switched: &Switched) -> Vec<Met> {
         let undone = pins.iter().filter(|(_, pin)| {
             steps.iter().any(|Step { old, new }| {
                 old.differs(new, &pin.id) && has_returned(new, pin) && !has_returned(old, pin)
             })
         });
         let met = undone.map(|(number, pin)| {
-            let is_named =
-                self.overrides(pin) || pin.cause != Cause::TakenBack && switched.contains(&*pin.id);
-            let effect = if is_named { Effect::Overridden } else { Effect::Undone };
+            let effect = match pin.cause {
+                // A kill switch needs no warning, because the warning's way back would switch the object on.
+                Cause::ByHand | Cause::TakenBack if switched.off.contains(&pin.id) => Effect::Adopted,
+                _ if self.overrides(pin) => Effect::Overridden,
+                Cause::Off | Cause::ByHand if switched.on.contains(&pin.id) => Effect::Overridden,
+                Cause::Off if switched.off.contains(&pin.id) => Effect::Overridden,
+                Cause::Off | Cause::ByHand | Cause::TakenBack => Effect::Undone,
+            };
             Met { number: *number, pin: pin.clone(), effect }
         });
         met.collect()

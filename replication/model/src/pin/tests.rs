@@ -135,7 +135,9 @@ fn second_change_by_hand_leaves_the_pin_of_the_first() {
     let [first, second, third] = [10, 11, 12].map(|price| shop(ON, price, 1));
     let pins = pins(Cause::ByHand, Origin::Objects, &first, &second);
     let by_hand = writer(Origin::Objects, "ann", PinMode::Default);
-    assert!(by_hand.meet_objects(&pins, &[Step { old: &second, new: &third }], &BTreeSet::new()).is_empty());
+    assert!(
+        by_hand.meet_objects(&pins, &[Step { old: &second, new: &third }], &Switched::default()).is_empty()
+    );
     let source = writer(Origin::Apply, "pipeline", PinMode::Default);
     for (price, expected) in [(10, Effect::Stops), (12, Effect::Adopted), (13, Effect::Undone)] {
         assert_eq!(effects(&source, &pins, &third, &shop(ON, price, 2)), [expected], "{price}");

@@ -56,12 +56,14 @@ finish() {
 
 # Repeats alone what failed beside others: that is no failure if it passes then. Ends the run.
 conclude() {
-    local name outcome
+    local name outcome cause
     for name in "${again[@]}"; do
+        # The summary names the cause, because a long log may be cut before the first attempt.
+        cause=$(grep --ignore-case --extended-regexp 'failed|error:|"ok": false' "$kept/$name" | tail -n 1 | cut -c -300) || true
         printf '\n== %s, once more and alone\n' "$name"
         eval "timed ${commands[$name]}" | tee --append "$kept/$name"
         if has_passed "$name" ", repeated"; then outcome=FLAKY; else outcome=FAILED failed=$((failed + 1)); fi
-        echo "$outcome $name" | tee "$kept/$name.outcome"
+        echo "$outcome $name${cause:+: $cause}" | tee "$kept/$name.outcome"
     done
     exit $((failed > 0))
 }

@@ -30,7 +30,9 @@ pub(crate) enum ForeignError {
 
 fn advice(status: StatusCode) -> &'static str {
     match status {
-        StatusCode::PAYLOAD_TOO_LARGE => ": a proxy in front of the nodes must accept requests of 5 MB",
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            ": a proxy in front of the nodes must accept requests of 5 MB, or 8 MB for large documents"
+        }
         _ => "",
     }
 }

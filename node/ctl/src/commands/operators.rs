@@ -23,6 +23,8 @@ use crate::table::Column;
 use crate::text::{age, clean, millis, until};
 use crate::view::{View, line, list};
 
+const LIFETIME: &str = "Lifetime, e.g. 90d, 10w [default: that of your own token]";
+
 #[derive(Clone, Debug, Subcommand)]
 pub enum OperatorCommand {
     /// Create an operator and print the token once on stdout. The cluster stores only a hash
@@ -33,6 +35,7 @@ pub enum OperatorCommand {
         "meridian operator create deploy --role publisher --project shop/production --policy-only",
         "meridian operator create alice --role admin"
     ))]
+    #[command(mut_arg("expires", |flag| flag.help(LIFETIME)))]
     Create {
         /// The operator's name in the audit log
         name: String,
@@ -74,6 +77,7 @@ pub enum OperatorCommand {
         "MERIDIAN_TOKEN=$(meridian operator rotate)",
         "meridian operator rotate 9f86d081884c7d65 --overlap 10m --expires 90d > token"
     ))]
+    #[command(mut_arg("expires", |flag| flag.help(LIFETIME)))]
     Rotate {
         /// The old token's id, from `operator list` [default: the current token]
         id: Option<Name>,

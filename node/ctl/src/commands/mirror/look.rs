@@ -119,8 +119,9 @@ impl Memory {
         stamp: u64,
         outcome: &mut Outcome,
     ) -> Result<Look, Error> {
-        let digest = |download: &Download| <[u8; 32]>::from(Sha256::digest(&download.content));
-        let news = download.filter(|new| self.sent.as_ref().is_none_or(|sent| sent.digest != digest(new)));
+        let digest: [u8; 32] =
+            download.as_ref().map(|new| Sha256::digest(&new.content).into()).unwrap_or_default();
+        let news = download.filter(|_| self.sent.as_ref().is_none_or(|sent| sent.digest != digest));
         let mut hold = self.sent.as_ref().and_then(|sent| sent.hold.clone());
         let has_lists = source.vendor.fetch_lists.is_some();
         // The document goes before the lists, so that a long download delays none of its switches.
@@ -140,7 +141,6 @@ impl Memory {
             }
         }
         if let Some(new) = news {
-            let digest = digest(&new);
             self.sent = Some(Sent {
                 stamp,
                 validator: new.validator,

@@ -138,7 +138,7 @@ async function checked(environment, kind, typed, abilities) {
     .split(",")
     .map((target) => target.trim())
     .filter(Boolean);
-  // The node refuses a segment without members, so the name is checked with one, whom the form then leaves out.
+  // The node refuses a segment without members, so the check of the name gets an example member. The form leaves it out.
   const member = { ...blankCondition(abilities, abilities.attributes[0]), values: ["example"] };
   const rules = kind === "segment" ? [{ conditions: [member], share: 100, gives: "on" }] : [];
   const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets, rules });

@@ -9,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::TypeConfigExt as _;
+use tokio::sync::oneshot;
 
 use crate::raft::Engine;
 use crate::types::TypeConfig;
@@ -23,11 +24,15 @@ pub(crate) async fn answer(
     let (vote, received, is_heartbeat) = (request.vote, TypeConfig::now(), request.entries.is_empty());
     let lease_is_renewed = async {
         tokio::time::sleep(GRACE).await;
-        let renewed = engine.with_raft_state(move |state| {
-            *state.vote_ref() == vote && state.vote_last_modified() >= Some(received)
+        // Avoids `with_raft_state`, because it logs an error when openraft's own answer ends this wait.
+        let (reply, renewed) = oneshot::channel();
+        let asked = engine.external_request(move |state| {
+            let _ = reply.send(*state.vote_ref() == vote && state.vote_last_modified() >= Some(received));
         });
         // The metrics show the durable vote.
-        renewed.await.unwrap_or(false) && engine.metrics().borrow_watched().vote == vote
+        asked.await.is_ok()
+            && renewed.await.unwrap_or(false)
+            && engine.metrics().borrow_watched().vote == vote
     };
     tokio::select! {
         biased;

@@ -231,6 +231,9 @@ class Node(Server):
         # `status` also exits with an error code while a member is unhealthy.
         return json.loads(self.start("status").communicate()[0])["nodes"]
 
+    def leader(self) -> "Node":
+        return self.nodes[int(next(member["id"] for member in self.members() if member["is_leader"])) - 1]
+
     def term(self) -> int:
         return int(max(member.get("term", 0) for member in self.members()))
 
@@ -282,7 +285,7 @@ def cluster(
         for node in nodes:
             stack.enter_context(node)
         until(lambda: all(node.is_ready() for node in nodes), "the cluster to be ready")
-        yield nodes[next(member["id"] for member in nodes[0].members() if member["is_leader"]) - 1]
+        yield nodes[0].leader()
         for node in nodes:
             if node.process.poll() and not node.is_killed:
                 node.check_alive()

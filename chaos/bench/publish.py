@@ -63,11 +63,11 @@ def rate(args: argparse.Namespace, results: Results) -> None:
 
     with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
         node.create(NAMES, keys=0)
-        leaders: dict[str, Callable[[], str]] = {"Meridian": lambda: node.endpoint}
+        leaders: dict[str, Callable[[], str]] = {"Meridian": lambda: node.leader().endpoint}
         if args.previous:
             previous = stack.enter_context(cluster(args.previous, HIGH_LIMITS))
             previous.create(NAMES, keys=0)
-            leaders["previous"] = lambda: previous.endpoint
+            leaders["previous"] = lambda: previous.leader().endpoint
         if args.etcd:
             leaders["etcd"] = stack.enter_context(etcd(args.etcd))
         else:

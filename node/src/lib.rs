@@ -16,6 +16,7 @@
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`backup`] | scheduled and manual backups |
 //! | [`admission`] | load shedding, quotas and the byte budget |
+//! | `workers` | threads for evaluations and reviews, shared by projects |
 //! | `shares` | what each operator and project holds of a bounded resource |
 //! | `identity` | identity tokens of people and pipelines, and the calls to their issuers |
 //! | [`auth`] | SDK keys and operator tokens |
@@ -56,6 +57,7 @@ mod shares;
 pub mod tls;
 mod uptake;
 mod when_woken;
+mod workers;
 pub mod writes;
 
 fn millis(duration: std::time::Duration) -> u64 {

@@ -6,12 +6,14 @@
 //! | module | source of the bytes |
 //! |---|---|
 //! | [`documents`] | publishers |
+//! | [`evaluation`] | publishers, and visitors with a public key |
 //! | [`config`] | operators |
 //! | [`state`] | the log and snapshots |
 //! | [`wire`] | peers, readers, and SDKs that send events |
 
 pub mod config;
 pub mod documents;
+pub mod evaluation;
 #[cfg(test)]
 mod seeds;
 pub mod state;
@@ -20,11 +22,13 @@ pub mod wire;
 pub type Target = fn(&[u8]);
 
 /// All targets by name.
-pub const TARGETS: [(&str, Target); 14] = [
+pub const TARGETS: [(&str, Target); 16] = [
     ("publish_json", documents::publish_json),
     ("publish_statsig", documents::publish_statsig),
     ("publish_flagd", documents::publish_flagd),
     ("stored_document", documents::stored_document),
+    ("evaluate_flagd", evaluation::flagd::evaluate),
+    ("evaluate_unleash", evaluation::unleash::evaluate),
     ("config_file", config::file),
     ("config_value", config::value),
     ("operator_words", config::operator_words),

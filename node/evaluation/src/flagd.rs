@@ -2,31 +2,41 @@
 
 use std::collections::BTreeMap;
 
-use datalogic_rs::bumpalo::Bump;
-use datalogic_rs::{DataValue, Logic};
-use serde::Deserialize;
-use serde_json::Value;
+use datalogic_rs::DataValue;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::{BuildError, Context, MAX_QUICK_RULE_BYTES, Weight, guarded};
+use crate::budget::{Exceeded, Meter};
+use crate::guard::with_stack;
+use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
 mod cbor;
+mod metering;
 mod operators;
+mod outline;
 mod part;
+pub(crate) mod review;
 mod rules;
+mod set;
 pub(crate) mod trial;
+mod user;
 
 use operators::Hashing;
-use rules::{Compiler, Rule};
+use outline::Flaw;
+use rules::Rule;
+use set::{PublishedFlag, Set};
+pub use user::User;
 
-/// Bounds a loop that builds ever longer texts or lists. Each round of a loop counts with the size of its body too.
-const MAX_EVALUATION_BYTES: usize = 16 << 20;
+/// The members of an answer, and of a [`Flag`].
+const FLAG_BYTES: usize = 128;
+
+/// Each answer repeats the metadata of the set. At this price, a full budget prints 24 MB of it at most.
+const STEPS_PER_METADATA_BYTE: usize = 4;
 
 pub struct Engine {
     flags: BTreeMap<String, Flag>,
-    evaluators: Context,
-    hashing: Hashing,
-    weight: Weight,
+    memory_bytes: usize,
+    /// Of the deepest rule.
+    depth: usize,
     is_quick: bool,
 }
 
@@ -38,15 +48,15 @@ pub struct Flag {
     default_variant: Option<String>,
     targeting: Targeting,
     hashing: Hashing,
-    /// The size of its rule and of its largest answer. `usize::MAX` for a rule with a loop.
+    /// The size of its rule and of its largest answer.
     work_bytes: usize,
 }
 
 enum Targeting {
     Disabled,
     None,
-    Invalid,
-    Rule(Box<Logic>),
+    Failing(Failure),
+    Rule(Box<Rule>),
 }
 
 pub struct Variant {
@@ -76,67 +86,36 @@ pub enum Failure {
     Parse,
     #[error("the targeting of this flag fails for this context")]
     Rule,
+    #[error("the targeting of this flag takes more time or memory than a node gives it")]
+    TooCostly,
     #[error("the targeting of this flag gives a result that is not one of its variants")]
     UnknownVariant,
 }
 
-/// A context, with the memory for its evaluations.
-pub struct User {
-    context: Context,
-    unix_seconds: i64,
-    arena: Bump,
-}
-
-#[derive(Deserialize)]
-struct PublishedSet<'a> {
-    #[serde(borrow)]
-    flags: &'a RawValue,
-    #[serde(rename = "$evaluators")]
-    evaluators: Option<Context>,
-    metadata: Option<Context>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct PublishedFlag {
-    /// Counts only in a list of flags.
-    #[serde(default)]
-    key: Value,
-    state: String,
-    variants: BTreeMap<String, Box<RawValue>>,
-    default_variant: Option<String>,
-    targeting: Option<Context>,
-    metadata: Option<Context>,
-}
-
 impl Engine {
-    pub fn new(document: &[u8]) -> Result<Self, BuildError> {
-        let set: PublishedSet<'_> = serde_json::from_slice(document)?;
-        let published: BTreeMap<String, PublishedFlag> = if set.flags.get().starts_with('[') {
-            let listed: Vec<PublishedFlag> = serde_json::from_str(set.flags.get())?;
-            listed.into_iter().map(|flag| (flag.key.as_str().unwrap_or_default().to_owned(), flag)).collect()
-        } else {
-            serde_json::from_str(set.flags.get())?
-        };
-        let evaluators = set.evaluators.unwrap_or_default();
-        let metadata = set.metadata.unwrap_or_default();
-        let mut weight = Weight::default();
-        weight.add(2 * document.len())?;
+    pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
+        let set = Set::read(document)?;
+        let outlines = Vec::from_iter(set.flags.iter().map(|listed| set::outline(listed.source)));
+        let mut memory_bytes = 2 * document.len() + 4 * FLAG_BYTES * set.flags.len();
         let mut flags = BTreeMap::new();
-        for (key, flag) in published {
-            flags.insert(key.clone(), Flag::new(key, flag, &metadata, &evaluators, &mut weight)?);
+        for (listed, admitted) in set.flags.iter().zip(set.admit(outlines.iter())) {
+            let flag = admitted.and_then(|bytes| {
+                memory_bytes += bytes;
+                Flag::new(&listed.key, listed.source, &set)
+            });
+            flags.insert(listed.key.clone(), flag.unwrap_or_else(|flaw| Flag::failing(&listed.key, &flaw)));
         }
-        let work_bytes = flags.values().map(|flag| flag.work_bytes).fold(0, usize::saturating_add);
-        let is_quick = work_bytes <= MAX_QUICK_RULE_BYTES;
-        Ok(Self { flags, evaluators, hashing: Hashing::of(&metadata), weight, is_quick })
+        let work_bytes: usize = flags.values().map(|flag| flag.work_bytes).sum();
+        let depth = flags.values().map(Flag::depth).max().unwrap_or(0);
+        Ok(Self { flags, memory_bytes, depth, is_quick: work_bytes <= MAX_QUICK_RULE_BYTES })
     }
 
     /// An estimate.
     pub fn memory_bytes(&self) -> usize {
-        self.weight.bytes
+        self.memory_bytes
     }
 
-    /// Whether the evaluation of all flags is quick.
+    /// Whether all flags together are small enough for [`Budget::quick`].
     pub fn is_quick(&self) -> bool {
         self.is_quick
     }
@@ -145,132 +124,106 @@ impl Engine {
         self.flags.get(key)
     }
 
-    /// In the order of their keys.
-    pub fn flags(&self) -> impl Iterator<Item = &Flag> {
-        self.flags.values()
-    }
-
-    /// The value of any JsonLogic, as if it stood in the targeting of this flag.
-    pub fn expression(&self, flag_key: &str, logic: &Value, user: &mut User) -> Result<Value, Failure> {
-        let rule = Compiler::compile(logic, &self.evaluators, &mut Weight::default());
-        let rule = rule.ok().flatten().ok_or(Failure::Parse)?;
-        let hashing = self.flag(flag_key).map_or(self.hashing, |flag| flag.hashing);
-        user.run(&rule.logic, flag_key, hashing, |result| result.to_serde_value())
+    /// All flags in the order of their keys.
+    pub fn evaluate(
+        &self,
+        user: &mut User,
+        budget: &mut Budget,
+    ) -> Vec<(&Flag, Result<Resolution<'_>, Failure>)> {
+        budget.reserve_for(self.flags.len());
+        // Otherwise each deep rule would allocate a stack of its own.
+        with_stack(self.depth, || {
+            self.flags.values().map(|flag| (flag, flag.evaluate(user, budget))).collect()
+        })
     }
 }
 
 impl Flag {
-    fn new(
-        key: String,
-        published: PublishedFlag,
-        set_metadata: &Context,
-        evaluators: &Context,
-        weight: &mut Weight,
-    ) -> Result<Self, BuildError> {
-        /// The members of an answer, and of this struct.
-        const FLAG_BYTES: usize = 128;
-        let mut metadata = set_metadata.clone();
-        metadata.extend(published.metadata.unwrap_or_default());
+    /// The caller has made sure that the engine has room for its rule.
+    fn new(key: &str, source: &str, set: &Set<'_>) -> Result<Self, Flaw> {
+        let published = PublishedFlag::read(source)?;
+        let mut metadata = set.metadata.clone();
+        metadata.extend(published.metadata());
         let hashing = Hashing::of(&metadata);
-        let metadata = (!metadata.is_empty()).then(|| to_raw_value(&metadata)).transpose()?;
+        let metadata = if metadata.is_empty() { None } else { to_raw_value(&metadata).ok() };
         let metadata_bytes = metadata.as_ref().map_or(0, |metadata| metadata.get().len());
-        weight.add(4 * FLAG_BYTES + metadata_bytes)?;
         let value_bytes = published.variants.values().map(|value| value.get().len()).max().unwrap_or(0);
         let mut work_bytes = FLAG_BYTES + metadata_bytes + value_bytes;
-        let targeting = match published.targeting.filter(|rule| !rule.is_empty()) {
-            _ if published.state == "DISABLED" => Targeting::Disabled,
-            None => Targeting::None,
-            Some(rule) => match Compiler::compile(&Value::Object(rule), evaluators, weight)? {
-                None => Targeting::Invalid,
-                Some(Rule { logic, work_bytes: rule_bytes }) => {
-                    work_bytes = work_bytes.saturating_add(rule_bytes);
-                    Targeting::Rule(Box::new(logic))
-                }
-            },
+        let targeting = if !published.is_enabled() {
+            Targeting::Disabled
+        } else if let Some(rule) = published.targeting()? {
+            let rule = Rule::compile(&rule, &set.evaluators)?;
+            work_bytes += rule.text_bytes;
+            Targeting::Rule(Box::new(rule))
+        } else {
+            Targeting::None
         };
-        let variants = published.variants.into_iter().map(|(name, value)| Variant { name, value }).collect();
+        let variants = published.variants.into_iter();
+        let variants = variants.map(|(name, value)| Variant { name, value: value.to_owned() }).collect();
         let default_variant = published.default_variant;
-        Ok(Self { key, metadata, variants, default_variant, targeting, hashing, work_bytes })
+        Ok(Self { key: key.to_owned(), metadata, variants, default_variant, targeting, hashing, work_bytes })
     }
 
+    fn failing(key: &str, flaw: &Flaw) -> Self {
+        Self {
+            key: key.to_owned(),
+            metadata: None,
+            variants: Vec::new(),
+            default_variant: None,
+            targeting: Targeting::Failing(flaw.failure()),
+            hashing: Hashing::Text,
+            work_bytes: FLAG_BYTES,
+        }
+    }
+
+    /// Whether it is small enough for [`Budget::quick`].
     pub fn is_quick(&self) -> bool {
         self.work_bytes <= MAX_QUICK_RULE_BYTES
     }
 
-    pub fn evaluate(&self, user: &mut User) -> Result<Resolution<'_>, Failure> {
+    pub fn evaluate(&self, user: &mut User, budget: &mut Budget) -> Result<Resolution<'_>, Failure> {
+        budget.spend(|meter| self.resolve(user, self.hashing, meter))
+    }
+
+    fn resolve(
+        &self,
+        user: &mut User,
+        hashing: Hashing,
+        meter: &mut Meter,
+    ) -> Result<Resolution<'_>, Failure> {
+        let metadata_bytes = self.metadata.as_ref().map_or(0, |metadata| metadata.get().len());
+        meter.charge(STEPS_PER_METADATA_BYTE * metadata_bytes)?;
         let default = |reason| match self.default_variant.as_deref().and_then(|name| self.variant(name)) {
             Some(variant) => Resolution { variant: Some(variant), reason },
             None => Resolution { variant: None, reason: Reason::Default },
         };
-        let logic = match &self.targeting {
+        let rule = match &self.targeting {
             Targeting::Disabled => return Ok(Resolution { variant: None, reason: Reason::Disabled }),
             Targeting::None => return Ok(default(Reason::Static)),
-            Targeting::Invalid => return Err(Failure::Parse),
-            Targeting::Rule(logic) => logic,
+            Targeting::Failing(failure) => return Err(*failure),
+            Targeting::Rule(rule) => rule,
         };
-        user.run(logic, &self.key, self.hashing, |result| {
-            if result.is_null() {
-                return Ok(default(Reason::Default));
-            }
+        user.run(rule, &self.key, hashing, meter, |result| match result {
+            DataValue::Null => Ok(default(Reason::Default)),
+            DataValue::Array(_) | DataValue::Object(_) => Err(Failure::UnknownVariant),
             // Providers look up booleans and numbers by their text.
-            let variant = self.variant(&operators::text_of(result)).ok_or(Failure::UnknownVariant)?;
-            Ok(Resolution { variant: Some(variant), reason: Reason::TargetingMatch })
-        })?
+            DataValue::Bool(_) | DataValue::Number(_) | DataValue::String(_) => {
+                let variant = self.variant(&operators::text_of(result)).ok_or(Failure::UnknownVariant)?;
+                Ok(Resolution { variant: Some(variant), reason: Reason::TargetingMatch })
+            }
+        })
     }
 
     fn variant(&self, name: &str) -> Option<&Variant> {
         let index = self.variants.binary_search_by(|variant| variant.name.as_str().cmp(name)).ok()?;
         self.variants.get(index)
     }
-}
 
-impl User {
-    /// `unix_seconds` is the value of `$flagd.timestamp`.
-    pub fn new(mut context: Context, unix_seconds: u64) -> Self {
-        // Providers give the default of a `var` for null too.
-        context.retain(|name, value| name != operators::PROPERTIES && !value.is_null());
-        let arena = Bump::new();
-        arena.set_allocation_limit(Some(MAX_EVALUATION_BYTES));
-        Self { context, unix_seconds: unix_seconds.try_into().unwrap_or(i64::MAX), arena }
-    }
-
-    fn run<T>(
-        &mut self,
-        logic: &Logic,
-        flag_key: &str,
-        hashing: Hashing,
-        read: impl FnOnce(&DataValue<'_>) -> T,
-    ) -> Result<T, Failure> {
-        self.arena.reset();
-        let arena = &self.arena;
-        let result = guarded(|| {
-            let properties = arena.alloc([
-                (operators::FLAG_KEY, DataValue::String(flag_key)),
-                ("timestamp", DataValue::from_i64(self.unix_seconds)),
-            ]);
-            let mut members =
-                self.context.iter().map(|(name, value)| (name.as_str(), borrowed(value, arena)));
-            let root = arena.alloc_slice_fill_with(self.context.len() + 1, |_| {
-                members.next().unwrap_or((operators::PROPERTIES, DataValue::Object(properties)))
-            });
-            hashing.interpreter().evaluate(logic, DataValue::Object(root), arena).ok().map(read)
-        });
-        result.flatten().ok_or(Failure::Rule)
-    }
-}
-
-/// Copies no text, unlike the library's conversion.
-fn borrowed<'a>(value: &'a Value, arena: &'a Bump) -> DataValue<'a> {
-    match value {
-        Value::String(text) => DataValue::String(text),
-        Value::Array(items) => {
-            DataValue::Array(arena.alloc_slice_fill_iter(items.iter().map(|item| borrowed(item, arena))))
+    fn depth(&self) -> usize {
+        match &self.targeting {
+            Targeting::Rule(rule) => rule.depth,
+            Targeting::Disabled | Targeting::None | Targeting::Failing(_) => 0,
         }
-        Value::Object(members) => DataValue::Object(
-            arena
-                .alloc_slice_fill_iter(members.iter().map(|(name, it)| (name.as_str(), borrowed(it, arena)))),
-        ),
-        Value::Null | Value::Bool(_) | Value::Number(_) => DataValue::from_serde_value_in(value, arena),
     }
 }
 
@@ -290,7 +243,13 @@ impl Failure {
     pub fn code(self) -> &'static str {
         match self {
             Self::Parse => "PARSE_ERROR",
-            Self::Rule | Self::UnknownVariant => "GENERAL",
+            Self::Rule | Self::TooCostly | Self::UnknownVariant => "GENERAL",
         }
+    }
+}
+
+impl From<Exceeded> for Failure {
+    fn from(_: Exceeded) -> Self {
+        Self::TooCostly
     }
 }

@@ -11,6 +11,7 @@ use meridian_model::objects::Type;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
+use crate::budget::{Meter, text_steps};
 use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
 use crate::trial::user::User;
 use crate::trial::{Applies, Surroundings};
@@ -29,6 +30,7 @@ struct Walk<'a> {
     project: &'a Project,
     user: &'a User,
     surroundings: &'a Surroundings<'a>,
+    meter: &'a mut Meter,
     conditions: HashMap<&'a str, Fact>,
     /// `None` while the gate is being evaluated.
     gates: BTreeMap<&'a str, Option<bool>>,
@@ -45,9 +47,11 @@ impl Judge for Project {
         user: &User,
         surroundings: &Surroundings<'_>,
         verdicts: &mut Vec<Verdict>,
+        meter: &mut Meter,
     ) -> Result<Answer, Unknown> {
         let (conditions, gates) = Default::default();
-        Walk { project: self, user, surroundings, conditions, gates, specs: 0 }.spec(&self.subject, verdicts)
+        Walk { project: self, user, surroundings, meter, conditions, gates, specs: 0 }
+            .spec(&self.subject, verdicts)
     }
 }
 
@@ -61,11 +65,13 @@ impl<'a> Walk<'a> {
             Some(spec) => spec.as_ref().map_err(Unknown::clone)?,
             None => return Ok(Answer::default()),
         };
+        // Several rules may hand the user to one experiment.
+        self.meter.charge(spec.source_bytes / 2)?;
         let otherwise =
             || if spec.is_gate { (spec.default_value == true).into() } else { spec.default_value.clone() };
         for rule in &spec.rules {
             // Nodes serve a disabled spec with only its holdouts.
-            if !spec.enabled && !self.project.is_holdout(rule) {
+            if !spec.enabled && !self.project.is_holdout(rule, self.meter)? {
                 verdicts.push(Verdict::not_reached(&Answer::switched_off().because));
                 continue;
             }
@@ -111,6 +117,7 @@ impl<'a> Walk<'a> {
         if rule.pass_percentage == 0.0 {
             return Ok(verdict.empty_share());
         }
+        self.meter.charge(text_steps(spec.salt.len()))?;
         let salt = format!("{}.{}", spec.salt, rule.salt.as_ref().unwrap_or(&rule.id));
         let bucket = (self.hash(&salt, rule.id_type.as_deref())? % 10_000) as f64;
         let mut verdict = verdict.at((bucket + 1.0) / 100.0, bucket < rule.pass_percentage * 100.0);
@@ -124,8 +131,8 @@ impl<'a> Walk<'a> {
 
     fn condition(&mut self, condition: &'a Condition) -> Result<Fact, Unknown> {
         let user = self.user;
-        let compare = |value: Option<&Value>, because: String| {
-            let holds = compare::holds(condition, value, &because)?;
+        let compare = |value: Option<&Value>, because: String, meter: &mut Meter| {
+            let holds = compare::holds(condition, value, &because, meter)?;
             Ok(Fact { holds, because })
         };
         match &*condition.of_type {
@@ -148,12 +155,20 @@ impl<'a> Walk<'a> {
             }
             "current_time" => {
                 let now_ms = self.surroundings.now_ms;
-                return compare(Some(&now_ms.into()), format!("it is now {}", self.surroundings.now()));
+                return compare(
+                    Some(&now_ms.into()),
+                    format!("it is now {}", self.surroundings.now()),
+                    self.meter,
+                );
             }
             "user_bucket" => {
                 let salt = condition.additional_values["salt"].as_str().unwrap_or_default();
                 let bucket = self.hash(salt, condition.id_type.as_deref())? % 1_000;
-                return compare(Some(&bucket.into()), format!("this user is in bucket {bucket} of 0 to 999"));
+                return compare(
+                    Some(&bucket.into()),
+                    format!("this user is in bucket {bucket} of 0 to 999"),
+                    self.meter,
+                );
             }
             "target_app" => return Err(Unknown("a condition depends on the application's key".to_owned())),
             _ => {}
@@ -178,7 +193,7 @@ impl<'a> Walk<'a> {
             let list = format_args!("the ID list {}", short(list));
             return Ok(Fact::membership(is_listed, operator == "in_segment_list", list));
         }
-        let fact = compare(value, because)?;
+        let fact = compare(value, because, self.meter)?;
         // The legacy SDK for Python fails every such condition.
         if fact.holds && value.is_none() && condition.of_type == "ip_based" {
             return Err(Unknown::disagreement(format_args!("when {}", fact.because)));

@@ -12,7 +12,9 @@ use meridian_model::rules::{self, Flag};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{BuildError, Context, flagd, statsig, unleash};
+use crate::guard::with_stack;
+use crate::review::COMPILING_OPERATORS;
+use crate::{Budget, Context, Unreadable, flagd, statsig, unleash};
 
 pub(crate) mod judge;
 pub(crate) mod user;
@@ -136,7 +138,7 @@ pub enum TrialError {
     #[error("{} has no rules that a node can try: name a flag or a segment", Shown(.0))]
     NotEvaluated(String),
     #[error(transparent)]
-    Document(#[from] BuildError),
+    Document(#[from] Unreadable),
     #[error("{0}")]
     User(String),
 }
@@ -157,12 +159,17 @@ impl Subject {
         let has_no_rules = || TrialError::NotEvaluated(id.to_owned());
         let flag = rules::read(index, id).ok_or_else(has_no_rules)?;
         let mut attributes = Attributes::default();
-        let judge = match index.format() {
-            Format::Statsig => boxed(statsig::Project::new(index, object, &mut attributes))?,
-            Format::Flagd => boxed(flagd::trial::Chain::new(index, object, &flag, &mut attributes))?,
-            Format::Unleash => boxed(unleash::trial::Family::new(index, object, &mut attributes))?,
-            _ => return Err(has_no_rules()),
-        };
+        let judge = with_stack(COMPILING_OPERATORS, || -> Result<Box<dyn Judge>, TrialError> {
+            Ok(match index.format() {
+                Format::Statsig => Box::new(statsig::Project::new(index, object, &mut attributes)?),
+                Format::Flagd => Box::new(flagd::trial::Chain::new(index, object, &flag, &mut attributes)?),
+                Format::Unleash => match unleash::trial::Family::new(index, object, &mut attributes) {
+                    Ok(family) => Box::new(family),
+                    Err(unknown) => Box::new(unknown),
+                },
+                _ => return Err(has_no_rules()),
+            })
+        })?;
         Ok(Self { flag, attributes, judge })
     }
 
@@ -171,7 +178,9 @@ impl Subject {
     pub fn try_user(&self, user: &Context, surroundings: &Surroundings<'_>) -> Result<Trial, TrialError> {
         let user = User::new(user, self.judge.id_attribute(), &self.attributes)?;
         let mut verdicts = Vec::new();
-        let answer = self.judge.judge(&user, surroundings, &mut verdicts);
+        let answer = Budget::full().spend(|meter| {
+            with_stack(COMPILING_OPERATORS, || self.judge.judge(&user, surroundings, &mut verdicts, meter))
+        });
         let rest = Verdict::not_reached(match &answer {
             Ok(Answer { rule: None, because, .. }) => because,
             Ok(_) => "an earlier rule decides",
@@ -203,14 +212,6 @@ impl Subject {
             attributes: self.attributes.list(),
             unread: user.unread,
         })
-    }
-}
-
-fn boxed(judge: Result<impl Judge + 'static, BuildError>) -> Result<Box<dyn Judge>, BuildError> {
-    match judge {
-        Ok(judge) => Ok(Box::new(judge)),
-        Err(BuildError::TooLarge) => Ok(Box::new(Unknown::too_costly())),
-        Err(error @ BuildError::Unreadable(_)) => Err(error),
     }
 }
 

@@ -1,30 +1,49 @@
-//! Evaluates Unleash's features with Yggdrasil, the engine of Unleash's own proxy and of its Python SDK.
+//! Evaluates Unleash's features with the rules of Yggdrasil, the engine of Unleash's own proxy and of its Python SDK.
+//!
+//! Yggdrasil compiles each strategy and each constraint. This module joins their results, because Yggdrasil would copy
+//! a segment into each feature, recurse once for each constraint, and run without a bound.
 //!
 //! A strategy that only the application knows passes no user, and neither does `applicationHostname`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
 
 use serde::Serialize;
-use serde_json::Value;
-use unleash_yggdrasil::{ClientFeatures, EngineState, ExtendedVariantDef};
+use unleash_types::client_features::{FeatureDependency, Payload};
 
-use crate::{BuildError, Context, MAX_QUICK_RULE_BYTES, Weight, guarded};
+use crate::budget::{Exceeded, Meter, text_steps};
+use crate::guard::with_stack;
+use crate::pattern::{Pattern, Source};
+use crate::review::COMPILING_OPERATORS;
+use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
-mod bounds;
+mod additions;
+mod audit;
+mod document;
+mod flaw;
 mod probes;
+pub(crate) mod review;
+mod test;
 pub(crate) mod trial;
+mod user;
+mod variants;
+
+pub use additions::new_flaw;
+use audit::Audit;
+use document::{Constraint, Document, Feature, Strategy};
+pub use user::User;
+use variants::Variant;
+
+/// Compiled rules take this many times the bytes of their JSON, at most.
+const BYTES_PER_DOCUMENT_BYTE: usize = 12;
 
 pub struct Engine {
-    state: EngineState,
-    /// Each feature, and whether SDKs report its evaluations to the application.
-    impression_data: BTreeMap<String, bool>,
-    weight: Weight,
+    features: BTreeMap<String, Feature>,
+    segments: HashMap<i32, Vec<Constraint>>,
+    /// Lacks those that match nothing.
+    patterns: HashMap<Source, Pattern>,
+    memory_bytes: usize,
     is_quick: bool,
 }
-
-/// A context as strategies read it.
-pub struct User(unleash_yggdrasil::Context);
 
 /// A feature for one user, as the frontend API gives it.
 #[derive(Debug, Serialize)]
@@ -32,81 +51,194 @@ pub struct User(unleash_yggdrasil::Context);
 pub struct Toggle<'a> {
     pub name: &'a str,
     pub enabled: bool,
-    /// Has the name `disabled` if the user gets none.
-    pub variant: ExtendedVariantDef,
+    pub variant: ToggleVariant<'a>,
     pub impression_data: bool,
 }
 
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ToggleVariant<'a> {
+    /// `disabled` if the user gets none.
+    pub name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload: Option<&'a Payload>,
+    pub enabled: bool,
+    pub feature_enabled: bool,
+}
+
+/// One user's way through the features.
+struct Walk<'a, 'u> {
+    engine: &'a Engine,
+    user: &'u User,
+    /// Whether the user is in each segment that a strategy has asked for.
+    segments: HashMap<i32, bool>,
+}
+
+/// What the strategies of a feature give a user.
+struct Outcome<'a> {
+    passes: bool,
+    variant: Option<&'a Variant>,
+}
+
 impl Engine {
-    pub fn new(document: &[u8]) -> Result<Self, BuildError> {
-        let mut features: ClientFeatures = serde_json::from_slice(document)?;
-        let mut weight = Weight::default();
-        weight.add(3 * document.len())?;
-        let work_bytes = bounds::apply(&mut features, &mut weight)?;
-        let impression_data =
-            features.features.iter().map(|it| (it.name.clone(), it.impression_data == Some(true))).collect();
-        let state = EngineState::default();
-        // A feature that does not compile is off, as in the SDKs.
-        state.apply_client_features(features);
-        Ok(Self { state, impression_data, weight, is_quick: work_bytes <= MAX_QUICK_RULE_BYTES })
+    pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
+        let published = Document::read(document)?;
+        Ok(with_stack(COMPILING_OPERATORS, || Self::compile(&published, document.len())))
+    }
+
+    fn compile(published: &Document<'_>, document_bytes: usize) -> Self {
+        let features = Vec::from_iter(published.features().map(document::feature_if_enabled));
+        let used = audit::used_segments(features.iter().map(|feature| &feature.needs));
+        let segments = published.segments().filter(|listed| used.contains(&listed.id));
+        let segments = Vec::from_iter(segments.map(|listed| (listed.id, document::segment(listed.source))));
+        let audit = Audit::new(
+            features.iter().map(|feature| &feature.needs),
+            segments.iter().map(|(id, segment)| (*id, &segment.needs)),
+            Source::compiled_bytes,
+        );
+        let patterns =
+            audit.usable_patterns().filter_map(|source| Some((source.clone(), source.compile().ok()?)));
+        let patterns = HashMap::from_iter(patterns);
+        let is_off = Vec::from_iter(features.iter().map(|feature| audit.turns_off(&feature.needs)));
+        let features = features.into_iter().zip(is_off).map(|(compiled, is_off)| {
+            let feature = if is_off { compiled.value.switched_off() } else { compiled.value };
+            (compiled.needs.name, feature)
+        });
+        let features = BTreeMap::from_iter(features);
+        let pattern_bytes: usize = patterns.values().map(Pattern::memory_bytes).sum();
+        let answer_bytes: usize =
+            features.iter().map(|(name, feature)| name.len() + feature.answer_bytes()).sum();
+        Self {
+            features,
+            segments: segments.into_iter().map(|(id, segment)| (id, segment.value)).collect(),
+            patterns,
+            memory_bytes: BYTES_PER_DOCUMENT_BYTE * document_bytes + pattern_bytes,
+            is_quick: answer_bytes <= MAX_QUICK_RULE_BYTES,
+        }
     }
 
     /// An estimate.
     pub fn memory_bytes(&self) -> usize {
-        self.weight.bytes
+        self.memory_bytes
     }
 
-    /// Whether the evaluation of all features is quick.
+    /// Whether all features together are small enough for [`Budget::quick`].
     pub fn is_quick(&self) -> bool {
         self.is_quick
     }
 
+    /// The features that are on for this user, in the order of their names. One that exceeds the budget is off, because
+    /// the protocol has no error for one feature.
+    pub fn enabled(&self, user: &User, budget: &mut Budget) -> Vec<Toggle<'_>> {
+        budget.reserve_for(self.features.len());
+        let mut walk = Walk { engine: self, user, segments: HashMap::new() };
+        let toggles =
+            self.features.iter().map(|(name, it)| budget.spend(|meter| walk.toggle(name, it, meter)));
+        toggles.flatten().filter(|toggle| toggle.enabled).collect()
+    }
+
     /// `None` for an unknown feature.
-    pub fn evaluate(&self, name: &str, user: &User) -> Option<Toggle<'_>> {
-        let (name, impression_data) = self.impression_data.get_key_value(name)?;
-        self.toggle(name, *impression_data, user)
-    }
-
-    /// The features that are on for this user, in the order of their names.
-    pub fn enabled<'a>(&'a self, user: &User) -> impl Iterator<Item = Toggle<'a>> {
-        let toggles = self.impression_data.iter().filter_map(|(name, data)| self.toggle(name, *data, user));
-        toggles.filter(|toggle| toggle.enabled)
-    }
-
-    /// Asks once for both results, so that they agree under a random strategy.
-    fn toggle<'a>(&self, name: &'a str, impression_data: bool, user: &User) -> Option<Toggle<'a>> {
-        let variant = guarded(|| self.state.get_variant(name, &user.0, &None))?;
-        Some(Toggle { name, enabled: variant.feature_enabled, variant, impression_data })
+    fn evaluate(&self, name: &str, user: &User, meter: &mut Meter) -> Result<Option<Toggle<'_>>, Exceeded> {
+        let mut walk = Walk { engine: self, user, segments: HashMap::new() };
+        self.features.get_key_value(name).map(|(name, feature)| walk.toggle(name, feature, meter)).transpose()
     }
 }
 
-impl User {
-    /// A member counts alike at the top and in `properties`. Numbers and booleans count as their text.
-    pub fn new(mut context: Context) -> Self {
-        let nested = match context.remove("properties") {
-            Some(Value::Object(nested)) => nested,
-            _ => Context::new(),
+impl<'a> Walk<'a, '_> {
+    fn toggle(
+        &mut self,
+        name: &'a str,
+        feature: &'a Feature,
+        meter: &mut Meter,
+    ) -> Result<Toggle<'a>, Exceeded> {
+        let mut outcome = Outcome { passes: false, variant: None };
+        if feature.is_enabled && all(&feature.dependencies, |it| self.is_met(it, name, meter))? {
+            outcome = self.outcome(feature, name, name, meter)?;
+        }
+        let variant = outcome.variant.filter(|_| outcome.passes);
+        let variant = ToggleVariant {
+            name: variant.map_or("disabled", |variant| &variant.name),
+            payload: variant.and_then(|variant| variant.payload.as_ref()),
+            enabled: variant.is_some(),
+            feature_enabled: outcome.passes,
         };
-        let texts = nested.into_iter().chain(context).filter_map(|(name, value)| match value {
-            Value::String(text) => Some((name, text)),
-            Value::Bool(_) | Value::Number(_) => Some((name, value.to_string())),
-            Value::Null | Value::Array(_) | Value::Object(_) => None,
-        });
-        let mut properties: HashMap<_, _> = texts.collect();
-        Self(unleash_yggdrasil::Context {
-            user_id: properties.remove("userId"),
-            session_id: properties.remove("sessionId"),
-            environment: properties.remove("environment"),
-            app_name: properties.remove("appName"),
-            current_time: properties.remove("currentTime"),
-            remote_address: properties.remove("remoteAddress"),
-            properties: Some(properties),
-        })
+        Ok(Toggle { name, enabled: outcome.passes, variant, impression_data: feature.impression_data })
     }
 
-    /// Sets `remoteAddress`, unless the context has one.
-    pub fn or_address(mut self, address: Option<IpAddr>) -> Self {
-        self.0.remote_address = self.0.remote_address.or_else(|| Some(address?.to_canonical().to_string()));
-        self
+    fn is_met(
+        &mut self,
+        dependency: &FeatureDependency,
+        child: &str,
+        meter: &mut Meter,
+    ) -> Result<bool, Exceeded> {
+        let wanted = dependency.variants.as_deref().unwrap_or_default();
+        meter.charge(text_steps(dependency.feature.len()) + wanted.len())?;
+        let parent = self.engine.features.get(&dependency.feature);
+        // SDKs allow only one level.
+        let Some(parent) = parent.filter(|parent| parent.dependencies.is_empty()) else { return Ok(false) };
+        let outcome = self.outcome(parent, &dependency.feature, child, meter)?;
+        let has_variant = wanted.is_empty() || outcome.variant.is_none_or(|it| wanted.contains(&it.name));
+        Ok(has_variant && outcome.passes == dependency.enabled.unwrap_or(true))
     }
+
+    /// A strategy without a `groupId` hashes `asked`, which Yggdrasil takes from the child for a parent too.
+    fn outcome(
+        &mut self,
+        feature: &'a Feature,
+        name: &str,
+        asked: &str,
+        meter: &mut Meter,
+    ) -> Result<Outcome<'a>, Exceeded> {
+        let mut passes = feature.is_enabled && feature.strategies.is_empty();
+        let mut variants = feature.variants.as_ref();
+        for strategy in &feature.strategies {
+            if self.passes(strategy, asked, meter)? {
+                passes = true;
+                variants = strategy.variants.as_ref().or(variants);
+                break;
+            }
+        }
+        let variant = variants.map(|variants| variants.choose(name, self.user, meter)).transpose()?;
+        Ok(Outcome { passes, variant })
+    }
+
+    fn passes(&mut self, strategy: &Strategy, asked: &str, meter: &mut Meter) -> Result<bool, Exceeded> {
+        Ok(strategy.test.holds(self.user, asked, meter)?
+            && all(&strategy.constraints, |constraint| self.holds(constraint, meter))?
+            && all(&strategy.segments, |id| self.is_in_segment(*id, meter))?)
+    }
+
+    fn is_in_segment(&mut self, id: i32, meter: &mut Meter) -> Result<bool, Exceeded> {
+        meter.charge(4)?;
+        if let Some(is_inside) = self.segments.get(&id) {
+            return Ok(*is_inside);
+        }
+        let Some(constraints) = self.engine.segments.get(&id) else { return Ok(false) };
+        let is_inside = all(constraints, |constraint| self.holds(constraint, meter))?;
+        self.segments.insert(id, is_inside);
+        Ok(is_inside)
+    }
+
+    fn holds(&self, constraint: &Constraint, meter: &mut Meter) -> Result<bool, Exceeded> {
+        match constraint {
+            Constraint::Test(test) => test.holds(self.user, "", meter),
+            Constraint::Pattern { attribute, source, is_inverted } => {
+                meter.charge(text_steps(attribute.len() + source.text.len()))?;
+                let is_match = match self.engine.patterns.get(source).zip(self.user.text(attribute)) {
+                    Some((pattern, text)) => pattern.is_match(&text, meter)?,
+                    None => false,
+                };
+                Ok(is_match != *is_inverted)
+            }
+        }
+    }
+}
+
+fn all<T>(items: &[T], mut holds: impl FnMut(&T) -> Result<bool, Exceeded>) -> Result<bool, Exceeded> {
+    for item in items {
+        if !holds(item)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use meridian_evaluation::{BuildError, Context, flagd, unleash};
+use meridian_evaluation::{Budget, Context, flagd, unleash};
 use serde_json::{Value, json};
 
 fn context(value: &Value) -> Context {
@@ -10,16 +10,16 @@ fn context(value: &Value) -> Context {
 }
 
 /// A set with the flag `f`, whose variants are named as their values.
-fn flag_set(targeting: &Value, mut set: Value) -> Result<flagd::Engine, BuildError> {
+fn flag_set(targeting: &Value, mut set: Value) -> flagd::Engine {
     let variants = ["a", "b", "true", "false", "7", "default"].map(|name| (name.to_owned(), json!(name)));
     let variants = Context::from_iter(variants);
     set["flags"] = json!({"f": {"state": "ENABLED", "variants": variants, "defaultVariant": "default", "targeting": targeting}});
-    flagd::Engine::new(set.to_string().as_bytes())
+    flagd::Engine::new(set.to_string().as_bytes()).unwrap()
 }
 
 fn variant(engine: &flagd::Engine, user: &Value) -> String {
     let mut user = flagd::User::new(context(user), 1_000);
-    match engine.flag("f").unwrap().evaluate(&mut user) {
+    match engine.flag("f").unwrap().evaluate(&mut user, &mut Budget::full()) {
         Ok(resolution) => resolution.variant.unwrap().name.clone(),
         Err(failure) => failure.code().to_owned(),
     }
@@ -63,7 +63,7 @@ fn flagd_rules_select_variants() {
         (json!({"fractional": ["seed", ["a", x], ["b", 1]]}), json!(i32::MAX), "default"),
         (json!({"fractional": [["a"], ["b"]]}), json!("no targeting key"), "default"),
     ] {
-        let engine = flag_set(&targeting, evaluators.clone()).unwrap();
+        let engine = flag_set(&targeting, evaluators.clone());
         let user = json!({"x": value, "$flagd": {"flagKey": "of the client"}});
         assert_eq!(variant(&engine, &user), expected, "{targeting} with {value}");
     }
@@ -76,8 +76,7 @@ fn flagd_fractional_hashes_as_the_metadata_says() {
         (json!({}), "aabbbaaaabbbabbbabbaaaba"),
         (json!({"fractionalHash": "cbor"}), "aabbabbbbaabbaababbbabab"),
     ] {
-        let engine =
-            flag_set(&json!({"fractional": [["a", 50], ["b", 50]]}), json!({"metadata": metadata})).unwrap();
+        let engine = flag_set(&json!({"fractional": [["a", 50], ["b", 50]]}), json!({"metadata": metadata}));
         let variants: String =
             (0..24).map(|n| variant(&engine, &json!({"targetingKey": format!("u{n}")}))).collect();
         assert_eq!(variants, expected);
@@ -87,15 +86,15 @@ fn flagd_fractional_hashes_as_the_metadata_says() {
 /// The expected buckets are those of the Python provider.
 #[test]
 fn flagd_fractional_hashes_any_value_as_cbor() {
-    let engine = flag_set(&json!({}), json!({"metadata": {"fractionalHash": "cbor"}})).unwrap();
     let arguments = [json!({"var": "x"})].into_iter().chain((0..100).map(|bucket| json!([bucket])));
-    let rule = json!({"fractional": Vec::from_iter(arguments)});
+    let variants = Context::from_iter((0..100).map(|bucket| (bucket.to_string(), json!(bucket))));
+    let flag = json!({"state": "ENABLED", "variants": variants, "targeting": {"fractional": Vec::from_iter(arguments)}});
+    let set = json!({"flags": {"f": flag}, "metadata": {"fractionalHash": "cbor"}});
+    let engine = flagd::Engine::new(set.to_string().as_bytes()).unwrap();
     let values =
         json!([2_f64.powi(-24), f64::from(f32::MAX), -1.5, 0.1, 3.0, -300, {"bb": [null], "c": true}]);
-    let buckets = values.as_array().unwrap().iter().map(|value| {
-        engine.expression("f", &rule, &mut flagd::User::new(context(&json!({"x": value})), 0)).unwrap()
-    });
-    assert_eq!(Value::from_iter(buckets), json!([89, 36, 87, 2, 36, 18, 65]));
+    let buckets = values.as_array().unwrap().iter().map(|value| variant(&engine, &json!({"x": value})));
+    assert_eq!(Vec::from_iter(buckets), ["89", "36", "87", "2", "36", "18", "65"]);
 }
 
 #[test]
@@ -106,8 +105,8 @@ fn flagd_answers_keep_numbers_reasons_and_metadata() {
         {"key": "float", "state": "ENABLED", "variants": {"a": 1.0}, "defaultVariant": "a", "metadata": {"tier": 2}}]}"#;
     let engine = flagd::Engine::new(set.as_bytes()).unwrap();
     let mut user = flagd::User::new(Context::new(), 0);
-    let answers = engine.flags().map(|flag| {
-        let resolution = flag.evaluate(&mut user).unwrap();
+    let answers = engine.evaluate(&mut user, &mut Budget::full()).into_iter().map(|(flag, resolution)| {
+        let resolution = resolution.unwrap();
         let value = resolution.variant.map_or("-", |variant| variant.value.get());
         format!("{} {value} {} {}", flag.key, resolution.reason.as_str(), flag.metadata.as_ref().unwrap())
     });
@@ -120,28 +119,60 @@ fn flagd_answers_keep_numbers_reasons_and_metadata() {
     assert!(engine.is_quick());
 }
 
+/// `chaos/fuzz/tests/bounds.rs` has the rules that exceed the budget.
 #[test]
-fn flagd_rules_that_multiply_stay_bounded() {
-    let accumulator = json!({"var": "accumulator"});
-    let doubling = json!({"reduce": [{"var": "x"}, {"cat": [accumulator, accumulator]}, "a"]});
-    let engine = flag_set(&doubling, json!({})).unwrap();
-    assert!(!engine.flag("f").unwrap().is_quick());
-    assert_eq!(variant(&engine, &json!({"x": vec![0; 64]})), "GENERAL");
-    assert_eq!(variant(&engine, &json!({"x": []})), "a");
+fn flagd_loops_run_through_the_largest_context() {
+    let [accumulator, current] = ["accumulator", "current"].map(|name| json!({"var": name}));
+    let reduced = |body: Value, first: Value| json!({"reduce": [{"var": "x"}, body, first]});
+    for (rule, items) in [
+        (json!({"==": [reduced(json!({"+": [accumulator, current]}), json!(0)), 8_000]}), 8_000),
+        (json!({"in": ["1", reduced(json!({"cat": [accumulator, current]}), json!(""))]}), 2_000),
+        (json!({"in": [1, reduced(json!({"merge": [accumulator, [current]]}), json!([]))]}), 500),
+        // 15 MB of rule text.
+        (json!({"all": [{"var": "x"}, {"!=": [{"var": ""}, "x".repeat(1_900)]}]}), 8_000),
+    ] {
+        assert_eq!(variant(&flag_set(&rule, json!({})), &json!({"x": vec![1; items]})), "true", "{rule}");
+    }
+}
 
-    let nested = (0..6).fold(json!(true), |body, _| json!({"all": [vec![0; 100], body]}));
-    assert_eq!(variant(&flag_set(&nested, json!({})).unwrap(), &json!({})), "GENERAL");
+#[test]
+fn flagd_flags_that_exhaust_a_budget_leave_steps_for_the_last_flag() {
+    let flag = |rule: Value| json!({"state": "ENABLED", "variants": {"true": 1}, "targeting": rule});
+    let endless = (0..6).fold(json!(true), |body, _| json!({"all": [vec![0; 100], body]}));
+    let mut flags = Context::from_iter((0..30).map(|n| (format!("endless {n}"), flag(endless.clone()))));
+    flags.insert("last".to_owned(), flag(json!({"all": [vec![0; 100], true]})));
+    let engine = flagd::Engine::new(json!({"flags": flags}).to_string().as_bytes()).unwrap();
+    let mut budget = Budget::new(1 << 20);
+    let results = engine.evaluate(&mut flagd::User::new(Context::new(), 0), &mut budget);
+    let passed = results.iter().filter(|(_, result)| result.is_ok()).map(|(flag, _)| &*flag.key);
+    assert_eq!(Vec::from_iter(passed), ["last"]);
+    assert!(budget.is_exceeded() && budget.spent() <= 3 << 19);
+}
 
+#[test]
+fn flagd_flag_that_is_too_large_or_unreadable_fails_alone() {
     let twice = |n: u32| json!({"or": [{"$ref": format!("e{}", n + 1)}, {"$ref": format!("e{}", n + 1)}]});
     let mut evaluators = Context::from_iter((0..30).map(|n| (format!("e{n}"), twice(n))));
     evaluators.insert("e30".to_owned(), "x".repeat(100_000).into());
-    let built = flag_set(&json!({"$ref": "e0"}), json!({"$evaluators": evaluators}));
-    assert!(matches!(built, Err(BuildError::TooLarge)));
+    let flag = |state: &str, rule: Value| json!({"state": state, "variants": {"true": 1}, "targeting": rule});
+    let flags = json!({
+        "large": flag("ENABLED", json!({"$ref": "e0"})),
+        "off": flag("DISABLED", json!({"$ref": "e0"})),
+        "small": flag("ENABLED", json!({"!!": {"$ref": "e29"}})),
+        "unreadable": flag("ENABLED", json!({"!!": "NUMBER"})),
+    });
+    let set = json!({"flags": flags, "$evaluators": evaluators}).to_string().replace("\"NUMBER\"", "1e999");
+    let engine = flagd::Engine::new(set.as_bytes()).unwrap();
+    let results = engine.evaluate(&mut flagd::User::new(Context::new(), 0), &mut Budget::full());
+    let outcomes =
+        results.into_iter().map(|(_, result)| result.map_or_else(|it| it.code(), |it| it.reason.as_str()));
+    assert_eq!(Vec::from_iter(outcomes), ["GENERAL", "DISABLED", "TARGETING_MATCH", "PARSE_ERROR"]);
+    assert!(engine.memory_bytes() < 1 << 20);
 }
 
-fn features(features: &Value, segments: &Value) -> Result<unleash::Engine, BuildError> {
+fn features(features: &Value, segments: &Value) -> unleash::Engine {
     let document = json!({"version": 2, "features": features, "segments": segments});
-    unleash::Engine::new(document.to_string().as_bytes())
+    unleash::Engine::new(document.to_string().as_bytes()).unwrap()
 }
 
 fn feature(name: &str, strategies: &Value) -> Value {
@@ -155,7 +186,7 @@ fn constrained(name: &str, operator: &str, value: &str) -> Value {
 
 fn enabled(engine: &unleash::Engine, user: &Value) -> String {
     let user = unleash::User::new(context(user)).or_address(Some([10, 0, 0, 1].into()));
-    Vec::from_iter(engine.enabled(&user).map(|toggle| toggle.name)).join(" ")
+    Vec::from_iter(engine.enabled(&user, &mut Budget::full()).iter().map(|toggle| toggle.name)).join(" ")
 }
 
 #[test]
@@ -168,7 +199,7 @@ fn unleash_users_get_their_features() {
         feature("custom", &json!([{"name": "ofTheApplication"}])),
         constrained("pro", "IN", r#"p"ro (or)"#),
     ]);
-    let engine = features(&all, &staff).unwrap();
+    let engine = features(&all, &staff);
     for (user, expected) in [
         (json!({}), "office"),
         (json!({"userId": 7, "remoteAddress": "192.0.2.1"}), "staff"),
@@ -178,7 +209,6 @@ fn unleash_users_get_their_features() {
         assert_eq!(enabled(&engine, &user), expected, "{user}");
     }
     assert!(engine.is_quick());
-    assert!(engine.evaluate("absent", &unleash::User::new(Context::new())).is_none());
 }
 
 #[test]
@@ -187,25 +217,40 @@ fn unleash_feature_that_would_crash_the_library_costs_only_itself() {
     let all = json!([
         feature("weightless", &json!([{"name": "default", "variants": weightless}])),
         feature("wide", &vec![json!({"name": "default"}); 5_000].into()),
-        feature("widest that fits", &vec![json!({"name": "userWithId"}); 2_000].into()),
+        constrained("negated", "NUM_EQ", "1 or !!!true"),
         constrained("nested", "NUM_EQ", &format!("1 or {}true{}", "(".repeat(50_000), ")".repeat(50_000))),
     ]);
-    let engine = features(&all, &json!([])).unwrap();
-    assert_eq!(enabled(&engine, &json!({"userId": "ann"})), "weightless");
+    assert_eq!(enabled(&features(&all, &json!([])), &json!({"userId": "ann"})), "weightless wide");
 }
 
 #[test]
-fn unleash_costly_patterns_and_segments_stay_bounded() {
-    let engine = features(&json!([constrained("a", "REGEX", "^(a+)+$")]), &json!([])).unwrap();
-    assert!(!engine.is_quick());
-    assert_eq!(enabled(&engine, &json!({"plan": "a".repeat(16_000) + "!"})), "");
-    assert_eq!(enabled(&engine, &json!({"plan": "aaa"})), "a");
+fn unleash_patterns_take_linear_time_and_the_largest_give_way() {
+    let mut all = Vec::from_iter(
+        (0..20).map(|n| constrained(&format!("f{n:02}"), "REGEX", &format!(r"\w{{200}}{n}|a"))),
+    );
+    all.push(constrained("small", "REGEX", "^(a+)+$"));
+    let engine = features(&all.into(), &json!([]));
+    let on = enabled(&engine, &json!({"plan": "aaa"}));
+    assert!(on.starts_with("f00 ") && on.ends_with(" small") && on.split(' ').count() < 20, "{on}");
+    assert!(!enabled(&engine, &json!({"plan": "a".repeat(16_000) + "!"})).contains("small"));
+    assert!(engine.memory_bytes() < 128 << 20);
+}
 
-    let patterns = Vec::from_iter((0..20).map(|n| constrained(&format!("f{n}"), "REGEX", r"\w{200}")));
-    assert!(matches!(features(&patterns.into(), &json!([])), Err(BuildError::TooLarge)));
-
-    let large = json!({"contextName": "userId", "operator": "IN", "values": ["x".repeat(1 << 20)]});
-    let users = (0..100).map(|n| feature(&format!("f{n}"), &json!([{"name": "default", "segments": [1]}])));
-    let built = features(&users.collect(), &json!([{"id": 1, "constraints": [large]}]));
-    assert!(matches!(built, Err(BuildError::TooLarge)));
+#[test]
+fn unleash_segments_and_patterns_are_paid_for_once_and_disabled_features_not_at_all() {
+    let email =
+        json!({"contextName": "email", "operator": "REGEX", "value": r"^[\w.+-]{1,64}@example\.com$"});
+    let ids = json!({"contextName": "userId", "operator": "IN", "values": Vec::from_iter((0..10_000).map(|n| n.to_string()))});
+    let segments = json!([{"id": 1, "constraints": [email, ids]}]);
+    let strategies = json!([{"name": "default", "segments": [1], "constraints": [email]}]);
+    let users = |count: usize, is_enabled: bool| {
+        let all = (0..count)
+            .map(|n| json!({"name": format!("f{n}"), "enabled": is_enabled, "strategies": strategies}));
+        features(&all.collect(), &segments)
+    };
+    let [one, many, disabled] = [users(1, true), users(100, true), users(100, false)];
+    assert_eq!(enabled(&many, &json!({"userId": "7", "email": "ann@example.com"})).split(' ').count(), 100);
+    assert_eq!(enabled(&many, &json!({"userId": "7", "email": "ann@example.org"})), "");
+    assert!(many.memory_bytes() < one.memory_bytes() * 3 / 2);
+    assert!(disabled.memory_bytes() < one.memory_bytes());
 }

@@ -211,8 +211,8 @@ fn flagd_targeting_that_is_unclear_or_costly_is_not_run() {
         (json!({"!=": [{"var": "a"}, null]}), json!({"a": 0}), "when a is 0"),
         (json!({"sem_ver": [{"var": "a"}, ">", "1.0.0"]}), json!({"a": "1.2-beta"}), "SDKs may disagree"),
         (nested, json!({}), "this use of \"all\""),
-        (json!({"$ref": "loop"}), json!({}), "unknown operator or evaluator"),
-        (json!({"sounds_like": []}), json!({}), "unknown operator or evaluator"),
+        (json!({"$ref": "loop"}), json!({}), "form a cycle"),
+        (json!({"sounds_like": []}), json!({}), "does not know the operator \"sounds_like\""),
         (json!({">": [{"var": "a"}, 1]}), json!({"a": "old"}), "when a is \"old\""),
         (json!({"fractional": [[true, 1], [false, 1]]}), json!({"id": "jörg"}), "outside of ASCII"),
     ];
@@ -269,11 +269,15 @@ fn unleash_strategy_tells_only_what_all_sdks_agree_on() {
         (json!([only("currentTime", "DATE_AFTER", "2027-01-01T00:00:00Z")]), json!({}), "on"),
         (json!([only("appName", "IN", "web")]), json!({}), "give appName"),
         (json!([only("a", "IN", " x")]), json!({"a": "x"}), "not all SDKs"),
-        (json!([only("a", "SOUNDS_LIKE", "x")]), json!({}), "not all SDKs"),
+        (json!([only("a", "SOUNDS_LIKE", "x")]), json!({}), "\"SOUNDS_LIKE\" is unknown"),
         (json!([only("a", "REGEX", "^(a+)+$")]), json!({"a": "a".repeat(900) + "b"}), "off"),
         (json!(vec![only("a", "REGEX", "x"); 100]), json!({}), "too costly"),
         (json!(vec![only("a", "IN", "x"); 3_000]), json!({}), "too costly"),
-        (json!([{"name": "default"}, {"name": "default", "segments": [8]}]), json!({}), "a missing segment"),
+        (
+            json!([{"name": "default"}, {"name": "default", "segments": [8]}]),
+            json!({}),
+            "the segment 8 does not exist",
+        ),
     ];
     for (strategies, user, expected) in cases {
         assert_gets(&attempt(Format::Unleash, &features(strategies), "feature/f", &user).unwrap(), expected);

@@ -13,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use foldhash::quality::FixedState;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use meridian_evaluation::Budget;
 
 use super::negotiation::Accepted;
 use super::{Call, Refusal, authenticate};
@@ -24,7 +25,7 @@ use crate::render::coding::Coding;
 /// As much as the headers of a request may have, so a context in a URL has the same bound.
 pub(crate) const MAX_CONTEXT_BYTES: usize = 16 << 10;
 
-/// The work of a rule grows with the texts that it reads.
+/// Reading a larger one takes longer than a hand-off.
 const MAX_QUICK_CONTEXT_BYTES: usize = 2 << 10;
 
 const SEND_A_KEY: &str =
@@ -99,23 +100,27 @@ pub(crate) async fn read(body: Body, max_bytes: usize) -> Result<Bytes, ContextE
     }
 }
 
-/// Calls `evaluate` with the text of the context: at once if that is small and the rules are quick, otherwise in its
-/// turn.
+/// Calls `evaluate` with the text of the context. A small context and quick rules get an attempt on this thread. If that
+/// exceeds its budget, or for anything larger, the evaluation takes a turn.
 pub(crate) async fn respond(
     call: &Call<'_>,
     reader: &Reader,
     context: Bytes,
     has_quick_rules: bool,
-    evaluate: impl FnOnce(&[u8]) -> Result<Answer, Refusal> + Send + 'static,
+    evaluate: impl Fn(&[u8], &mut Budget) -> Result<Answer, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let headers = &call.head.headers;
     if has_quick_rules && context.len() <= MAX_QUICK_CONTEXT_BYTES {
-        return Ok(evaluate(&context)?.unless_held(headers.get(IF_NONE_MATCH)).into_response());
+        let mut budget = Budget::quick();
+        let answer = evaluate(&context, &mut budget);
+        if !budget.is_exceeded() {
+            return Ok(answer?.unless_held(headers.get(IF_NONE_MATCH)).into_response());
+        }
     }
     let held = headers.get(IF_NONE_MATCH).cloned();
     let accepted = Accepted::from_headers(headers);
     let work = move || {
-        let answer = evaluate(&context)?.unless_held(held.as_ref());
+        let answer = evaluate(&context, &mut Budget::full())?.unless_held(held.as_ref());
         let Some(json) = answer.json else { return Ok::<_, Refusal>(answer) };
         let coding = accepted.choose(json.len() as u64).unwrap_or(Coding::Identity);
         Ok(Answer { json: Some(coding.pack_quickly(json)?), coding, ..answer })
@@ -171,13 +176,12 @@ impl Answer {
     }
 }
 
-/// A stream of server-sent events.
 impl From<EvaluationError> for Refusal {
     fn from(error: EvaluationError) -> Self {
         match error {
             EvaluationError::Busy => Self::soon(error),
             EvaluationError::Unfit(_) => {
-                let hint = "publish simpler rules, or use a key with `--target`";
+                let hint = "publish the document again, and mend what the publish finds";
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, error, hint)
             }
         }

@@ -1,23 +1,23 @@
 //! The engines that evaluate flags for browsers and phones, and the turns of their work.
 //!
 //! A quick evaluation runs on the thread of its request, because it costs less than the request itself. Any other takes
-//! a turn on the blocking pool, so that evaluations use at most half of the cores. One more thread builds engines.
+//! a turn on the blocking pool. Further threads build the engines. One project gets half of each at most.
 
 use std::any::{Any, TypeId};
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use meridian_evaluation::{BuildError, MAX_ENGINE_BYTES};
+use meridian_evaluation::{MAX_ENGINE_BYTES, Unreadable};
 use meridian_model::{Digest, Name};
 use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
-use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+
+use crate::workers::Workers;
 
 /// Fits two of the largest engines, or hundreds with a thousand flags each.
 const CACHE_BYTES: u64 = 2 * MAX_ENGINE_BYTES as u64;
@@ -28,24 +28,25 @@ const MAX_WAIT: Duration = Duration::from_secs(4);
 /// Each holds its context, so they take up to 32 MB.
 const MAX_WAITING: usize = 2_000;
 
-/// The budget counts in units of this size. One unit stands for one thread.
-const TURN_BYTES: u64 = 1 << 10;
+/// Each may take hundreds of megabytes while it builds.
+const BUILDERS: usize = 2;
 
 /// Answers that their clients have yet to read. They have their own budget, so that they cannot delay a document.
 const ANSWERS_BYTES: u64 = 64 << 20;
 
 /// The engine of one format.
 pub(crate) trait Engine: Any + Send + Sync + Sized {
-    fn build(document: &[u8]) -> Result<Self, BuildError>;
+    fn build(document: &[u8]) -> Result<Self, Unreadable>;
 
     fn weight_bytes(&self) -> usize;
 }
 
+type Engines = Cache<(Digest, TypeId), Entry, ByMemory>;
+
 pub(crate) struct Evaluations {
-    engines: Arc<Cache<(Digest, TypeId), Entry, ByMemory>>,
-    builder: Arc<Semaphore>,
-    /// Of both budgets, one project gets half at most.
-    turns: ByteBudget<Name>,
+    engines: Arc<Engines>,
+    builders: Workers,
+    evaluators: Workers,
     answers: ByteBudget<Name>,
 }
 
@@ -61,7 +62,9 @@ pub(crate) enum EvaluationError {
 struct Entry {
     /// A failure is kept too, because finding it again may take seconds.
     engine: Result<Arc<dyn Any + Send + Sync>, EvaluationError>,
-    bytes: usize,
+    bytes: u64,
+    /// The one that has asked for it first.
+    project: Name,
     /// Dead once this node no longer holds the release.
     served: Weak<Served>,
 }
@@ -71,9 +74,7 @@ struct ByMemory;
 
 impl<K> Weighter<K, Entry> for ByMemory {
     fn weight(&self, _: &K, entry: &Entry) -> u64 {
-        /// An engine without flags is not free.
-        const ENTRY_BYTES: u64 = 16 << 10;
-        ENTRY_BYTES + entry.bytes as u64
+        entry.bytes
     }
 }
 
@@ -83,58 +84,69 @@ impl Evaluations {
         // An entry must fit into one shard.
         options.shards(1).estimated_items_capacity(64).weight_capacity(CACHE_BYTES);
         let options = options.build().expect("capacity, expected items and shards are all given");
-        let threads = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1));
-        let budget = |bytes, waiting| {
-            let options = budget::Options { bytes, waiting, assumed_bytes_per_s: bytes };
-            ByteBudget::new(options, RetryAfter::default())
-        };
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let answers =
+            budget::Options { bytes: ANSWERS_BYTES, waiting: 0, assumed_bytes_per_s: ANSWERS_BYTES };
         Self {
             engines: Arc::new(Cache::with_options(options, ByMemory, Default::default(), Default::default())),
-            builder: Arc::new(Semaphore::new(1)),
-            turns: budget(threads as u64 * TURN_BYTES, MAX_WAITING),
-            answers: budget(ANSWERS_BYTES, 0),
+            builders: Workers::new(BUILDERS, MAX_WAITING),
+            evaluators: Workers::new(cores / 2, MAX_WAITING),
+            answers: ByteBudget::new(answers, RetryAfter::default()),
         }
     }
 
     /// Builds the engine at the first evaluation of a document.
-    pub(crate) async fn engine<E: Engine>(&self, served: &Arc<Served>) -> Result<Arc<E>, EvaluationError> {
+    pub(crate) async fn engine<E: Engine>(
+        &self,
+        project: &Name,
+        served: &Arc<Served>,
+    ) -> Result<Arc<E>, EvaluationError> {
         let key = (served.release.digest, TypeId::of::<E>());
-        let entry = match self.engines.get(&key) {
-            Some(entry) => entry,
+        let engine = match self.engines.get(&key) {
+            Some(entry) => entry.engine,
             // Boxed, so that other evaluations do not pay for the size of this future.
-            None => Box::pin(self.build::<E>(key, served.clone())).await?,
+            None => {
+                Box::pin(self.build::<E>(key, project, served.clone()))
+                    .await
+                    .ok_or(EvaluationError::Busy)?
+                    .engine
+            }
         };
-        Ok(entry.engine?.downcast().expect("the key has the type"))
+        Ok(engine?.downcast().expect("the key has the type"))
     }
 
     async fn build<E: Engine>(
         &self,
         key: (Digest, TypeId),
+        project: &Name,
         served: Arc<Served>,
-    ) -> Result<Entry, EvaluationError> {
-        let turn = timeout(MAX_WAIT, self.builder.clone().acquire_owned()).await;
-        let turn = turn.map_err(|_| EvaluationError::Busy)?;
+    ) -> Option<Entry> {
+        /// An engine without flags is not free.
+        const ENTRY_BYTES: usize = 16 << 10;
+        let turn = self.builders.turn(project, MAX_WAIT).await?;
         if let Some(built_meanwhile) = self.engines.get(&key) {
-            return Ok(built_meanwhile);
+            return Some(built_meanwhile);
         }
         let engines = self.engines.clone();
-        // The work holds the turn and stores its result, because it continues if the client disconnects.
-        let built = offload(move || {
-            let _turn = turn;
+        let project = project.clone();
+        // The work stores its result, because it continues if the client disconnects.
+        let built = turn.run(move || {
             engines.retain(|_, entry| entry.served.strong_count() > 0);
             let document = served.document.open().map_err(|error| error.to_string());
             let engine = document.and_then(|document| E::build(&document).map_err(|error| error.to_string()));
             let engine = engine.map_err(|cause| {
-                tracing::warn!(digest = %served.release.digest, cause, "a release cannot be evaluated");
+                tracing::warn!(%project, digest = %served.release.digest, cause, "a release cannot be evaluated");
                 EvaluationError::Unfit(cause.into())
             });
-            let bytes = engine.as_ref().map_or(0, E::weight_bytes);
+            // The cache would not keep a heavier one, and each request would then build it again.
+            let bytes = (ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes)).min(MAX_ENGINE_BYTES) as u64;
             let engine = engine.map(|engine| Arc::new(engine) as Arc<dyn Any + Send + Sync>);
-            let entry = Entry { engine, bytes, served: Arc::downgrade(&served) };
+            let entry = Entry { engine, bytes, project, served: Arc::downgrade(&served) };
+            make_room(&engines, &entry);
             engines.insert(key, entry.clone());
             entry
         });
-        built.await.map_err(|_| EvaluationError::Busy)
+        built.await
     }
 
     /// Runs an evaluation that is not quick.
@@ -143,13 +155,8 @@ impl Evaluations {
         project: &Name,
         evaluate: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, EvaluationError> {
-        let turn = timeout(MAX_WAIT, self.turns.hold(project, TURN_BYTES)).await;
-        let turn = turn.ok().and_then(Result::ok).ok_or(EvaluationError::Busy)?;
-        let evaluated = offload(move || {
-            let _turn = turn;
-            evaluate()
-        });
-        evaluated.await.map_err(|_| EvaluationError::Busy)
+        let turn = self.evaluators.turn(project, MAX_WAIT).await.ok_or(EvaluationError::Busy)?;
+        turn.run(evaluate).await.ok_or(EvaluationError::Busy)
     }
 
     /// The same bytes, which hold their share of the budget until they are sent.
@@ -163,7 +170,54 @@ impl Evaluations {
                 &self.answer
             }
         }
-        let held = self.answers.hold(project, answer.len() as u64).now_or_never().and_then(Result::ok);
+        // A larger answer would otherwise take the other projects' half too.
+        let bytes = (answer.len() as u64).min(ANSWERS_BYTES / 2);
+        let held = self.answers.hold(project, bytes).now_or_never().and_then(Result::ok);
         Ok(Bytes::from_owner(Metered { _held: held.ok_or(EvaluationError::Busy)?, answer }))
+    }
+}
+
+/// In a full cache, a project with more than half of it gives way first. The cache itself would evict any project's engines.
+fn make_room(engines: &Engines, new: &Entry) {
+    if engines.weight() + new.bytes <= CACHE_BYTES {
+        return;
+    }
+    let entries = Vec::from_iter(engines.iter());
+    let mut held = HashMap::<&Name, u64>::new();
+    for entry in entries.iter().map(|(_, entry)| entry).chain([new]) {
+        *held.entry(&entry.project).or_default() += entry.bytes;
+    }
+    for (key, entry) in &entries {
+        let held = held.entry(&entry.project).or_default();
+        if *held > CACHE_BYTES / 2 && engines.weight() + new.bytes > CACHE_BYTES {
+            *held -= entry.bytes;
+            engines.remove(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn large_engines_of_one_project_evict_none_of_another() {
+        let engines = Evaluations::new().engines;
+        let add = |number: u8, project: &str, megabytes: u64| {
+            let key = (Digest([number; 32]), TypeId::of::<()>());
+            let project = project.parse().unwrap();
+            let entry =
+                Entry { engine: Ok(Arc::new(())), bytes: megabytes << 20, project, served: Weak::new() };
+            make_room(&engines, &entry);
+            engines.insert(key, entry);
+            key
+        };
+        let small = Vec::from_iter((0..10).map(|number| add(number, "blog", 20)));
+        for number in 10..20 {
+            let large = add(number, "shop", 200);
+            assert!(engines.get(&large).is_some());
+        }
+        assert!(small.iter().all(|key| engines.contains_key(key)));
     }
 }

@@ -16,7 +16,7 @@ mod flagd;
 pub(crate) mod graph;
 pub(crate) mod json;
 mod not_json;
-pub(crate) mod path;
+pub mod path;
 mod plain;
 mod shape;
 pub(crate) mod slips;
@@ -34,6 +34,7 @@ use findings::Findings;
 use json::{Node, find};
 use path::Path;
 
+pub use slips::meant;
 pub use statsig::STATSIG_ENVELOPE_BYTES;
 
 /// In the order of [`Format::ALL`].
@@ -144,6 +145,8 @@ pub mod rule {
         DOCUMENT_NOT_PORTABLE = "document/not-portable";
         DOCUMENT_OTHER_FORMAT = "document/other-format";
         DOCUMENT_TOO_LARGE = "document/too-large";
+        EVALUATION_FAILS = "evaluation/fails";
+        EVALUATION_UNCHECKED = "evaluation/unchecked";
         FLAGD_DUPLICATE_KEY = "flagd/duplicate-key";
         FLAGD_EMPTY_KEY = "flagd/empty-key";
         FLAGD_EVALUATOR_TEXT = "flagd/evaluator-text";

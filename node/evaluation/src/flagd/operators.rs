@@ -1,17 +1,18 @@
 //! The four operators that flagd adds to JsonLogic. Each gives null for wrong arguments, which selects the default
 //! variant. Those of the library give false or fail instead.
 
-use std::alloc::Layout;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use datalogic_rs::bumpalo::Bump;
 use datalogic_rs::operator::EvalContext;
-use datalogic_rs::{CustomOperator, DataValue, Engine as Interpreter, Error, EvaluationConfig};
+use datalogic_rs::{CustomOperator, DataValue, Engine as Interpreter, EvaluationConfig};
 use semver::Version;
 
 use super::cbor;
+use super::metering::{self, Metering, charge_print};
 use crate::Context;
+use crate::budget::Exceeded;
 
 /// The member of a context that flagd fills in.
 pub(super) const PROPERTIES: &str = "$flagd";
@@ -21,10 +22,6 @@ pub(super) const FLAG_KEY: &str = "flagKey";
 pub(super) const CAT: &str = "$cat";
 pub(super) const EQUAL: &str = "$==";
 pub(super) const UNEQUAL: &str = "$!=";
-
-/// Takes a value and a price in bytes, and gives the value. The bound on the memory of an evaluation thereby bounds its
-/// time too.
-pub(super) const ROUND: &str = "$round";
 
 /// What `fractional` hashes. Providers disagree, so a flag set or a flag chooses with `metadata.fractionalHash`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +37,6 @@ enum Operator {
     Cat,
     Equal,
     Unequal,
-    Round,
     Fractional(Hashing),
     SemVer,
     StartsWith,
@@ -65,7 +61,11 @@ impl Hashing {
                     .add_operator(CAT, Operator::Cat)
                     .add_operator(EQUAL, Operator::Equal)
                     .add_operator(UNEQUAL, Operator::Unequal)
-                    .add_operator(ROUND, Operator::Round)
+                    .add_operator(metering::LOOK_UP, Metering::LookUp)
+                    .add_operator(metering::PRINT, Metering::Print)
+                    .add_operator(metering::READ, Metering::Read)
+                    .add_operator(metering::RESULT, Metering::Result)
+                    .add_operator(metering::ROUND, Metering::Round)
                     .add_operator("fractional", Operator::Fractional(hashing))
                     .add_operator("sem_ver", Operator::SemVer)
                     .add_operator("starts_with", Operator::StartsWith)
@@ -116,17 +116,20 @@ impl CustomOperator for Operator {
         };
         let holds = match self {
             Self::Fractional(hashing) => {
-                let split = hashing.split(arguments, context.root_input());
+                let root = context.root_input();
+                // Without a value of its own to hash, `fractional` takes these two.
+                let hashed = match arguments.first() {
+                    Some(DataValue::Array(_)) | None => [&root["targetingKey"], &root[PROPERTIES][FLAG_KEY]],
+                    Some(first) => [*first, &DataValue::Null],
+                };
+                hashed.into_iter().try_for_each(charge_print)?;
+                let split = hashing.split(arguments, root);
                 let variant = split.and_then(|(hash, buckets)| fractional(hash, buckets));
                 return Ok(variant.unwrap_or(&DataValue::Null));
             }
-            Self::Cat => return Ok(arena.alloc(DataValue::String(cat(arguments, arena)))),
+            Self::Cat => return Ok(arena.alloc(DataValue::String(cat(arguments, arena)?))),
             Self::Equal => equal(arguments),
             Self::Unequal => equal(arguments).map(|is_equal| !is_equal),
-            Self::Round => {
-                return round(arguments, arena)
-                    .ok_or_else(|| Error::custom_message("a loop has too many rounds"));
-            }
             Self::SemVer => sem_ver(arguments),
             Self::StartsWith => texts().map(|(text, part)| text.starts_with(part)),
             Self::EndsWith => texts().map(|(text, part)| text.ends_with(part)),
@@ -135,10 +138,11 @@ impl CustomOperator for Operator {
     }
 }
 
-fn round<'a>(arguments: &[&'a DataValue<'a>], arena: &'a Bump) -> Option<&'a DataValue<'a>> {
-    let [value, price] = arguments else { return None };
-    arena.try_alloc_layout(Layout::array::<u8>(price.as_i64()?.try_into().ok()?).ok()?).ok()?;
-    Some(value)
+/// The library would find an unknown operator only for the users who reach it.
+pub(super) fn is_known(operator: &str) -> bool {
+    let interpreter = Hashing::Text.interpreter();
+    interpreter.builtin_operator_names().any(|name| name == operator)
+        || interpreter.has_custom_operator(operator) && !operator.starts_with('$')
 }
 
 /// For a comparison with null or the empty text. Providers take null for equal to 0 and false, but not to the empty text.
@@ -153,19 +157,20 @@ fn equal(arguments: &[&DataValue<'_>]) -> Option<bool> {
 }
 
 /// Writes a missing attribute as `null`, so that `fractional` gives such users the variant that providers give them.
-fn cat<'a>(arguments: &[&DataValue<'_>], arena: &'a Bump) -> &'a str {
+fn cat<'a>(arguments: &[&DataValue<'_>], arena: &'a Bump) -> Result<&'a str, Exceeded> {
     let mut text = datalogic_rs::bumpalo::collections::String::new_in(arena);
     for argument in arguments {
+        charge_print(argument)?;
         let parts = argument.as_array().unwrap_or(std::slice::from_ref(argument));
         for (index, part) in parts.iter().enumerate() {
             text.push_str(if index > 0 { "," } else { "" });
             text.push_str(&text_of(part));
         }
     }
-    text.into_bump_str()
+    Ok(text.into_bump_str())
 }
 
-/// As JavaScript writes a scalar: `2.0` is `2`.
+/// As JavaScript writes a scalar: `2.0` is `2`. A list or an object must have passed [`charge_print`].
 pub(super) fn text_of<'a>(value: &DataValue<'a>) -> Cow<'a, str> {
     match (value.as_str(), value.as_i64()) {
         (Some(text), _) => text.into(),
@@ -211,6 +216,9 @@ fn sem_ver(arguments: &[&DataValue<'_>]) -> Option<bool> {
 
 /// Also takes `v1.2` and the number 1.2.
 fn version(value: &DataValue<'_>) -> Option<Version> {
+    if value.is_array() || value.is_object() {
+        return None;
+    }
     let text = text_of(value);
     let text = text.strip_prefix(['v', 'V']).unwrap_or(&text);
     Version::parse(text).ok().or_else(|| {

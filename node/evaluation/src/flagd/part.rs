@@ -1,21 +1,19 @@
 //! A part of a targeting for a trial: what it reads, and for which users providers disagree about it.
 //!
 //! Providers convert between types in different ways, and that for Node often fails instead. So a part is clear only
-//! if each attribute has the type that its operator expects. A trial runs no loops, because nothing bounds their time.
+//! if each attribute has the type that its operator expects. It cannot know that for the items of a loop.
 
 use std::collections::BTreeSet;
 
-use datalogic_rs::Logic;
 use serde_json::{Value, json};
 
-use super::Failure;
 use super::operators::{Hashing, PROPERTIES};
-use super::rules::Compiler;
+use super::outline::Evaluators;
+use super::rules::Rule;
 use super::trial::{TARGETING_KEY, Tried};
 use crate::trial::Kind;
 use crate::trial::judge::{Fact, Unknown, short};
 use crate::trial::user::{Attributes, User};
-use crate::{Context, Weight};
 
 const FLAG_KEY: &str = "$flagd.flagKey";
 
@@ -23,14 +21,15 @@ const FLAG_KEY: &str = "$flagd.flagKey";
 pub(super) struct Scope<'a> {
     /// `None` for an evaluator.
     pub(super) key: Option<&'a str>,
-    pub(super) evaluators: &'a Context,
+    pub(super) evaluators: &'a Evaluators,
     pub(super) hashings: Vec<Hashing>,
     pub(super) attributes: &'a mut Attributes,
-    pub(super) weight: Weight,
+    /// The memory that is left for compiled rules.
+    pub(super) room_bytes: usize,
 }
 
 pub(super) struct Part {
-    logic: Logic,
+    rule: Rule,
     key: String,
     /// Only one if it has no `fractional`.
     hashings: Vec<Hashing>,
@@ -69,13 +68,11 @@ impl Scope<'_> {
 
     pub(super) fn part(&mut self, logic: &Value) -> Result<Part, Unknown> {
         // The compiler refuses cycles and bounds the size, so it comes before the survey.
-        let rule =
-            Compiler::compile(logic, self.evaluators, &mut self.weight).map_err(|_| Unknown::too_costly())?;
-        let rule = rule.ok_or_else(|| Unknown(Failure::Parse.to_string()))?;
+        let rule = Rule::compile_within(logic, self.evaluators, &mut self.room_bytes)?;
         let mut reads = Reads::default();
         self.survey(logic, Place::default(), &mut reads)?;
         let hashings = if reads.has_shares { self.hashings.clone() } else { vec![Hashing::Text] };
-        Ok(Part { logic: rule.logic, key: self.key.unwrap_or_default().to_owned(), hashings, reads })
+        Ok(Part { rule, key: self.key.unwrap_or_default().to_owned(), hashings, reads })
     }
 
     fn survey(&mut self, logic: &Value, place: Place, reads: &mut Reads) -> Result<(), Unknown> {
@@ -95,7 +92,7 @@ impl Scope<'_> {
         let any = Place { may_be_list: true, ..single };
         let of = |kind| Place { kind: Some(kind), ..single };
         let inner = match (operator, arguments) {
-            ("$ref", [Value::String(name)]) => return self.survey(&self.evaluators[name], place, reads),
+            ("$ref", [name]) => return self.survey(self.evaluators.get(name), place, reads),
             ("var", [Value::String(name), default @ ..]) if !name.is_empty() => {
                 self.read(name, Place { is_needed: place.is_needed && default.is_empty(), ..place }, reads)?;
                 return default.iter().try_for_each(|default| self.survey(default, place, reads));
@@ -188,7 +185,7 @@ impl Part {
             return Err(Unknown::disagreement("about shares for ids and flag names outside of ASCII"));
         }
         let mut run = |hashing| {
-            let result = user.engine.run(&self.logic, &self.key, hashing, |result| result.to_serde_value());
+            let result = user.engine.value(&self.rule, &self.key, hashing, user.meter);
             result.map_err(|failure| Unknown(failure.to_string()))
         };
         let result = run(self.hashings[0])?;

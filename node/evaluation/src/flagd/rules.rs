@@ -1,123 +1,132 @@
-//! Compiles the targeting of a flag, with each `$ref` replaced by its evaluator.
+//! Compiles the targeting of a flag. It replaces each `$ref` by its evaluator, and adds the operators of
+//! [`metering`](super::metering).
 
 use datalogic_rs::Logic;
+use datalogic_rs::datavalue::OwnedDataValue as Node;
 use serde_json::Value;
 
-use super::operators::{CAT, EQUAL, Hashing, ROUND, UNEQUAL};
-use crate::{BuildError, Context, Weight};
+use super::metering::{LOOK_UP, PRINT, READ, RESULT, ROUND};
+use super::operators::{CAT, EQUAL, Hashing, UNEQUAL};
+use super::outline::{Evaluators, Flaw, Outline, REFERENCE};
+use crate::guard::with_stack;
 
-/// As deep as a document may nest. It also ends a cycle of evaluators.
-const MAX_LEVELS: usize = 128;
-
-/// The memory of one compiled value or operation.
-const NODE_BYTES: usize = 96;
-
-/// Their work grows with the lists of a context.
-const LOOPS: [&str; 6] = ["all", "filter", "map", "none", "reduce", "some"];
+/// Their work grows with the lists of a context. The first argument is the list, and the second is the body.
+pub(super) const LOOPS: [&str; 6] = ["all", "filter", "map", "none", "reduce", "some"];
 
 pub(super) struct Rule {
     pub(super) logic: Logic,
-    /// About the size of its text. `usize::MAX` if it has a loop.
-    pub(super) work_bytes: usize,
+    /// About the size of its text.
+    pub(super) text_bytes: usize,
+    /// How deep its operators and lists nest.
+    pub(super) depth: usize,
 }
 
-pub(super) struct Compiler<'a> {
-    evaluators: &'a Context,
-    weight: &'a mut Weight,
-    work_bytes: usize,
-    has_loop: bool,
+struct Compiler<'a> {
+    evaluators: &'a Evaluators,
+    text_bytes: usize,
 }
 
-enum Fault {
-    /// Costs only this flag.
-    Invalid,
-    Build(BuildError),
-}
-
-impl<'a> Compiler<'a> {
-    /// `None` for a rule that providers cannot parse.
-    pub(super) fn compile(
+impl Rule {
+    /// Takes its memory from `room_bytes`.
+    pub(super) fn compile_within(
         rule: &Value,
-        evaluators: &'a Context,
-        weight: &'a mut Weight,
-    ) -> Result<Option<Rule>, BuildError> {
-        let mut compiler = Self { evaluators, weight, work_bytes: 0, has_loop: false };
-        match compiler.expand(rule, MAX_LEVELS) {
-            Ok(rule) => {
-                let logic = Hashing::Text.interpreter().compile(&rule).ok();
-                let work_bytes = if compiler.has_loop { usize::MAX } else { compiler.work_bytes };
-                Ok(logic.map(|logic| Rule { logic, work_bytes }))
+        evaluators: &Evaluators,
+        room_bytes: &mut usize,
+    ) -> Result<Self, Flaw> {
+        let bytes = evaluators.bytes_of(&Outline::of(rule)?)?;
+        *room_bytes = room_bytes.checked_sub(bytes).ok_or(Flaw::TooLarge)?;
+        Self::compile(rule, evaluators)
+    }
+
+    /// Only for a rule that [`Evaluators::bytes_of`] has passed, because any other may expand without end.
+    pub(super) fn compile(rule: &Value, evaluators: &Evaluators) -> Result<Self, Flaw> {
+        let mut compiler = Compiler { evaluators, text_bytes: 0 };
+        let expanded = with_stack(0, || compiler.expand(rule));
+        let depth = depth(&expanded);
+        let logic = with_stack(depth, || Hashing::Text.interpreter().compile(expanded));
+        Ok(Self { logic: logic.map_err(Flaw::unreadable)?, text_bytes: compiler.text_bytes, depth })
+    }
+}
+
+impl Compiler<'_> {
+    fn expand(&mut self, rule: &Value) -> Node {
+        self.text_bytes += 8 + rule.as_str().map_or(0, str::len);
+        match rule {
+            Value::Array(items) => Node::Array(items.iter().map(|item| self.expand(item)).collect()),
+            Value::Object(members) if let Some((operator, operand)) = members.iter().next() => {
+                self.operation(operator, operand)
             }
-            Err(Fault::Invalid) => Ok(None),
-            Err(Fault::Build(error)) => Err(error),
+            literal => literal.into(),
         }
     }
 
-    fn expand(&mut self, rule: &Value, levels: usize) -> Result<Value, Fault> {
-        let levels = levels.checked_sub(1).ok_or(Fault::Invalid)?;
-        let text_bytes = rule.as_str().map_or(0, str::len);
-        self.weight.add(NODE_BYTES + 2 * text_bytes).map_err(Fault::Build)?;
-        self.work_bytes += 8 + text_bytes;
-        let members = match rule {
-            Value::Array(items) => return items.iter().map(|item| self.expand(item, levels)).collect(),
-            Value::Object(members) => members,
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => return Ok(rule.clone()),
+    fn operation(&mut self, operator: &str, operand: &Value) -> Node {
+        let operand = match operand {
+            _ if operator == REFERENCE => return self.expand(self.evaluators.get(operand)),
+            Value::Array(arguments) if LOOPS.contains(&operator) => self.loop_arguments(arguments),
+            _ => self.expand(operand),
         };
-        match members.iter().next() {
-            None => Ok(rule.clone()),
-            Some(_) if members.len() > 1 => Err(Fault::Invalid),
-            Some((operator, name)) if operator == "$ref" => {
-                let evaluator = name.as_str().and_then(|name| self.evaluators.get(name));
-                self.expand(evaluator.ok_or(Fault::Invalid)?, levels)
+        match operator {
+            "var" | "val" => call(READ, [operation(operator, operand)]),
+            "merge" => call(RESULT, [operation(operator, operand)]),
+            "missing" | "missing_some" => {
+                call(operator, arguments(operand).into_iter().map(|paths| call(LOOK_UP, [paths])))
             }
-            Some((operator, _)) if !is_known(operator) => Err(Fault::Invalid),
-            Some((operator, operand)) => {
-                let operand = match operand.as_array() {
-                    Some(arguments) if LOOPS.contains(&operator.as_str()) => {
-                        self.expand_loop(arguments, levels)?
-                    }
-                    _ => self.expand(operand, levels)?,
-                };
-                Ok(operation(as_in_providers(operator, &operand), operand))
+            "substr" => {
+                let mut arguments = arguments(operand).into_iter();
+                let text = arguments.next().map(|text| call(PRINT, [text]));
+                call(operator, text.into_iter().chain(arguments))
             }
+            // The library takes a missing attribute for the empty text, and providers do not.
+            "==" if compares_with_nothing(&operand) => operation(EQUAL, operand),
+            "!=" if compares_with_nothing(&operand) => operation(UNEQUAL, operand),
+            "cat" => operation(CAT, operand),
+            _ => operation(operator, operand),
         }
     }
 
-    /// The second argument is the body. Each round pays for its size, so that nested loops end too.
-    fn expand_loop(&mut self, arguments: &[Value], levels: usize) -> Result<Value, Fault> {
-        self.has_loop = true;
+    /// Each round pays for the size of the body, so that nested loops end too.
+    fn loop_arguments(&mut self, arguments: &[Value]) -> Node {
         let expanded = arguments.iter().enumerate().map(|(index, argument)| {
-            let before = self.work_bytes;
-            let argument = self.expand(argument, levels)?;
-            let price = self.work_bytes - before;
-            Ok(if index == 1 { operation(ROUND, vec![argument, price.into()].into()) } else { argument })
+            let before = self.text_bytes;
+            let argument = self.expand(argument);
+            let steps = self.text_bytes - before;
+            if index == 1 { call(ROUND, [argument, steps.into()]) } else { argument }
         });
-        expanded.collect()
+        Node::Array(expanded.collect())
     }
 }
 
-fn operation(operator: &str, operand: Value) -> Value {
-    Value::Object(Context::from_iter([(operator.to_owned(), operand)]))
+fn operation(operator: &str, operand: Node) -> Node {
+    Node::Object(vec![(operator.to_owned(), operand)])
 }
 
-/// The operator that treats a missing attribute as providers do. The library takes it for the empty text.
-fn as_in_providers<'a>(operator: &'a str, operand: &Value) -> &'a str {
-    let has_nothing = || {
-        operand
-            .as_array()
-            .is_some_and(|pair| pair.len() == 2 && pair.iter().any(|it| it.is_null() || it == ""))
+fn call(operator: &str, arguments: impl IntoIterator<Item = Node>) -> Node {
+    operation(operator, Node::Array(arguments.into_iter().collect()))
+}
+
+/// An operand that is not a list is the only argument.
+fn arguments(operand: Node) -> Vec<Node> {
+    match operand {
+        Node::Array(arguments) => arguments,
+        only => vec![only],
+    }
+}
+
+fn compares_with_nothing(operand: &Node) -> bool {
+    let is_nothing = |argument: &Node| argument.is_null() || argument.as_str() == Some("");
+    matches!(operand, Node::Array(pair) if pair.len() == 2 && pair.iter().any(is_nothing))
+}
+
+fn depth(rule: &Node) -> usize {
+    let inner = match rule {
+        Node::Array(items) => items.as_slice(),
+        Node::Object(members) => match members.first() {
+            Some((_, Node::Array(arguments))) => arguments,
+            Some((_, only)) => std::slice::from_ref(only),
+            None => &[],
+        },
+        _ => return 0,
     };
-    match operator {
-        "==" if has_nothing() => EQUAL,
-        "!=" if has_nothing() => UNEQUAL,
-        "cat" => CAT,
-        _ => operator,
-    }
-}
-
-/// The library would find an unknown operator only for the users who reach it.
-fn is_known(operator: &str) -> bool {
-    let interpreter = Hashing::Text.interpreter();
-    interpreter.builtin_operator_names().any(|name| name == operator)
-        || interpreter.has_custom_operator(operator) && !operator.starts_with('$')
+    1 + inner.iter().map(depth).max().unwrap_or(0)
 }

@@ -5,18 +5,23 @@ use meridian_model::rules::{self, State, Test};
 use serde_json::{Value, json};
 
 use super::operators::Hashing;
+use super::outline::Flaw;
 use super::part::{Part, Scope};
-use super::{Failure, Flag, PublishedFlag, PublishedSet, Reason};
+use super::set::{self, PublishedFlag, Set};
+use super::{Failure, Flag, Reason};
+use crate::budget::Meter;
 use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
 use crate::trial::user::{Attributes, User};
 use crate::trial::{Applies, Surroundings};
-use crate::{BuildError, Context, Weight};
+use crate::{MAX_ENGINE_BYTES, Unreadable};
 
 pub(super) const TARGETING_KEY: &str = "targetingKey";
 
 pub(crate) struct Chain {
-    /// Once for each way in which its providers may hash. Empty for an evaluator.
-    flags: Vec<Flag>,
+    /// `None` for an evaluator.
+    flag: Option<Flag>,
+    /// The ways in which its providers may hash.
+    hashings: Vec<Hashing>,
     state: State,
     links: Result<Vec<Link>, Unknown>,
     /// For an evaluator.
@@ -38,27 +43,26 @@ impl Chain {
         object: &Object,
         model: &rules::Flag,
         attributes: &mut Attributes,
-    ) -> Result<Self, BuildError> {
-        let set: PublishedSet<'_> = serde_json::from_slice(index.document())?;
-        let evaluators = set.evaluators.unwrap_or_default();
-        let metadata = set.metadata.unwrap_or_default();
-        let is_flag = object.of_type == Type::Flag;
-        let published = || serde_json::from_str::<PublishedFlag>(index.source(object));
-        let own = if is_flag { published()?.metadata.unwrap_or_default() } else { Context::new() };
-        let chosen = [&own, &metadata].into_iter().find(|it| it.contains_key(Hashing::MEMBER));
+    ) -> Result<Self, Unreadable> {
+        let set = Set::read(index.document())?;
+        let source = index.source(object);
+        let key = (object.of_type == Type::Flag).then(|| object.name());
+        let own = key.and_then(|_| PublishedFlag::read(source).ok()).map(|flag| flag.metadata());
+        let chosen = own.iter().chain([&set.metadata]).find(|it| it.contains_key(Hashing::MEMBER));
         let hashings = chosen.map_or(vec![Hashing::Text, Hashing::Cbor], |it| vec![Hashing::of(it)]);
-        let mut weight = Weight::default();
-        let mut flags = Vec::new();
-        for &hashing in hashings.iter().filter(|_| is_flag) {
-            let flag =
-                Flag::new(object.name().to_owned(), published()?, &metadata, &evaluators, &mut weight)?;
-            flags.push(Flag { hashing, ..flag });
-        }
-        let key = is_flag.then(|| object.name());
-        let mut scope = Scope { key, evaluators: &evaluators, hashings, attributes, weight };
+        let mut room_bytes = MAX_ENGINE_BYTES;
+        let flag = key.map(|key| {
+            let admitted = set.admit([set::outline(source)].iter()).swap_remove(0);
+            room_bytes -= admitted.as_ref().unwrap_or(&0);
+            admitted
+                .and_then(|_| Flag::new(key, source, &set))
+                .unwrap_or_else(|flaw| Flag::failing(key, &flaw))
+        });
+        let evaluators = &set.evaluators;
+        let mut scope = Scope { key, evaluators, hashings: hashings.clone(), attributes, room_bytes };
         let links = model.rules.iter().map(|rule| Link::new(rule, &mut scope)).collect();
-        let is_member = (!is_flag).then(|| scope.condition(json!({"$ref": object.name()})));
-        Ok(Self { flags, state: model.state, links, is_member })
+        let is_member = key.is_none().then(|| scope.condition(json!({"$ref": object.name()})));
+        Ok(Self { flag, hashings, state: model.state, links, is_member })
     }
 
     /// Stops at the first rule whose conditions hold.
@@ -76,6 +80,7 @@ impl Chain {
 pub(super) struct Tried<'a> {
     pub(super) typed: &'a User,
     pub(super) engine: super::User,
+    pub(super) meter: &'a mut Meter,
 }
 
 impl Judge for Chain {
@@ -88,9 +93,10 @@ impl Judge for Chain {
         user: &User,
         surroundings: &Surroundings<'_>,
         verdicts: &mut Vec<Verdict>,
+        meter: &mut Meter,
     ) -> Result<Answer, Unknown> {
-        let engine = super::User::new(nested(&user.values), surroundings.now_ms / 1_000);
-        let user = &mut Tried { typed: user, engine };
+        let engine = super::User::of_paths(&user.values, surroundings.now_ms / 1_000);
+        let user = &mut Tried { typed: user, engine, meter };
         let answer = match self.state {
             State::Active => self.walk(user, verdicts)?,
             State::Stopped => Answer::because("it is stopped"),
@@ -99,8 +105,9 @@ impl Judge for Chain {
         if let Some(part) = &self.is_member {
             return Ok(answer.with(part.as_ref().map_err(Unknown::clone)?.run(user)?));
         }
-        let mut results = self.flags.iter().map(|flag| {
-            let resolution = flag.evaluate(&mut user.engine)?;
+        let flag = self.flag.as_ref().expect("an object that is no evaluator is a flag");
+        let mut results = self.hashings.iter().map(|hashing| {
+            let resolution = flag.resolve(&mut user.engine, *hashing, user.meter)?;
             Ok((resolution.variant.map(|variant| (&variant.name, variant.value.get())), resolution.reason))
         });
         let first: Result<_, Failure> = results.next().expect("providers hash in at least one way");
@@ -115,7 +122,9 @@ impl Judge for Chain {
             Ok((None, Reason::Disabled)) => Ok(Answer::switched_off()),
             Ok((None, _)) => Ok(answer),
             Err(failure @ Failure::UnknownVariant) => Ok(Answer { because: failure.to_string(), ..answer }),
-            Err(failure @ (Failure::Parse | Failure::Rule)) => Err(Unknown(failure.to_string())),
+            Err(failure @ (Failure::Parse | Failure::Rule | Failure::TooCostly)) => {
+                Err(Unknown(failure.to_string()))
+            }
         }
     }
 }
@@ -166,19 +175,8 @@ impl Link {
     }
 }
 
-/// Turns the attribute `a.b` into the member `b` of `a`, where `var` looks for it.
-fn nested(flat: &Context) -> Context {
-    /// Bounds the recursion over the result.
-    const MAX_LEVELS: usize = 32;
-    let mut root = Value::Object(Context::new());
-    for (name, value) in flat {
-        let place = name.splitn(MAX_LEVELS, '.').fold(&mut root, |place, member| {
-            if !place.is_object() {
-                *place = Value::Null;
-            }
-            &mut place[member]
-        });
-        *place = value.clone();
+impl From<Flaw> for Unknown {
+    fn from(flaw: Flaw) -> Self {
+        if flaw == Flaw::TooLarge { Self::too_costly() } else { Self(flaw.to_string()) }
     }
-    root.as_object_mut().map(std::mem::take).unwrap_or_default()
 }

@@ -7,11 +7,18 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::project::Condition;
+use crate::budget::{Meter, text_steps};
 use crate::trial::Kind;
 use crate::trial::judge::{Unknown, short};
 
 /// `fact` describes the value.
-pub(super) fn holds(condition: &Condition, value: Option<&Value>, fact: &str) -> Result<bool, Unknown> {
+pub(super) fn holds(
+    condition: &Condition,
+    value: Option<&Value>,
+    fact: &str,
+    meter: &mut Meter,
+) -> Result<bool, Unknown> {
+    meter.charge(steps(condition, value))?;
     let target = &condition.target_value;
     let operator = condition.operator();
     let is_in = |case, matches| is_in(value, target, case, matches);
@@ -35,12 +42,15 @@ pub(super) fn holds(condition: &Condition, value: Option<&Value>, fact: &str) ->
             let pattern = condition.pattern.as_ref().ok_or_else(unread)?;
             match value {
                 // The legacy SDK for Node matches the name of the missing value.
-                None => (!pattern.is_match("undefined") && !pattern.is_match("null")).then_some(false),
+                None => (!pattern.is_match("undefined", meter)? && !pattern.is_match("null", meter)?)
+                    .then_some(false),
                 // In Python, `$` also matches before a last line break.
                 Some(Value::String(text)) if text.ends_with('\n') => None,
                 // `\w` and `\b` know only ASCII in JavaScript.
-                Some(Value::String(text)) if text.is_ascii() || !pattern.as_str().contains('\\') => {
-                    Some(pattern.is_match(text))
+                Some(Value::String(text))
+                    if text.is_ascii() || !target.as_str().unwrap_or_default().contains('\\') =>
+                {
+                    Some(pattern.is_match(text, meter)?)
                 }
                 Some(_) => None,
             }
@@ -65,6 +75,13 @@ pub(super) fn holds(condition: &Condition, value: Option<&Value>, fact: &str) ->
         };
         Unknown::disagreement(format_args!("about \"{operator}\" when {fact}{way_out}"))
     })
+}
+
+/// Only an operator with `contains` runs through the user's value once for each item.
+fn steps(condition: &Condition, value: Option<&Value>) -> usize {
+    let items = condition.target_value.as_array().filter(|_| condition.operator().contains("contains"));
+    let value_bytes = value.map_or(0, |value| value.to_string().len());
+    condition.source_bytes / 2 + items.map_or(1, Vec::len) * text_steps(value_bytes)
 }
 
 pub(super) fn kind(condition: &Condition) -> Option<Kind> {

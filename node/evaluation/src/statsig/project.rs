@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use meridian_model::objects::{Id, Index, Object, Type};
-use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::compare;
-use crate::BuildError;
+use crate::Unreadable;
+use crate::budget::{Exceeded, Meter, text_steps};
+use crate::pattern::{Pattern, Source};
 use crate::trial::Kind;
 use crate::trial::judge::{MAX_PATTERN_BYTES, MAX_PATTERNS, Unknown, short};
 use crate::trial::user::Attributes;
@@ -19,8 +20,8 @@ pub(super) const USER_ID: &str = "userID";
 /// The members of a user. Server Core also finds them in any letter case, and with an underscore.
 const MEMBERS: [&str; 7] = [USER_ID, "appVersion", "country", "email", "ip", "locale", "userAgent"];
 
-/// Matching takes time in proportion to this size.
-const MAX_COMPILED_PATTERN_BYTES: usize = 1 << 20;
+/// Keeps the patterns of a trial within the memory that an engine has for its own.
+const MAX_COMPILED_PATTERN_BYTES: usize = 2 << 20;
 
 pub(crate) struct Project {
     pub(super) subject: Id,
@@ -33,6 +34,9 @@ pub(crate) struct Project {
 pub(super) struct Spec {
     #[serde(skip)]
     pub(super) is_gate: bool,
+    /// The size of its JSON.
+    #[serde(skip)]
+    pub(super) source_bytes: usize,
     pub(super) enabled: bool,
     pub(super) salt: String,
     pub(super) default_value: Value,
@@ -68,7 +72,10 @@ pub(super) struct Condition {
     pub(super) attribute: Option<String>,
     /// `None` if the pattern is too costly, or has syntax that not all SDKs know.
     #[serde(skip)]
-    pub(super) pattern: Option<Regex>,
+    pub(super) pattern: Option<Pattern>,
+    /// The size of its JSON.
+    #[serde(skip)]
+    pub(super) source_bytes: usize,
 }
 
 #[derive(Deserialize)]
@@ -84,7 +91,7 @@ impl Project {
         index: &Index,
         subject: &Object,
         attributes: &mut Attributes,
-    ) -> Result<Self, BuildError> {
+    ) -> Result<Self, Unreadable> {
         let published: Published<'_> = serde_json::from_slice(index.document())?;
         let mut unread = published.condition_map.unwrap_or_default();
         let overrides = published.overrides.unwrap_or_default();
@@ -101,7 +108,8 @@ impl Project {
                 continue;
             }
             let is_gate = object.of_type == Type::Gate;
-            let spec = Spec { is_gate, ..serde_json::from_str(index.source(object))? };
+            let source = index.source(object);
+            let spec = Spec { is_gate, source_bytes: source.len(), ..serde_json::from_str(source)? };
             for rule in &spec.rules {
                 wanted.extend(rule.config_delegate.as_deref().map(|name| Type::Config.id(name)));
                 if rule.pass_percentage != 0.0 && rule.pass_percentage != 100.0 {
@@ -109,6 +117,7 @@ impl Project {
                 }
                 for (key, text) in rule.conditions.iter().filter_map(|key| unread.remove_entry(key)) {
                     let mut condition: Condition = serde_json::from_str(text.get())?;
+                    condition.source_bytes = text.get().len();
                     if condition.of_type.ends_with("_gate") {
                         wanted.extend(condition.target_value.as_str().map(|name| Type::Gate.id(name)));
                     }
@@ -130,15 +139,16 @@ impl Project {
     }
 
     /// Whether the rule asks for a holdout. It must agree with what nodes serve of a disabled spec.
-    pub(super) fn is_holdout(&self, rule: &Rule) -> bool {
+    pub(super) fn is_holdout(&self, rule: &Rule, meter: &mut Meter) -> Result<bool, Exceeded> {
         let conditions = rule.conditions.iter().filter_map(|key| self.conditions.get(key));
+        meter.charge(conditions.clone().map(|condition| text_steps(condition.source_bytes)).sum())?;
         let gates =
             conditions.filter(|it| it.of_type == "pass_gate").filter_map(|it| it.target_value.as_str());
-        gates.filter_map(|name| self.specs.get(&Type::Gate.id(name))).any(|gate| match gate {
+        Ok(gates.filter_map(|name| self.specs.get(&Type::Gate.id(name))).any(|gate| match gate {
             Ok(gate) => gate.entity.as_deref() == Some("holdout"),
             // Trying the rule then tells why the gate is unclear.
             Err(_) => true,
-        })
+        }))
     }
 }
 
@@ -186,9 +196,10 @@ impl Condition {
             *patterns += 1;
             let pattern =
                 self.target_value.as_str().filter(|it| it.len() <= MAX_PATTERN_BYTES && is_portable(it));
-            let build =
-                |pattern| RegexBuilder::new(pattern).size_limit(MAX_COMPILED_PATTERN_BYTES).build().ok();
-            self.pattern = pattern.and_then(build);
+            let source = pattern.map(|text| Source { text: text.to_owned(), ignores_case: false });
+            let fits =
+                |source: &Source| source.compiled_bytes().is_ok_and(|it| it <= MAX_COMPILED_PATTERN_BYTES);
+            self.pattern = source.filter(fits).and_then(|source| source.compile().ok());
         }
     }
 }

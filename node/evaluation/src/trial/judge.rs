@@ -4,6 +4,8 @@ use serde_json::Value;
 
 use super::user::User;
 use super::{Applies, Surroundings};
+use crate::Unreadable;
+use crate::budget::{Exceeded, Meter};
 
 /// Bounds the patterns of one trial, because each can take milliseconds to compile.
 pub(crate) const MAX_PATTERNS: usize = 64;
@@ -21,6 +23,7 @@ pub(crate) trait Judge {
         user: &User,
         surroundings: &Surroundings<'_>,
         verdicts: &mut Vec<Verdict>,
+        meter: &mut Meter,
     ) -> Result<Answer, Unknown>;
 }
 
@@ -62,13 +65,31 @@ impl Unknown {
     }
 }
 
+impl From<Exceeded> for Unknown {
+    fn from(_: Exceeded) -> Self {
+        Self::too_costly()
+    }
+}
+
+impl From<Unreadable> for Unknown {
+    fn from(error: Unreadable) -> Self {
+        Self(short(&error.to_string()))
+    }
+}
+
 /// Cannot tell for any user.
 impl Judge for Unknown {
     fn id_attribute(&self) -> &'static str {
         "id"
     }
 
-    fn judge(&self, _: &User, _: &Surroundings<'_>, _: &mut Vec<Verdict>) -> Result<Answer, Unknown> {
+    fn judge(
+        &self,
+        _: &User,
+        _: &Surroundings<'_>,
+        _: &mut Vec<Verdict>,
+        _: &mut Meter,
+    ) -> Result<Answer, Unknown> {
         Err(self.clone())
     }
 }

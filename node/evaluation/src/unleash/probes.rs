@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use super::Engine;
 use super::trial::USER_ID;
-use crate::BuildError;
+use crate::budget::Meter;
 use crate::trial::Kind;
 use crate::trial::judge::{Fact, MAX_PATTERN_BYTES, MAX_PATTERNS, Unknown, short};
 use crate::trial::user::{Attributes, User};
 
 const CURRENT_TIME: &str = "currentTime";
 
-/// Each is compiled four times. Unleash allows 30 strategies of 30 constraints.
+/// Each is compiled three times. Unleash allows 30 strategies of 30 constraints.
 const MAX_CONSTRAINTS: usize = 2_000;
 
 pub(super) struct Probes<'a> {
@@ -71,11 +71,11 @@ impl<'a> Probes<'a> {
         }
     }
 
-    pub(super) fn finish(self) -> Result<Engine, BuildError> {
+    pub(super) fn finish(self) -> Result<Engine, Unknown> {
         if self.patterns > MAX_PATTERNS || self.features.len() > 2 * MAX_CONSTRAINTS {
-            return Err(BuildError::TooLarge);
+            return Err(Unknown::too_costly());
         }
-        Engine::new(&serde_json::to_vec(&json!({"version": 2, "features": self.features}))?)
+        Ok(Engine::new(json!({"features": self.features}).to_string().as_bytes())?)
     }
 
     fn feature(&mut self, constraint: &Value) -> String {
@@ -87,7 +87,13 @@ impl<'a> Probes<'a> {
 }
 
 impl Probe {
-    pub(super) fn run(&self, probes: &Engine, user: &User, context: &super::User) -> Result<Fact, Unknown> {
+    pub(super) fn run(
+        &self,
+        probes: &Engine,
+        user: &User,
+        context: &super::User,
+        meter: &mut Meter,
+    ) -> Result<Fact, Unknown> {
         let value = user.get(&self.attribute);
         let because = match (&*self.attribute, value) {
             (CURRENT_TIME, None) => {
@@ -110,9 +116,10 @@ impl Probe {
             Some(Value::Array(_) | Value::Object(_)) => false,
             _ => true,
         };
-        let ask = |name| probes.evaluate(name, context).is_some_and(|toggle| toggle.enabled);
-        let holds = ask(&self.as_published);
-        if !self.is_well_formed || !is_plain || holds == ask(&self.opposite) {
+        let mut ask =
+            |name| probes.evaluate(name, context, meter).map(|it| it.is_some_and(|toggle| toggle.enabled));
+        let holds = ask(&self.as_published)?;
+        if !self.is_well_formed || !is_plain || holds == ask(&self.opposite)? {
             let operator = short(&self.operator);
             return Err(Unknown(format!(
                 "not all SDKs read a constraint with {operator} alike when {because}"

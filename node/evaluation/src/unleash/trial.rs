@@ -5,21 +5,23 @@
 
 use std::collections::BTreeMap;
 
+use meridian_model::Format;
 use meridian_model::objects::{Index, Object, Type};
 use serde_json::{Value, json};
 use unleash_yggdrasil::strategy_parsing::normalized_hash;
 
 use super::Engine;
 use super::probes::{Probe, Probes, items, text};
-use crate::BuildError;
+use crate::budget::Meter;
 use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
 use crate::trial::user::{Attributes, User};
 use crate::trial::{Applies, Kind, Surroundings};
+use crate::{Review, Unreadable};
 
 pub(super) const USER_ID: &str = "userId";
 const SESSION_ID: &str = "sessionId";
 
-/// Yggdrasil evaluates a parent anew for each dependency. Unleash allows one.
+/// A trial walks a parent anew for each dependency. Unleash allows one.
 const MAX_DEPENDENCIES: usize = 16;
 
 /// A feature with its parents and their segments. A segment is tried as a feature with only its constraints.
@@ -28,6 +30,8 @@ pub(crate) struct Family {
     parents: BTreeMap<String, Feature>,
     segments: BTreeMap<i64, Segment>,
     answers: Engine,
+    /// Tells why the engine turns a feature off.
+    review: Review,
     probes: Engine,
 }
 
@@ -47,6 +51,7 @@ struct Walk<'a> {
     family: &'a Family,
     user: &'a User,
     context: super::User,
+    meter: &'a mut Meter,
     segments: BTreeMap<i64, Result<Fact, Unknown>>,
 }
 
@@ -58,21 +63,17 @@ struct Given {
 }
 
 impl Family {
-    pub(crate) fn new(
-        index: &Index,
-        object: &Object,
-        attributes: &mut Attributes,
-    ) -> Result<Self, BuildError> {
-        let read = |object| serde_json::from_str::<Value>(index.source(object));
+    pub(crate) fn new(index: &Index, object: &Object, attributes: &mut Attributes) -> Result<Self, Unknown> {
+        let read = |object| serde_json::from_str::<Value>(index.source(object)).map_err(Unreadable::from);
         let find =
             |of_type: Type, name: &str| index.get(&of_type.id(name)).filter(|it| it.of_type == of_type);
         let mut subject = read(object)?;
         if object.of_type == Type::Segment {
             let strategy = json!({"name": "default", "constraints": subject["constraints"]});
-            subject = json!({"name": "", "enabled": true, "strategies": [strategy]});
+            subject = json!({"name": "this segment", "enabled": true, "strategies": [strategy]});
         }
         if items(&subject["dependencies"]).len() > MAX_DEPENDENCIES {
-            return Err(BuildError::TooLarge);
+            return Err(Unknown::too_costly());
         }
         let mut probes = Probes::new(attributes);
         let subject = Feature::new(subject, &mut probes);
@@ -98,9 +99,10 @@ impl Family {
             }
         }
         let probes = probes.finish()?;
-        let document = json!({"version": 2, "features": features, "segments": published_segments});
-        let answers = Engine::new(&serde_json::to_vec(&document)?)?;
-        Ok(Self { subject, parents, segments, answers, probes })
+        let document = json!({"features": features, "segments": published_segments}).to_string();
+        let answers = Engine::new(document.as_bytes())?;
+        let review = Review::new(Format::Unleash, document.as_bytes(), &Review::default());
+        Ok(Self { subject, parents, segments, answers, review, probes })
     }
 }
 
@@ -114,11 +116,12 @@ impl Judge for Family {
         user: &User,
         surroundings: &Surroundings<'_>,
         verdicts: &mut Vec<Verdict>,
+        meter: &mut Meter,
     ) -> Result<Answer, Unknown> {
         let mut context = user.values.clone();
         context.entry("currentTime").or_insert_with(|| surroundings.now().into());
         let mut walk =
-            Walk { family: self, user, context: super::User::new(context), segments: BTreeMap::new() };
+            Walk { family: self, user, context: super::User::new(context), meter, segments: BTreeMap::new() };
         let Given { mut answer, is_on, variant } = walk.feature(&self.subject, verdicts)?;
         match variant {
             Ok(variant) => answer.variant = variant,
@@ -177,19 +180,23 @@ fn read_by_variants(variants: &Value, stickiness: &str, attributes: &mut Attribu
 impl Walk<'_> {
     fn feature(&mut self, feature: &Feature, verdicts: &mut Vec<Verdict>) -> Result<Given, Unknown> {
         let published = &feature.published;
-        let (answer, strategy) = self.passing_strategy(feature, verdicts)?;
         let name = text(&published["name"]);
+        if let Some(fault) =
+            self.family.review.fault(&Type::Feature.id(name)).filter(|fault| fault.is_enabled)
+        {
+            return Err(Unknown(fault.message.clone()));
+        }
+        let (answer, strategy) = self.passing_strategy(feature, verdicts)?;
         let is_on = strategy.is_some();
-        let toggle =
-            self.family.answers.evaluate(name, &self.context).filter(|toggle| toggle.enabled == is_on);
-        let toggle = toggle.ok_or_else(|| {
+        let toggle = self.family.answers.evaluate(name, &self.context, self.meter)?;
+        let toggle = toggle.filter(|toggle| toggle.enabled == is_on).ok_or_else(|| {
             Unknown::disagreement(format_args!(
-                "about {}, as they do if it has an unknown operator, a missing segment or a parent without variants",
+                "about {}, as they do if it has a parent without variants",
                 short(name)
             ))
         })?;
         let agreed = strategy.map_or(Ok(()), |strategy| self.check_variants(published, strategy));
-        let variant = agreed.map(|()| toggle.variant.enabled.then_some(toggle.variant.name));
+        let variant = agreed.map(|()| toggle.variant.enabled.then(|| toggle.variant.name.to_owned()));
         Ok(Given { answer, is_on, variant })
     }
 
@@ -251,8 +258,8 @@ impl Walk<'_> {
         }
     }
 
-    fn constraint(&self, probe: &Probe) -> Result<Fact, Unknown> {
-        probe.run(&self.family.probes, self.user, &self.context)
+    fn constraint(&mut self, probe: &Probe) -> Result<Fact, Unknown> {
+        probe.run(&self.family.probes, self.user, &self.context, self.meter)
     }
 
     fn segment(&mut self, id: &Value) -> Result<Fact, Unknown> {

@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use meridian_evaluation::flagd::{Engine, Failure, Flag, Resolution, User};
-use meridian_evaluation::{BuildError, Context};
+use meridian_evaluation::{Context, Unreadable};
 use meridian_model::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -80,11 +80,11 @@ enum Evaluation<'a> {
 #[serde(rename_all = "camelCase")]
 struct AllFlags<'a> {
     flags: Vec<Evaluation<'a>>,
-    event_streams: [serde_json::Value; 1],
+    event_streams: [&'a serde_json::Value; 1],
 }
 
 impl evaluations::Engine for Engine {
-    fn build(document: &[u8]) -> Result<Self, BuildError> {
+    fn build(document: &[u8]) -> Result<Self, Unreadable> {
         Self::new(document)
     }
 
@@ -99,14 +99,14 @@ async fn one_flag(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let context = evaluation::read(body, MAX_CONTEXT_BYTES).await.map_err(|error| invalid(&key, error))?;
     let engine = engine(call, &reader, &key, &Consistency::default()).await?;
     let is_quick = engine.as_ref().and_then(|engine| engine.flag(&key)).is_none_or(Flag::is_quick);
-    evaluation::respond(call, &reader, context, is_quick, move |context| {
+    evaluation::respond(call, &reader, context, is_quick, move |context, budget| {
         let flag = engine.as_ref().and_then(|engine| engine.flag(&key)).ok_or_else(|| {
             let hint = "`meridian flag list` shows the flags of an environment";
             refusal(StatusCode::NOT_FOUND, &key, "FLAG_NOT_FOUND", "there is no such flag".to_owned(), hint)
         })?;
         let mut user = user(context).map_err(|error| invalid(&key, error))?;
-        let resolution = flag.evaluate(&mut user).map_err(|failure| {
-            let hint = "publish with `--validate-only` to see the warnings about its targeting";
+        let resolution = flag.evaluate(&mut user, budget).map_err(|failure| {
+            let hint = "`meridian flag list` shows the flags that nodes cannot evaluate, and `meridian flag try` tries one user";
             refusal(StatusCode::BAD_REQUEST, &key, failure.code(), failure.to_string(), hint)
         })?;
         Ok(Answer::new(&Evaluation::new(flag, Ok(resolution))))
@@ -123,11 +123,11 @@ async fn all_flags(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let engine = engine(call, &reader, "", &consistency).await?;
     let stream = json!({"type": "sse", "endpoint": {"requestUri": events::path(reader.holder.hash())}});
     let is_quick = engine.as_deref().is_none_or(Engine::is_quick);
-    evaluation::respond(call, &reader, context, is_quick, move |context| {
+    evaluation::respond(call, &reader, context, is_quick, move |context, budget| {
         let mut user = user(context).map_err(|error| invalid("", error))?;
-        let flags = engine.iter().flat_map(|engine| engine.flags());
-        let flags = flags.map(|flag| Evaluation::new(flag, flag.evaluate(&mut user))).collect();
-        Ok(Answer::new(&AllFlags { flags, event_streams: [stream] }).tagged())
+        let flags = engine.iter().flat_map(|engine| engine.evaluate(&mut user, budget));
+        let flags = flags.map(|(flag, result)| Evaluation::new(flag, result)).collect();
+        Ok(Answer::new(&AllFlags { flags, event_streams: [&stream] }).tagged())
     })
     .await
 }
@@ -146,7 +146,7 @@ async fn engine(
         let hint = "use the key of another environment, or publish with `meridian publish … --format flagd`";
         return Err(refusal(StatusCode::BAD_REQUEST, key, "GENERAL", text, hint));
     }
-    Ok(Some(access.evaluations.engine(&served).await?))
+    Ok(Some(access.evaluations.engine(&reader.environment.project, &served).await?))
 }
 
 fn user(body: &[u8]) -> Result<User, ContextError> {

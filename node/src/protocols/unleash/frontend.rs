@@ -5,7 +5,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use meridian_evaluation::unleash::{Engine, Toggle, User};
-use meridian_evaluation::{BuildError, Context};
+use meridian_evaluation::{Context, Unreadable};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -44,7 +44,7 @@ struct Toggles<'a> {
 }
 
 impl evaluations::Engine for Engine {
-    fn build(document: &[u8]) -> Result<Self, BuildError> {
+    fn build(document: &[u8]) -> Result<Self, Unreadable> {
         Self::new(document)
     }
 
@@ -62,12 +62,12 @@ async fn toggles(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     };
     let access = &call.context.access;
     let served = served(&access.look_now(&reader, 0).await?.0)?.clone();
-    let engine = access.evaluations.engine::<Engine>(&served).await?;
+    let engine = access.evaluations.engine::<Engine>(&reader.environment.project, &served).await?;
     let address = call.from.map(|from| from.ip());
-    evaluation::respond(call, &reader, context, engine.is_quick(), move |text| {
+    evaluation::respond(call, &reader, context, engine.is_quick(), move |text, budget| {
         let context = if is_posted { of_body(text).map_err(refuse)? } else { of_query(text) };
         let user = User::new(context).or_address(address);
-        Ok(Answer::new(&Toggles { toggles: engine.enabled(&user).collect() }).tagged())
+        Ok(Answer::new(&Toggles { toggles: engine.enabled(&user, budget) }).tagged())
     })
     .await
 }

@@ -7,18 +7,18 @@ const SHOWN_CHARS: usize = 60;
 
 /// A path as a linked list on the stack. It allocates nothing until it is displayed.
 #[derive(Clone, Copy)]
-pub(crate) enum Path<'p> {
+pub enum Path<'p> {
     Root,
     Key(&'p Path<'p>, &'p str),
     Index(&'p Path<'p>, usize),
 }
 
 impl<'p> Path<'p> {
-    pub(crate) fn key(&'p self, key: &'p str) -> Self {
+    pub fn key(&'p self, key: &'p str) -> Self {
         Self::Key(self, key)
     }
 
-    pub(crate) fn index(&'p self, index: usize) -> Self {
+    pub fn index(&'p self, index: usize) -> Self {
         Self::Index(self, index)
     }
 }
@@ -43,7 +43,7 @@ fn is_plain(key: &str) -> bool {
 }
 
 /// A string of the document in double quotes: control characters escaped, cut after [`SHOWN_CHARS`].
-pub(crate) struct Quoted<'a>(pub(crate) &'a str);
+pub struct Quoted<'a>(pub &'a str);
 
 impl fmt::Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

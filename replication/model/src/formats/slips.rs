@@ -66,7 +66,7 @@ fn each_letter(name: &str) -> impl Iterator<Item = char> {
 }
 
 /// The first of `names` that `written` resembles.
-pub(super) fn meant(written: &str, names: impl IntoIterator<Item = &'static str>) -> Option<&'static str> {
+pub fn meant(written: &str, names: impl IntoIterator<Item = &'static str>) -> Option<&'static str> {
     names.into_iter().find(|name| resembles(written, name))
 }
 

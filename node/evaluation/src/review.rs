@@ -1,0 +1,107 @@
+//! Finds the flags of a document that an engine cannot compile or afford, with the engine's own compiler.
+//!
+//! A review remembers each flag by the hash of its text, so the next review compiles only what has changed.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use meridian_model::Format;
+use meridian_model::formats::path::Path;
+use meridian_model::objects::{Id, REST};
+
+use crate::guard::with_stack;
+use crate::{flagd, unleash};
+
+/// Compiling a pattern and reading a rule recurse a few hundred levels, with small frames.
+pub(crate) const COMPILING_OPERATORS: usize = 64;
+
+#[derive(Default)]
+pub struct Review {
+    faults: Vec<Fault>,
+    flagd: flagd::review::Known,
+    unleash: unleash::review::Known,
+}
+
+/// A flag that a node cannot evaluate as its author has written it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Fault {
+    pub id: Id,
+    /// The JSON path of the cause, which may lie in a segment.
+    pub path: String,
+    /// Names the flag, the readers who lose it, the value and the way out.
+    pub message: String,
+    /// No reader notices the fault of a flag that is switched off.
+    pub is_enabled: bool,
+}
+
+/// Results by the hash of their input.
+pub(crate) struct Memo<T>(HashMap<u64, T>);
+
+impl Review {
+    /// Whether nodes evaluate the flags of this format.
+    pub fn covers(format: Format) -> bool {
+        matches!(format, Format::Flagd | Format::Unleash)
+    }
+
+    /// `earlier` only saves time, and may be the review of any document. Blocks.
+    pub fn new(format: Format, document: &[u8], earlier: &Self) -> Self {
+        let mut review = Self::default();
+        let faults = with_stack(COMPILING_OPERATORS, || match format {
+            Format::Flagd => review.flagd.review(document, &earlier.flagd),
+            Format::Unleash => review.unleash.review(document, &earlier.unleash),
+            _ => Ok(Vec::new()),
+        });
+        review.faults = faults.unwrap_or_else(|error| {
+            let message = format!("browsers and phones get no flag, because {error}");
+            vec![Fault { id: REST.into(), path: Path::Root.to_string(), message, is_enabled: true }]
+        });
+        review.faults.sort_by(|a, b| a.id.cmp(&b.id));
+        review
+    }
+
+    /// At most one for each flag, sorted by id.
+    pub fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    pub fn fault(&self, id: &str) -> Option<&Fault> {
+        self.faults.get(self.faults.binary_search_by_key(&id, |fault| &fault.id).ok()?)
+    }
+
+    /// An estimate.
+    pub fn memory_bytes(&self) -> usize {
+        let faults =
+            self.faults.iter().map(|it| size_of::<Fault>() + it.id.len() + it.path.len() + it.message.len());
+        faults.sum::<usize>() + self.flagd.memory_bytes() + self.unleash.memory_bytes()
+    }
+}
+
+impl<T: Clone> Memo<T> {
+    /// The result for this input, from `earlier` if that has it.
+    pub(crate) fn get(&mut self, earlier: &Self, input: impl Hash, make: impl FnOnce() -> T) -> T {
+        let key = hash(input);
+        self.0.entry(key).or_insert_with(|| earlier.0.get(&key).cloned().unwrap_or_else(make)).clone()
+    }
+
+    pub(crate) fn has(&self, input: impl Hash) -> bool {
+        self.0.contains_key(&hash(input))
+    }
+
+    /// `inner_bytes` gives what a result holds outside of itself.
+    pub(crate) fn memory_bytes(&self, inner_bytes: impl Fn(&T) -> usize) -> usize {
+        self.0.capacity() * size_of::<(u64, T)>() + self.0.values().map(inner_bytes).sum::<usize>()
+    }
+}
+
+impl<T> Default for Memo<T> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+pub(crate) fn hash(input: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    input.hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,130 @@
+//! Decides which features work in their document: those whose segments compile, and whose patterns have room.
+//!
+//! Only patterns can take much more memory than their text, so only they compete for it.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use meridian_model::formats::path::Quoted;
+
+use super::document::{Needs, Used};
+use super::flaw::Flaw;
+use crate::MAX_ENGINE_BYTES;
+use crate::budget::affordable;
+use crate::pattern::{Source, Unusable};
+
+/// Forty different patterns such as `^[\w.+-]{1,64}@example\.com$`, or 50,000 without classes.
+const MAX_PATTERNS_BYTES: usize = MAX_ENGINE_BYTES / 2;
+
+pub(super) struct Audit<'a> {
+    segments: HashMap<i32, Option<Finding>>,
+    patterns: HashMap<&'a Source, Verdict>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Usable,
+    Unusable(Unusable),
+    NoRoom,
+}
+
+#[derive(Clone)]
+pub(super) struct Finding {
+    pub(super) flaw: Flaw,
+    /// The segment in which the flaw lies. `None` if it lies in the feature.
+    pub(super) segment: Option<i32>,
+    pub(super) effect: Effect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effect {
+    /// The feature is off here, and in each SDK with Yggdrasil.
+    DoesNotCompile,
+    /// The feature is off here.
+    HasNoRoom,
+    /// A pattern matches nothing, here and in each SDK with Yggdrasil.
+    NeverMatches,
+}
+
+/// The segments that enabled features name.
+pub(super) fn used_segments<'a>(features: impl Iterator<Item = &'a Needs>) -> HashSet<i32> {
+    features.filter(|it| it.is_enabled).flat_map(|it| &it.segments).map(|used| used.what).collect()
+}
+
+impl<'a> Audit<'a> {
+    /// `weigh` is [`Source::compiled_bytes`], or remembers it.
+    pub(super) fn new(
+        features: impl Iterator<Item = &'a Needs> + Clone,
+        segments: impl Iterator<Item = (i32, &'a Needs)> + Clone,
+        weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
+    ) -> Self {
+        let used = used_segments(features.clone());
+        let used = segments.clone().filter(|(id, _)| used.contains(id)).map(|(_, needs)| needs);
+        let owners = features.filter(|feature| feature.is_enabled).chain(used);
+        // Sorted, so that all nodes leave out the same patterns.
+        let sources = BTreeSet::from_iter(owners.flat_map(|needs| &needs.patterns).map(|used| &used.what));
+        let mut audit = Self { segments: HashMap::new(), patterns: admit(Vec::from_iter(sources), weigh) };
+        let findings = segments.map(|(id, needs)| {
+            (id, audit.finding(needs).map(|finding| Finding { segment: Some(id), ..finding }))
+        });
+        audit.segments = findings.collect();
+        audit
+    }
+
+    pub(super) fn usable_patterns(&self) -> impl Iterator<Item = &'a Source> {
+        self.patterns.iter().filter(|(_, verdict)| **verdict == Verdict::Usable).map(|(source, _)| *source)
+    }
+
+    pub(super) fn turns_off(&self, feature: &Needs) -> bool {
+        self.finding(feature).is_some_and(|finding| finding.effect != Effect::NeverMatches)
+    }
+
+    /// The worst one.
+    pub(super) fn finding(&self, needs: &Needs) -> Option<Finding> {
+        let own =
+            needs.flaw.clone().map(|flaw| Finding { flaw, segment: None, effect: Effect::DoesNotCompile });
+        let segments = needs.segments.iter().filter_map(|used| self.of_segment(used));
+        let patterns = needs.patterns.iter().filter_map(|used| self.of_pattern(used));
+        own.into_iter().chain(segments).chain(patterns).min_by_key(|finding| finding.effect)
+    }
+
+    fn of_segment(&self, Used { what: id, place }: &Used<i32>) -> Option<Finding> {
+        self.segments.get(id).cloned().unwrap_or_else(|| {
+            let flaw = Flaw { place: place.clone(), cause: format!("the segment {id} does not exist") };
+            Some(Finding { flaw, segment: None, effect: Effect::DoesNotCompile })
+        })
+    }
+
+    fn of_pattern(&self, Used { what: source, place }: &Used<Source>) -> Option<Finding> {
+        let (effect, cause) = match self.patterns.get(source)? {
+            Verdict::Usable => return None,
+            Verdict::Unusable(unusable) => (Effect::NeverMatches, Flaw::of_pattern(source, *unusable).cause),
+            Verdict::NoRoom => {
+                let pattern = Quoted(&source.text);
+                let limit = MAX_PATTERNS_BYTES >> 20;
+                let cause = format!(
+                    "the patterns of this document take over {limit} MB, and {pattern} is among the largest: write \
+                     [A-Za-z0-9_] for \\w, and + for a range such as {{1,64}}"
+                );
+                (Effect::HasNoRoom, cause)
+            }
+        };
+        Some(Finding { flaw: Flaw { place: place.clone(), cause }, segment: None, effect })
+    }
+}
+
+/// Parsing has a bound too, because only a parsed pattern can be weighed.
+fn admit(
+    sources: Vec<&Source>,
+    mut weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
+) -> HashMap<&Source, Verdict> {
+    let reading = Vec::from_iter(sources.iter().map(|source| source.reading_bytes()));
+    let readable = sources.iter().zip(affordable(&reading, MAX_ENGINE_BYTES));
+    let weights = Vec::from_iter(readable.map(|(source, is_read)| is_read.then(|| weigh(source))));
+    let bytes = Vec::from_iter(weights.iter().map(|weight| weight.and_then(Result::ok).unwrap_or(0)));
+    let verdicts = weights.iter().zip(affordable(&bytes, MAX_PATTERNS_BYTES)).map(|judged| match judged {
+        (Some(Err(unusable)), _) => Verdict::Unusable(*unusable),
+        (Some(Ok(_)), true) => Verdict::Usable,
+        (Some(Ok(_)), false) | (None, _) => Verdict::NoRoom,
+    });
+    sources.into_iter().zip(verdicts).collect()
+}

@@ -16,6 +16,7 @@
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`backup`] | scheduled and manual backups |
 //! | [`admission`] | load shedding, quotas and the byte budget |
+//! | `reviews` | the flags of each document that nodes cannot evaluate |
 //! | `workers` | threads for evaluations and reviews, shared by projects |
 //! | `shares` | what each operator and project holds of a bounded resource |
 //! | `identity` | identity tokens of people and pipelines, and the calls to their issuers |
@@ -51,6 +52,7 @@ pub mod observability;
 pub mod protocols;
 pub mod reads;
 pub mod render;
+mod reviews;
 pub mod rollout;
 pub mod server;
 mod shares;

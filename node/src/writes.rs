@@ -9,6 +9,7 @@
 //! | `mirror` | the writes of mirrors, their looks, and the rule that off wins |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
+//! | `faults` | the warnings about flags that nodes cannot evaluate |
 //! | `pins` | what a write does to pins, and its warnings about them |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
@@ -16,6 +17,7 @@ mod answer;
 mod checks;
 mod documents;
 mod error;
+mod faults;
 mod lists;
 mod mirror;
 mod objects;

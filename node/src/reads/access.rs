@@ -22,6 +22,7 @@ use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
 use crate::reads::visible::Visible;
 use crate::render::cache::Renderings;
+use crate::reviews::Reviews;
 use crate::uptake::Uptake;
 
 /// Everything that a read needs. All listeners share one.
@@ -42,6 +43,7 @@ pub struct Access {
     pub(crate) agents: Agents,
     pub(crate) intake: Intake,
     pub(crate) evaluations: Evaluations,
+    pub(crate) reviews: Reviews,
 }
 
 /// A client that is authorized for one environment.

@@ -31,6 +31,7 @@ use crate::reads::evaluations::Evaluations;
 use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use crate::reviews::Reviews;
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
 use crate::uptake::Uptake;
@@ -204,6 +205,7 @@ impl Frontend {
             uptake,
             agents: Agents::default(),
             evaluations: Evaluations::new(),
+            reviews: Reviews::new(),
             replica,
         })
     }

@@ -9,6 +9,7 @@ use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
 use super::Look;
+use super::faults::Written;
 
 pub(crate) struct Answer {
     pub(crate) effect: Effect,
@@ -30,6 +31,8 @@ pub(crate) struct Answer {
     pub(crate) git_revert: Option<GitRevert>,
     /// Why a mirror's document is not taken. The other fields then describe the switches that have passed.
     pub(crate) hold: Option<Look>,
+    /// What the last step reviews. `None` for a kill switch, whose answer waits for no review.
+    pub(super) written: Option<Box<Written>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,6 +96,7 @@ impl Answer {
             targets: Vec::new(),
             git_revert: None,
             hold: None,
+            written: None,
         }
     }
 }

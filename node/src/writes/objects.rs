@@ -14,6 +14,7 @@ use meridian_model::{Format, Mutation, Version};
 use meridian_replication::reads::catalog::View;
 
 use super::checks::refuse_unaccepted;
+use super::faults::Written;
 use super::pipeline::{Job, Prepared};
 use super::{Answer, Effect, Mode, NamedChange, Pace, WhenBusy, Write, WriteError, schedule};
 use crate::objects::draft::Draft;
@@ -63,8 +64,15 @@ impl Job<'_> {
         let checked = async || {
             if only_switches { Ok(Vec::new()) } else { self.check_draft(directory, bases, draft).await }
         };
+        // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
+        let is_kill_switch = only_switches
+            && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
+        let describe = |newest_version| Answer {
+            written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
+            ..describe(draft, newest_version)
+        };
         if let Some(rollout) = waits_for {
-            let mut answer = describe(draft, environment.head);
+            let mut answer = describe(environment.head);
             answer.warnings.extend(checked().await?);
             // Only for the warnings about pins, because the queue's release has no operator to tell.
             self.object_facts(directory, changes, &derived, &mut answer).await?;
@@ -78,10 +86,7 @@ impl Job<'_> {
         };
         let document = draft.newest.document.clone();
         let expect_version = Some(environment.head);
-        // A kill switch works even if it gives the document of a reverted rollout. Switching on counts only with `now`,
-        // because a job that runs again must not bring a reverted flag back.
-        let is_kill_switch = only_switches
-            && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
+        // A kill switch works even if it gives the document of a reverted rollout.
         let again = options.again || is_kill_switch && directory.reverted_with(at, document.digest).is_some();
         let overrides = Overrides { again, ..options.overrides() };
         let plan = directory.plan_publish(
@@ -96,7 +101,7 @@ impl Job<'_> {
             self.let_queue_go_first(directory)?;
         }
 
-        let mut answer = describe(draft, plan.version);
+        let mut answer = describe(plan.version);
         answer.warnings.extend(checked().await?);
         answer.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
         answer.schedule = match (&plan.policy, running) {

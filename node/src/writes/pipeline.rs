@@ -57,13 +57,15 @@ impl Writes {
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Answer, WriteError> {
         self.check_overrides(sender, write)?;
         write.check()?;
-        if let Some(mirror) = write.options.mirror {
-            return Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await;
+        let job = Job::new(&self.0, sender, write);
+        let mut answer = match write.options.mirror {
+            Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
+            None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
+        };
+        if answer.written.is_some() {
+            Box::pin(job.warn_of_faults(&mut answer)).await;
         }
-        Job::new(&self.0, sender, write)
-            .run()
-            .await
-            .map_err(|error| super::running::explain(&self.0, &write.at, error))
+        Ok(answer)
     }
 
     /// A plan may have any option, because it uses them to find out what a change needs.

@@ -14,6 +14,7 @@ use meridian_replication::reads::catalog::View;
 
 use super::checks::{Candidate, refuse_unaccepted};
 use super::error::and_more;
+use super::faults::Written;
 use super::pins::Verdict;
 use super::pipeline::{Job, Prepared};
 use super::validation::{Valid, run};
@@ -95,6 +96,7 @@ impl Job<'_> {
         answer.revision = if is_dry_run { 0 } else { view.revision };
         answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
         answer.git_revert = git_revert;
+        answer.written = Written::whole(&document);
         let facts = self.record(directory, verdict, &mut answer);
         answer.warnings.extend(warnings);
         answer.warnings.extend(valid.warnings.iter().cloned());
@@ -126,6 +128,7 @@ impl Job<'_> {
         let mut answer = Answer::new(Effect::Released, 0);
         answer.release = Some(self.draft_release(&valid.document, 0, options.message.clone()));
         answer.warnings.clone_from(&valid.warnings);
+        answer.written = Written::whole(&valid.document);
         answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
         self.complete(answer, first)
     }

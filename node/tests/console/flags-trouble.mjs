@@ -9,13 +9,13 @@ const MARKUP = "<img src=x onerror=alert(1)>";
 export async function testTrouble(tools) {
   const { meridian, put, newTab, tokenOf } = tools;
   await meridian("project", "create", "web");
-  for (const name of ["staging", "live", "settings"]) await meridian("env", "create", `web/${name}`);
+  for (const name of ["staging", "live", "settings", "features"]) await meridian("env", "create", `web/${name}`);
   const flags = { checkout: flag({ defaultVariant: "on" }), banner: flag() };
   await put("web/live", "flagd", JSON.stringify({ flags }));
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, stagedStops, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stagedStops, faults, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
 }
 
@@ -281,6 +281,27 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   await publish("cart is stopped in all regions");
   await sees(/^Stopped$/);
   assert.equal(await page.getByText("other regions").count(), 0);
+}
+
+async function faults({ page, put, step, open, control, press, sees, inspect }) {
+  step("a flag that nodes cannot evaluate is marked, and the form writes no such value");
+  const feature = (name, constraint) => ({ name, enabled: true, strategies: [{ name: "default", constraints: [constraint] }] });
+  const features = [
+    feature("launch", { contextName: "currentTime", operator: "DATE_AFTER", value: "2026-01-31" }),
+    feature("folders", { contextName: "path", operator: "STR_STARTS_WITH", values: ["D:"] }),
+  ];
+  await put("web/features", "unleash", JSON.stringify({ version: 2, features }));
+  await open("web/features");
+  await sees("Fault", page.getByRole("row", { name: /launch/ }));
+  await inspect("flags-fault");
+  await press("launch", "link");
+  await sees(/launch is off for all users of browsers/, page.locator(".notice"));
+  await inspect("flag-fault");
+  await open("web/features", { id: "feature/folders" });
+  await control("combobox", "Values").or(control("textbox", "Values")).fill("C:\\");
+  await sees(/remove its last backslash/);
+  await inspect("flag-unreadable");
+  await press("Discard changes");
 }
 
 async function plainJson({ page, meridian, put, step, open, control, press, sees, publish }) {

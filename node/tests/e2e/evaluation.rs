@@ -1,5 +1,7 @@
 //! Public keys, OFREP and Unleash's frontend API on nodes, edges and agents. `node/tests/sdk` has the real SDKs.
 
+mod faults;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 

@@ -126,6 +126,17 @@ impl Mirrored {
     }
 }
 
+#[test]
+fn look_warns_of_a_feature_that_nodes_cannot_evaluate() {
+    let constraint = json!({"contextName": "age", "operator": "NUM_GT", "value": ".5"});
+    let feature = json!({"name": "a", "enabled": true, "strategies": [{"name": "default", "constraints": [constraint]}]});
+    let mirrored =
+        Mirrored::of_cluster("faulty", "unleash", &json!({"version": 2, "features": []}).to_string());
+    mirrored.publish("unleash", &json!({"version": 2, "features": [feature]}).to_string(), "");
+    let said = mirrored.once();
+    assert!(said.code == 0 && said.stderr.contains("a is off for all users of browsers"), "{said:#?}");
+}
+
 /// A Statsig project with the gates `a` to `h`, of which the named ones are off.
 fn project(time: u64, off: &[&str]) -> Value {
     let names = ["a", "b", "c", "d", "e", "f", "g", "h"];

@@ -552,6 +552,9 @@ pub struct DescribeObjectsResponse {
     /// JSON: what the rules of the document's format can express. Empty if it has no rules.
     #[prost(bytes = "bytes", tag = "8")]
     pub form: ::prost::bytes::Bytes,
+    /// The node has not yet checked which flags it can evaluate, so no `fault` is set. A later request has them.
+    #[prost(bool, tag = "9")]
+    pub faults_pending: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -577,6 +580,9 @@ pub struct ObjectAdditions {
     /// If the request names an id: JSON with the rules in a form that is the same for all formats, and their sentences.
     #[prost(bytes = "bytes", tag = "8")]
     pub rules: ::prost::bytes::Bytes,
+    /// For people: why nodes cannot evaluate this flag as it is written, and which readers lose it. Empty if they can.
+    #[prost(string, tag = "9")]
+    pub fault: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -931,6 +937,28 @@ pub struct DescribeClusterResponse {
     pub expiring: ::prost::alloc::vec::Vec<ExpiringCredential>,
     #[prost(uint32, tag = "4")]
     pub expiring_count: u32,
+    /// At most 20 environments whose newest release has an enabled flag that nodes cannot evaluate.
+    #[prost(message, repeated, tag = "5")]
+    pub faults: ::prost::alloc::vec::Vec<Faults>,
+    #[prost(uint32, tag = "6")]
+    pub faulty_environment_count: u32,
+    /// The environments that the node has not checked for this yet. The next request goes on with them.
+    #[prost(uint32, tag = "7")]
+    pub unchecked_environment_count: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Faults {
+    /// `project/environment`.
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub flag_count: u32,
+    /// The first of these flags.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -49,7 +49,7 @@ impl Caller {
             .await
     }
 
-    async fn stored_document(&self, release: &Release) -> Result<Document, Status> {
+    pub(super) async fn stored_document(&self, release: &Release) -> Result<Document, Status> {
         let kept = self.handle().document(release).await.map_err(|error| status::read(&error))?;
         // Releases of two formats can share their bytes.
         let kept = kept.map(|document| Document { format: release.format, ..document });

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use crate::objects;
 use crate::objects::draft::{Draft, Edited};
+use crate::writes::faults::refuse_unreadable_values;
 use crate::writes::pipeline::Job;
 use crate::writes::request::old_versions;
 use crate::writes::targets::Keys;
@@ -103,7 +104,10 @@ impl Job<'_> {
                 is_cancelled: &|| call.strong_count() == 0,
             };
             let edit = |index, document| {
-                Edited::new(index, &changes, options).map_err(|error| WriteError::Object { error, document })
+                let edited = Edited::new(index, &changes, options);
+                let edited =
+                    edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));
+                edited.map_err(|error| WriteError::Object { error, document })
             };
             let newest = edit(newest, newest_name)?;
             let mut draft =

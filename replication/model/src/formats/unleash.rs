@@ -151,7 +151,7 @@ fn check(root: Node<'_>, findings: &mut Findings) {
     let members = root.members();
     slips::check_strays(Format::Unleash, &RULES, &members, findings);
     let features = by_name(Type::Feature, &members, findings);
-    let segments = by_name(Type::Segment, &members, findings);
+    by_name(Type::Segment, &members, findings);
     let has_dependencies = |feature: &Node<'_>| !items(&feature.members(), "dependencies").is_empty();
     let parents: BTreeMap<_, _> =
         features.iter().map(|(name, feature)| (&**name, has_dependencies(feature))).collect();
@@ -161,7 +161,7 @@ fn check(root: Node<'_>, findings: &mut Findings) {
         check_times(&feature, &path, findings);
         check_dependencies(&feature, &parents, &path.key("dependencies"), findings);
         for (index, strategy) in findings.until_cancelled(items(&feature, "strategies")).enumerate() {
-            strategies::check(&strategy.members(), &segments, &path.key("strategies").index(index), findings);
+            strategies::check(&strategy.members(), &path.key("strategies").index(index), findings);
         }
     }
     for (index, segment) in findings.until_cancelled(items(&members, SEGMENTS)).enumerate() {

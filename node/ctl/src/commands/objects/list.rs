@@ -19,14 +19,14 @@ use crate::flags::or_empty;
 use crate::format::format_name;
 use crate::output::{Exit, Output};
 use crate::table::Table;
-use crate::text::age;
+use crate::text::{age, clean};
 use crate::view::View;
 
 /// The most that a node lists at once.
 const PAGE_SIZE: u32 = 1_000;
 
-/// Each request lets the node compare old releases for a quarter of a second.
-const MAX_REQUESTS_FOR_LAST_CHANGES: usize = 8;
+/// Each request lets the node compare old releases, and review the document, for a quarter of a second.
+const MAX_REQUESTS_WHILE_PENDING: usize = 8;
 
 /// Longer cells would push the table off the screen. JSON has the whole text.
 const MAX_CELL_CHARS: usize = 60;
@@ -79,8 +79,8 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         after: String::new(),
     });
     let mut first = page(client, &request).await?;
-    for _ in 1..MAX_REQUESTS_FOR_LAST_CHANGES {
-        if first.last_changes_pending {
+    for _ in 1..MAX_REQUESTS_WHILE_PENDING {
+        if first.last_changes_pending || first.faults_pending {
             first = page(client, &request).await?;
         }
     }
@@ -104,6 +104,9 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
     Freshness::warn(all.surroundings.freshness.as_ref(), output);
     if all.last_changes_pending {
         output.note("the node has not compared all releases yet: list again for the missing last changes");
+    }
+    if all.faults_pending {
+        output.note("the node has not checked yet which flags it can evaluate: list again for their faults");
     }
     output.show(&all)
 }
@@ -144,6 +147,8 @@ pub(super) struct Additions {
     reach: Option<String>,
     description: String,
     stopped: bool,
+    /// Why nodes cannot evaluate it.
+    pub(super) fault: Option<String>,
     last_change: Option<Entry>,
     pins: Vec<Pin>,
     #[serde(skip_serializing_if = "Value::is_null")]
@@ -167,6 +172,7 @@ impl Object {
             reach: Some(additions.reach).filter(|reach| !reach.is_empty()),
             description: additions.description,
             stopped: additions.stopped,
+            fault: Some(additions.fault).filter(|fault| !fault.is_empty()),
             last_change: additions.last_change.map(Entry::from),
             pins: pins.iter().filter(|pin| pin.id == object.id).cloned().collect(),
             rules: super::parsed(&additions.rules),
@@ -186,7 +192,13 @@ impl Additions {
                 .trim_end_matches(": ")
                 .to_owned()
         });
-        [cut(&self.summary), changed.unwrap_or_default(), cut(description.trim()), pin.unwrap_or_default()]
+        let mark = if self.fault.is_some() { "FAULT: " } else { "" };
+        [
+            format!("{mark}{}", cut(&self.summary)),
+            changed.unwrap_or_default(),
+            cut(description.trim()),
+            pin.unwrap_or_default(),
+        ]
     }
 }
 
@@ -221,6 +233,7 @@ pub(crate) struct Objects {
     targets: Vec<String>,
     counts: Vec<Value>,
     last_changes_pending: bool,
+    faults_pending: bool,
     #[serde(flatten)]
     pub(super) surroundings: Surroundings,
 }
@@ -247,6 +260,7 @@ impl From<DescribeObjectsResponse> for Objects {
             targets: base.targets,
             counts: counts.collect(),
             last_changes_pending: response.last_changes_pending,
+            faults_pending: response.faults_pending,
             surroundings: Surroundings {
                 format: base.release.as_ref().map(|release| format_name(release.format)),
                 freshness: response.freshness.map(Freshness::from),
@@ -290,6 +304,8 @@ impl View for Objects {
             let cells = [id.clone(), kind.clone(), switch, targets, referrers.to_string()];
             table.row(cells.into_iter().chain(used.iter().map(|column| added[*column].clone())));
         }
-        table.write(to)
+        table.write(to)?;
+        let mut faults = self.objects.iter().filter_map(|object| object.additions.as_ref()?.fault.as_ref());
+        faults.try_for_each(|fault| writeln!(to, "FAULT: {}", clean(fault)))
     }
 }

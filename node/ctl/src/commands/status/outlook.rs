@@ -1,6 +1,8 @@
-//! The edges, and the keys and tokens that expire soon, as `status` and `doctor` show them.
+//! The edges, the keys and tokens that expire soon, and the flags that nodes cannot evaluate, as `status` and `doctor`
+//! show them.
 //!
-//! Neither makes a cluster unhealthy, because an edge may be gone for good and an expiry may be intended.
+//! None makes a cluster unhealthy. An edge may be gone for good, an expiry may be intended, and one team's flag must
+//! not stop a rolling restart.
 
 use std::io::{self, Write};
 
@@ -30,6 +32,19 @@ pub(crate) struct Outlook {
     edge_count: usize,
     expiring: Vec<Credential>,
     expiring_count: usize,
+    faults: Vec<Faults>,
+    faulty_environment_count: usize,
+    unchecked_environment_count: usize,
+}
+
+/// The enabled flags of one environment that nodes cannot evaluate.
+#[derive(Serialize)]
+struct Faults {
+    environment: String,
+    flag_count: usize,
+    /// The first of them.
+    id: String,
+    message: String,
 }
 
 #[derive(Serialize)]
@@ -69,7 +84,16 @@ impl From<DescribeClusterResponse> for Outlook {
             expires_at_ms: credential.expires_at_ms,
             last_used_at_ms: credential.last_used_at_ms,
         };
+        let faults = |admin_v2::Faults { environment, flag_count, id, message, .. }| Faults {
+            environment,
+            flag_count: flag_count as usize,
+            id,
+            message,
+        };
         Self {
+            faults: response.faults.into_iter().map(faults).collect(),
+            faulty_environment_count: response.faulty_environment_count as usize,
+            unchecked_environment_count: response.unchecked_environment_count as usize,
             edges: response.edges.into_iter().map(edge).collect(),
             edge_count: response.edge_count as usize,
             expiring: response.expiring.into_iter().map(credential).collect(),
@@ -87,7 +111,8 @@ impl Outlook {
             writeln!(to, "and {}: see --output json", counted(more, "more edge"))?;
         }
         let mut facts = self.expiring.iter().map(|credential| credential.fact(now_ms)).chain(self.unlisted());
-        facts.try_for_each(|fact| writeln!(to, "EXPIRING: {}", clean(&fact)))
+        facts.try_for_each(|fact| writeln!(to, "EXPIRING: {}", clean(&fact)))?;
+        self.notes().try_for_each(|note| writeln!(to, "NOTE: {}", clean(&note)))
     }
 
     pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {
@@ -109,7 +134,24 @@ impl Outlook {
         if self.expiring.is_empty() {
             diagnoses.push(ok("credentials", "no key or token that you may see expires soon".to_owned()));
         }
+        let advice = "`meridian flag list` shows each flag's fault";
         diagnoses
+            .extend(self.notes().map(|seen| warning("flags", seen, advice.to_owned(), "doctor.md#flags")));
+        diagnoses
+    }
+
+    fn notes(&self) -> impl Iterator<Item = String> {
+        let listed = self.faults.iter().map(|Faults { environment, flag_count, message, .. }| {
+            format!("nodes cannot evaluate {} of {environment}: {message}", counted(*flag_count, "flag"))
+        });
+        let more = self.faulty_environment_count.saturating_sub(self.faults.len());
+        let more = (more > 0)
+            .then(|| format!("nodes cannot evaluate flags of {}", counted(more, "more environment")));
+        let unchecked = (self.unchecked_environment_count > 0).then(|| {
+            let environments = counted(self.unchecked_environment_count, "environment");
+            format!("this node has not checked the flags of {environments} yet: ask again")
+        });
+        listed.chain(more).chain(unchecked)
     }
 
     fn unlisted(&self) -> Option<String> {

@@ -1,16 +1,20 @@
-//! The edges, and the credentials that expire soon, for `meridian status` and `meridian doctor`.
+//! The edges, the credentials that expire soon and the flags that nodes cannot evaluate, for `meridian status` and
+//! `meridian doctor`.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use meridian_evaluation::Review;
 use meridian_model::Name;
 use meridian_model::credential::Operator;
 use meridian_proto::admin::GetLastUseRequest;
-use meridian_proto::admin_v2::{DescribeClusterRequest, DescribeClusterResponse, ExpiringCredential};
+use meridian_proto::admin_v2::{DescribeClusterRequest, DescribeClusterResponse, ExpiringCredential, Faults};
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::grpc::admin::caller::Caller;
 use crate::now_ms;
+use crate::reviews::Pending;
 use crate::rollout::Survey;
 use crate::tls::validity::{SOON, warning_time};
 
@@ -22,6 +26,10 @@ const MAX_ASKED: usize = 1_000;
 
 /// Fits on a screen.
 const MAX_EXPIRING: usize = 20;
+const MAX_FAULTY: usize = 20;
+
+/// For the documents that this node has not reviewed yet. `meridian status` waits 2 s for the whole answer.
+const REVIEWING_TIME: Duration = Duration::from_millis(500);
 
 /// A token that lives no longer is made for one job or one sitting, so its end is intended.
 const MAX_SHORT_LIFE: Duration = Duration::from_secs(86_400);
@@ -37,7 +45,11 @@ impl Caller {
         response.expiring_count = expiring.len() as u32;
         expiring.sort_by_key(|credential| credential.expires_at_ms);
         expiring.truncate(MAX_ASKED);
-        let (survey, ()) = tokio::join!(Survey::take(self.handle(), []), self.add_last_use(&mut expiring));
+        let (survey, (), ()) = tokio::join!(
+            Survey::take(self.handle(), []),
+            self.add_last_use(&mut expiring),
+            self.add_faults(&mut response)
+        );
         expiring.sort_by_key(|credential| credential.last_used_at_ms.is_none());
         expiring.truncate(MAX_EXPIRING);
         response.expiring = expiring;
@@ -47,6 +59,39 @@ impl Caller {
         response.edges.sort_by_cached_key(|it| (Reverse(it.silent_ms), it.region.clone(), it.name.clone()));
         response.edges.truncate(MAX_EDGES);
         Ok(response)
+    }
+
+    async fn add_faults(&self, response: &mut DescribeClusterResponse) {
+        let deadline = Instant::now() + REVIEWING_TIME;
+        let view = self.handle().catalog().view();
+        let newest = view.directory.environments().filter_map(|(at, environment)| {
+            let release = view.directory.release(at, environment.head)?;
+            (Review::covers(release.format) && self.sees_environment(at)).then_some((at, release))
+        });
+        for (at, release) in Vec::from_iter(newest) {
+            let patience = deadline.saturating_duration_since(Instant::now());
+            let load = async { self.stored_document(release).await.ok() };
+            match self
+                .shared
+                .access
+                .reviews
+                .summary(at, (release.format, release.digest), patience, load)
+                .await
+            {
+                Err(Pending) => response.unchecked_environment_count += 1,
+                Ok(None) => {}
+                Ok(Some(summary)) => {
+                    response.faulty_environment_count += 1;
+                    let mut faults = Faults::default();
+                    faults.environment = at.to_string();
+                    faults.flag_count = summary.count as u32;
+                    faults.id = summary.first.id.to_string();
+                    faults.message.clone_from(&summary.first.message);
+                    response.faults.push(faults);
+                }
+            }
+        }
+        response.faults.truncate(MAX_FAULTY);
     }
 
     /// A key counts whatever its life, because an application does not renew its key.

@@ -25,6 +25,9 @@ const COMPARING_TIME: Duration = Duration::from_millis(250);
 /// The same for a search, which follows each key that a person types.
 const COMPARING_TIME_OF_SEARCH: Duration = Duration::from_millis(25);
 
+/// A list waits no longer for the review of its document, because an operator may be looking for a kill switch.
+const REVIEW_PATIENCE: Duration = Duration::from_millis(250);
+
 #[derive(Default)]
 struct LastChanges {
     by_id: HashMap<Id, LastChange>,
@@ -116,10 +119,16 @@ impl Caller {
             let last = self.last_changes(directory, at, &release, |other| *other == *id, 1, time).await?;
             (objects.work(move || listing::one(&index, &id)).await??, last)
         };
+        let load = async { self.stored_document(&release).await.ok() };
+        let key = (release.format, release.digest);
+        let review = self.shared.access.reviews.review(at, key, REVIEW_PATIENCE, load).await.ok();
+        response.faults_pending = review.is_none();
         let listed = response.base.get_or_insert_default();
         listed.release = Some(wire::release(&release));
         listed.regions = self.mark_elsewhere(at, &release, &mut listed.objects).await?;
         for (object, additions) in listed.objects.iter().zip(&mut response.additions) {
+            let fault = review.as_ref().and_then(|review| review.fault(&object.id));
+            additions.fault = fault.map(|fault| fault.message.clone()).unwrap_or_default();
             additions.last_change = last.by_id.get(&*object.id).map(|LastChange { release, edit }| {
                 let mut entry = history::entry(release);
                 edit.as_str().clone_into(&mut entry.change);

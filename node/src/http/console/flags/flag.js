@@ -130,6 +130,9 @@ function heading(page, subject) {
         { class: "notice" },
         h("span", {}, h("b", {}, "It is still ON in the other regions. "), `The stop goes in stages, and has reached only ${onlyIn}.`),
       ),
+    object?.fault
+      ? h("p", { class: "notice" }, h("span", {}, h("b", {}, "Nodes cannot evaluate this flag: "), h("bdi", {}, object.fault)))
+      : false,
     ...pins,
     queued &&
       h(

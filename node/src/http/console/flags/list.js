@@ -268,11 +268,19 @@ function cells(page, row, hasKind) {
     );
   const isQueued = watch.news.queue.some(({ ids }) => ids.includes(id));
   return [
-    nameCell(page, row, hasKind && tag(spaced(row.kind)), change && tag(action(change), "odd"), isQueued && tag("Queued", "odd")),
+    nameCell(
+      page,
+      row,
+      hasKind && tag(spaced(row.kind)),
+      row.fault && tag("Fault", "bad"),
+      change && tag(action(change), "odd"),
+      isQueued && tag("Queued", "odd"),
+    ),
     h(
       "td",
       { role: "cell" },
       row.summary ? audience(row) : h("span", { class: "empty" }, "–"),
+      row.fault && h("small", { class: "odd", title: row.fault }, row.fault),
       byRegion || (watch.underWay(row) && h("small", { class: "odd" }, watch.underWay(row))),
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),

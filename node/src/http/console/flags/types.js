@@ -22,6 +22,7 @@
  * @property {string} description
  * @property {boolean | null} enabled Null if the object has no switch.
  * @property {boolean} stopped
+ * @property {string | null} fault Why nodes cannot evaluate it.
  * @property {boolean | null} elsewhere The switch in the regions that a rollout has not reached, if it differs.
  * @property {string[]} targets
  * @property {(Release & {reason: string}) | null} last_change
@@ -40,6 +41,7 @@
  * @property {Pin[]} pins
  * @property {{kind: string, role: string, count: number}[]} counts
  * @property {boolean} last_changes_pending
+ * @property {boolean} faults_pending
  * @property {Freshness} freshness
  * @property {{version: number} | null} rollout
  * @property {Queued[]} queue

@@ -56,8 +56,8 @@ export class Watch extends EventTarget {
 
   poll = oneAtATime(async () => {
     /** @type {(news: Listing) => string} */
-    const mark = ({ release, regions, pins, last_changes_pending }) =>
-      String([release?.version, regions, pins.length, last_changes_pending]);
+    const mark = ({ release, regions, pins, last_changes_pending, faults_pending }) =>
+      String([release?.version, regions, pins.length, last_changes_pending, faults_pending]);
     const before = mark(this.news);
     const silence = setTimeout(() => this.#report(new Error("the node does not answer")), SILENT_AFTER_MS);
     try {

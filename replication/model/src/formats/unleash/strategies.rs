@@ -1,6 +1,6 @@
-//! The rules for strategies and constraints that a schema cannot express.
+//! The rules for strategies and constraints that a schema cannot express. The engine itself tells what it cannot compile.
 
-use super::{ByName, RULES, SEGMENTS, items};
+use super::{RULES, items};
 use crate::formats::json::{Kind, Members, Node, find};
 use crate::formats::path::{Path, Quoted};
 use crate::formats::slips::meant;
@@ -44,18 +44,12 @@ const OPERATORS_WITH_VALUE: [&str; 13] = [
     "SEMVER_LTE",
 ];
 
-pub(super) fn check(strategy: &Members<'_>, segments: &ByName<'_>, path: &Path<'_>, findings: &mut Findings) {
+pub(super) fn check(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
     check_parameters(strategy, path, findings);
     check_constraints(strategy, path, findings);
     if find(strategy, "disabled").is_some_and(|disabled| disabled.text() == "true") {
         let text = format_args!("SDKs ignore \"disabled\", so this strategy applies: remove the strategy");
         findings.warning(RULES.unknown_key, &path.key("disabled"), text);
-    }
-    for (index, segment) in findings.until_cancelled(items(strategy, SEGMENTS)).enumerate() {
-        if let Some(id) = segment.integer().filter(|_| !segments.contains_key(segment.text())) {
-            let text = format_args!("{id} is not in {SEGMENTS}, so this strategy passes no user");
-            findings.warning(rule::OBJECTS_DANGLING, &path.key(SEGMENTS).index(index), text);
-        }
     }
 }
 
@@ -63,7 +57,8 @@ fn check_parameters(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Find
     let Some(name) = find(strategy, "name").and_then(Node::string) else { return };
     let known = STRATEGIES.iter().find(|(known, _)| *known == name).map(|(_, parameter)| *parameter);
     if known.is_none() {
-        let advice = advice(&name, STRATEGIES.map(|(name, _)| name));
+        let meant = meant(&name, STRATEGIES.map(|(name, _)| name));
+        let advice = meant.map(|name| format!(": write \"{name}\"")).unwrap_or_default();
         let text =
             format_args!("{} passes no user unless the application implements it{advice}", Quoted(&name));
         findings.warning(RULES.unknown_value, &path.key("name"), text);
@@ -122,19 +117,9 @@ pub(super) fn check_constraints(owner: &Members<'_>, path: &Path<'_>, findings: 
                 format_args!("{operator} ignores \"{ignored}\": remove it, or choose another operator");
             findings.warning(rule::RULES_IGNORED, &path.key(ignored), text);
         }
-        if OPERATORS_WITH_VALUES.contains(&&*operator) {
-            if given(&constraint, "values").is_none() {
-                let text = format_args!("required for {operator}, because the Node SDK throws without it");
-                findings.error(RULES.missing_key, &path.key("values"), text);
-            }
-        } else if !OPERATORS_WITH_VALUE.contains(&&*operator) {
-            let advice = advice(&operator, OPERATORS_WITH_VALUES.into_iter().chain(OPERATORS_WITH_VALUE));
-            let text =
-                format_args!("{} is unknown, so no user meets this constraint{advice}", Quoted(&operator));
-            findings.warning(RULES.unknown_value, &path.key("operator"), text);
-        } else if given(&constraint, "value").is_none() {
-            let text = format_args!("{operator} compares with \"value\", which is missing");
-            findings.warning(RULES.missing_key, &path.key("value"), text);
+        if OPERATORS_WITH_VALUES.contains(&&*operator) && given(&constraint, "values").is_none() {
+            let text = format_args!("required for {operator}, because the Node SDK throws without it");
+            findings.error(RULES.missing_key, &path.key("values"), text);
         }
     }
 }
@@ -142,8 +127,4 @@ pub(super) fn check_constraints(owner: &Members<'_>, path: &Path<'_>, findings: 
 /// A member that is not null.
 fn given<'a>(members: &Members<'a>, key: &str) -> Option<Node<'a>> {
     find(members, key).filter(|value| value.kind() != Kind::Null)
-}
-
-fn advice(written: &str, names: impl IntoIterator<Item = &'static str>) -> String {
-    meant(written, names).map(|name| format!(": write \"{name}\"")).unwrap_or_default()
 }

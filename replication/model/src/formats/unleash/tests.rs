@@ -71,13 +71,10 @@ fn unleash_edit_gives_its_finding() {
         (STRATEGY, "parameters", json!({}), "warning unleash/missing-key"),
         (STRATEGY, "parameters", json!({"rollout": 50}), "error unleash/wrong-type"),
         (STRATEGY, "parameters", json!({"rollout": "50%"}), "warning unleash/out-of-range"),
-        (STRATEGY, "segments", json!([3]), "warning objects/dangling"),
         (STRATEGY, "variants", json!([{"name": "blue"}]), "error unleash/missing-key"),
         (STRATEGY, "variants", json!([{"name": "blue", "weight": 0.5}]), "error unleash/out-of-range"),
         (CONSTRAINT, "values", json!(null), "error unleash/missing-key"),
         (CONSTRAINT, "inverted", json!(null), "error unleash/wrong-type"),
-        (CONSTRAINT, "operator", json!("in"), "warning unleash/unknown-value"),
-        ("/segments/0/constraints/0", "value", json!(null), "warning unleash/missing-key"),
         ("/segments/1", "constraints", json!(null), "error unleash/wrong-type"),
     ] {
         let mut document = document();

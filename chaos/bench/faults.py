@@ -1,0 +1,134 @@
+"""Measures what a costly flag takes from another project, and what the review of flags adds to a write."""
+
+import argparse
+import http.client
+import itertools
+import json
+import re
+import statistics
+import sys
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+
+from evaluation import SETTINGS, USER, features, flag_set
+from nodes import Node, cluster
+from results import Figures, Results, in_turns, main, ratios
+
+FLAGS = "/ofrep/v1/evaluate/flags"
+CLIENTS = 16
+MANY_FLAGS = 5_000
+WRITES = 10
+
+
+def costly_set() -> str:
+    """Each flag exceeds a bound: that of the steps, of the arena, or of a value's depth."""
+    accumulator = {"var": "accumulator"}
+    bodies = [[accumulator, accumulator], {"cat": [accumulator, accumulator]}, [[[[accumulator]]]]]
+    rules = [{"reduce": [{"var": "items"}, body, "a"]} for body in bodies * 10]
+    flag = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "on"}
+    return json.dumps({"flags": {f"flag-{index}": flag | {"targeting": rule} for index, rule in enumerate(rules)}})
+
+
+def create(node: Node, project: str, document_format: str, document: str) -> str:
+    """Returns the key of the project's environment."""
+    key = f"key-of-the-project-{project}"
+    node.run("project", "create", project)
+    node.run("env", "create", f"{project}/live")
+    node.run("key", "create", f"{project}/live", "--import", "-", stdin=key)
+    node.run("publish", f"{project}/live", "-", "--format", document_format, stdin=document)
+    return key
+
+
+def repeat(node: Node, key: str, path: str, body: str | None, seconds: int) -> list[tuple[int, float]]:
+    """Returns the status and the milliseconds of each request."""
+    answers, end = [], time.perf_counter() + seconds
+    with closing(http.client.HTTPConnection("127.0.0.1", node.http)) as connection:
+        while (began := time.perf_counter()) < end:
+            connection.request("POST" if body else "GET", path, body and body.encode(), {"authorization": f"Bearer {key}"})
+            response = connection.getresponse()
+            response.read()
+            answers.append((response.status, 1e3 * (time.perf_counter() - began)))
+    return answers
+
+
+def neighbour(args: argparse.Namespace, results: Results) -> None:
+    with cluster(args.binary, SETTINGS, size=1) as node:
+        idle_mb = node.memory_mb()
+        costly = create(node, "shop", "flagd", costly_set())
+        ordinary = create(node, "blog", "flagd", flag_set(1_000))
+        context = json.dumps({"context": {"items": [1] * 5_000}})
+        loads = {
+            "evaluations of 1,000 flags": (FLAGS, USER),
+            "evaluations of one flag": (f"{FLAGS}/flag-7", USER),
+            "polls": ("/v1/projects/blog/environments/live/config", None),
+        }
+        with ThreadPoolExecutor(CLIENTS + len(loads)) as pool:
+            floods = [pool.submit(repeat, node, costly, FLAGS, context, args.seconds) for _ in range(CLIENTS)]
+            others = {what: pool.submit(repeat, node, ordinary, *load, args.seconds) for what, load in loads.items()}
+        statuses = Counter(status for flood in floods for status, _ in flood.result())
+        results.row("the costly project: answers with an error for each flag", statuses[200], at_least=1)
+        results.row("  refusals with 503", statuses[503])
+        for what, other in others.items():
+            answers = other.result()
+            results.row(f"the other project: {what}", len(answers))
+            results.row("  failed", sum(status not in (200, 304) for status, _ in answers), at_most=0)
+            results.row("  p99", statistics.quantiles((ms for _, ms in answers), n=100)[-1], "ms")
+        results.row("growth of the node's memory, at its peak", node.memory_mb("VmHWM") - idle_mb, "MB", at_most=100)
+
+
+class Writer:
+    """Changes one of many flags with each publish, and switches another."""
+
+    def __init__(self, node: Node, document_format: str) -> None:
+        self.node = node
+        self.format = document_format
+        self.flag = "flag-9" if document_format == "flagd" else "feature-9"
+        document = (flag_set if document_format == "flagd" else features)(MANY_FLAGS)
+        # Equal flags would share one review.
+        numbers = itertools.count()
+        self.document = re.sub('"team"', lambda _: f'"team-{next(numbers)}"', document)
+        self.changes = itertools.count()
+        create(node, document_format, document_format, self.document)
+
+    def milliseconds(self, *words: str, stdin: str | None = None) -> float:
+        began = time.perf_counter()
+        self.node.run(*words, stdin=stdin)
+        return 1e3 * (time.perf_counter() - began)
+
+    def measure(self) -> Figures:
+        at = f"{self.format}/live"
+        publishes, switches = [], []
+        for _ in range(WRITES):
+            document = self.document.replace('"team-0"', f'"changed-{next(self.changes)}"')
+            publishes.append(self.milliseconds("publish", at, "-", "--format", self.format, stdin=document))
+        for _ in range(WRITES):
+            switches.append(self.milliseconds("flag", "disable", at, self.flag))
+            self.node.run("flag", "enable", at, self.flag)
+        return {"publish": statistics.median(publishes), "switch": statistics.median(switches)}
+
+
+def writes(args: argparse.Namespace, results: Results) -> None:
+    if not args.previous:
+        print("SKIPPED the cost of the review: give a program without it, such as 0.2.0, with --previous")
+        return
+    with ExitStack() as stack:
+        programs = {"ours": args.binary, "previous": args.previous}
+        nodes = {name: stack.enter_context(cluster(program, SETTINGS, size=1)) for name, program in programs.items()}
+        for document_format in ("flagd", "unleash"):
+            seen = in_turns(args.rounds, {name: Writer(node, document_format).measure for name, node in nodes.items()})
+            for write, at_most in (("publish", 2), ("switch", 1.1)):
+                what = f"{document_format}, {write} of one of {MANY_FLAGS:,} flags"
+                results.row(what, seen["ours", write], "ms")
+                results.row(
+                    "  beside the previous release", ratios(seen["ours", write], seen["previous", write]), "x", at_most=at_most
+                )
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=30, help="length of the costly project's load")
+    parser.add_argument("--previous", help="the program of an earlier release, to compare with")
+    sys.exit(main(parser, {"neighbour": neighbour, "writes": writes}, enforce=True))

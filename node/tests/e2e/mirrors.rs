@@ -1,7 +1,7 @@
 //! `meridian mirror`. The vendor is another environment of the cluster, or a stand-in. `node/tests/vendors` types the
 //! manual's pages, and has the relay.
 
-mod stand_in;
+pub(crate) mod stand_in;
 
 use std::fs;
 use std::sync::OnceLock;

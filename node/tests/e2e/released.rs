@@ -3,8 +3,10 @@
 mod changes;
 mod data;
 mod metadata;
+mod named_issuer;
 mod record;
 mod scenario;
+mod since_0_2_0;
 mod workbench;
 
 use std::collections::BTreeSet;

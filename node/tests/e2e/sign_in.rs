@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, CommandOutput, Process, gates, http_exchange, meridian_with, shared, until};
 
-mod issuer;
+pub(crate) mod issuer;
 
 use issuer::{AUDIENCE, Issuer, JOB_SECRET, encode, now_s, parameter};
 

@@ -379,6 +379,16 @@ service! {
 }
 
 service! {
+    package config;
+    server watch_service_server::{WatchService, WatchServiceServer};
+    client watch_service_client::WatchServiceClient;
+    calls {}
+    streams {
+        watch(WatchConfigRequest) -> WatchStream of WatchConfigUpdate;
+    }
+}
+
+service! {
     package admin;
     server admin_service_server::{AdminService, AdminServiceServer};
     client admin_service_client::AdminServiceClient;

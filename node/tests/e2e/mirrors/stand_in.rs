@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[derive(Clone, Default)]
-pub(super) struct StandIn {
+pub(crate) struct StandIn {
     response: Arc<Mutex<String>>,
     /// The heads of all requests, in lower case.
     pub(super) requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl StandIn {
-    pub(super) fn serve(&self, body: impl ToString) {
+    pub(crate) fn serve(&self, body: impl ToString) {
         let body = body.to_string();
         self.respond(&format!("200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()));
     }
@@ -25,7 +25,7 @@ impl StandIn {
 
     /// Returns a URL at which each answer is as old as `delay`.
     #[expect(clippy::disallowed_methods, reason = "the delay is what the test is about")]
-    pub(super) fn listen(&self, delay: Duration) -> String {
+    pub(crate) fn listen(&self, delay: Duration) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let Self { response, requests } = self.clone();

@@ -1,4 +1,5 @@
-//! The JSON fields, headers and metrics of objects, targets, ID lists, rollouts, expiry and restores.
+//! The JSON fields, headers and metrics of objects, targets, ID lists, rollouts, expiry, restores, pins,
+//! the queue, mirrors, issuers and deletions.
 
 use std::fs;
 
@@ -77,13 +78,57 @@ const COMMANDS: &[(&str, i32)] = &[
     ("backup {dir}/backup", 0),
 ];
 
+/// Like [`COMMANDS`], for what 0.2.0 added.
+const COMMANDS_SINCE_0_2_0: &[(&str, i32)] = &[
+    ("upgrade finish", 0),
+    ("project create maps", 0),
+    ("env create maps/live", 0),
+    ("env create maps/next", 0),
+    ("env set maps/live --large-documents on", 0),
+    ("flag create maps/live cart --format flagd --when country=DE --share 10 --description why", 0),
+    ("flag try maps/live cart id=ada country=DE", 0),
+    ("flag copy maps/live maps/next cart", 0),
+    ("flag stop maps/live cart --now --reason why", 0),
+    ("flag history maps/live cart", 0),
+    ("flag list maps/live", 0),
+    ("pin mode strict maps/live", 0),
+    ("pin list maps/live", 0),
+    ("pin remove maps/live cart --reason why", 0),
+    ("rollout policy set checked --stages r1:1h --require errors", 0),
+    ("rollout policy list", 0),
+    ("rollout use maps/live checked", 0),
+    ("flag enable maps/live cart", 0),
+    ("flag create maps/live banner --queue --message why", 0),
+    ("queue list maps/live", 0),
+    ("rollout status maps/live", 0),
+    ("rollout abort maps/live --reason why", 0),
+    ("queue remove maps/live --all", 0),
+    ("mirror add maps/mirrored --from flagd --url {dir}/flags.json", 0),
+    ("mirror run maps/mirrored --from flagd --url {dir}/flags.json --once", 0),
+    ("mirror pause maps/mirrored --reason why", 0),
+    ("mirror status maps/mirrored", 0),
+    ("mirror resume maps/mirrored", 0),
+    ("env list maps", 0),
+    ("mirror remove maps/mirrored", 0),
+    ("key create maps/live --public", 0),
+    ("operator create ci --role publisher --project maps/live --policy-only", 0),
+    ("issuer set ci --url https://issuer.test --audience maps", 0),
+    ("issuer allow ci main --claim repository=acme/configs --role reader --project maps", 0),
+    ("issuer list", 0),
+    ("env delete maps/next --reason why", 0),
+    ("project list --deleted", 0),
+    ("env undelete maps/next", 0),
+    ("project create gone", 0),
+    ("project delete gone", 0),
+    ("project purge gone", 0),
+];
+
 impl Interface {
     pub(super) fn record_changes(&mut self) {
         let mut bench = Workbench::new();
         // Some metrics exist only with scheduled backups.
         let backups = tempfile::tempdir().unwrap();
-        bench.node().start_with(&[("MERIDIAN_BACKUP__URL", &format!("file://{}", backups.path().display()))]);
-        bench.node().wait_ready();
+        bench.start(&[("MERIDIAN_BACKUP__URL", &format!("file://{}", backups.path().display()))]);
         for percent in [10, 20, 30] {
             bench.write(&percent.to_string(), statsig_project(percent));
         }
@@ -100,6 +145,12 @@ impl Interface {
         self.record_expiry(&bench);
         self.record_follow(&bench);
         self.record_routes(&bench);
+        let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+        bench.write("flags.json", json!({"flags": {"cart": flag}}));
+        for (line, code) in COMMANDS_SINCE_0_2_0 {
+            self.ask(&bench, line, *code);
+        }
+        self.command(&["login"], &bench.login(&json!({"aud": "maps"})));
         self.metrics(&bench.node().http("/metrics").unwrap().1);
 
         bench.node().kill();

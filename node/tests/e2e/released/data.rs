@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 use super::record::{
     Answer, Ask, PROJECTS, Question, Record, Setup, key, remove_fields, start_edge, wait_for_edge,
 };
+use super::since_0_2_0;
 use super::workbench::Workbench;
 use crate::support::Node;
 
-/// A restore begins a new file for each ID list.
-const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "size"];
+/// A restore begins a new file for each ID list, and pauses each queue.
+const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "paused", "size"];
 
 #[test]
 fn data_directories_of_each_release_open_whole() {
@@ -32,7 +33,7 @@ fn data_directories_of_each_release_open_whole() {
         }
 
         advertise_recorded_addresses(bench.node(), &setup);
-        bench.node().start_ready();
+        bench.start(&[]);
         wait_for_edge(&edge);
         // A node sets aside a snapshot that it cannot read, and might then find everything in the log.
         for file in fs::read_dir(record.directory.join("node/group-1/snapshots")).unwrap() {
@@ -41,6 +42,9 @@ fn data_directories_of_each_release_open_whole() {
         }
         record.answers().into_iter().for_each(|recorded| check(recorded, &bench, &edge, &[]));
         go_on(&bench, &edge);
+        if record.is_since([0, 2, 0]) {
+            since_0_2_0::go_on(&bench, &edge);
+        }
         assert!(bench.node().stop().success());
         bench.run("audit verify --data-dir {data}").ok();
     }
@@ -52,7 +56,7 @@ fn backup_of_each_release_restores_whole() {
         let mut bench = workbench(&record);
         bench.run("backup verify {dir}/backup").ok();
         bench.run("restore {dir}/backup --config {config}").ok();
-        bench.node().start_ready();
+        bench.start(&[]);
         let edge = start_edge(&bench, &record.setup().edge_token, None);
         wait_for_edge(&edge);
         for mut recorded in record.answers() {
@@ -60,6 +64,10 @@ fn backup_of_each_release_restores_whole() {
             check(recorded, &bench, &edge, CHANGED_BY_RESTORE);
         }
         go_on(&bench, &edge);
+        if record.is_since([0, 2, 0]) {
+            since_0_2_0::resume(&bench);
+            since_0_2_0::go_on(&bench, &edge);
+        }
         bench.run("audit verify").ok();
     }
 }

@@ -29,6 +29,7 @@ const PASSING: &[&str] = &[
     "degraded",
     "fresh_as_of",
     "hold",
+    "kept_until_ms",
     "last_use_complete",
     "last_used_at_ms",
     "may_be_stale",
@@ -37,6 +38,9 @@ const PASSING: &[&str] = &[
     "revision",
     "staleness_ms",
 ];
+
+/// Fields of a mirror that describe its last look, which only the leader's memory has.
+const OF_LOOK: &[&str] = &["changed_at_ms", "look_age_ms", "overdue", "problem", "state"];
 
 pub(super) struct Record {
     pub(super) directory: PathBuf,
@@ -52,6 +56,12 @@ impl Record {
         let records = Vec::from_iter(paths.filter(|path| path.is_dir()).map(|directory| Self { directory }));
         assert!(!records.is_empty(), "{RECORDS} has no record");
         records
+    }
+
+    /// Whether the record is of this release or a later one.
+    pub(super) fn is_since(&self, release: [u32; 3]) -> bool {
+        let name = self.directory.file_name().unwrap().to_str().unwrap();
+        name.split('.').map(|number| number.parse::<u32>().unwrap()).ge(release)
     }
 
     pub(super) fn answers(&self) -> Vec<Answer> {
@@ -126,14 +136,21 @@ impl Answer {
             Ask::Node(path) => get(&bench.cluster.nodes[0], path, credential),
             Ask::Edge(path) => get(edge, path, credential),
         };
-        values.iter_mut().for_each(|value| remove_fields(value, PASSING));
+        for value in &mut values {
+            remove_fields(value, PASSING);
+            value.get_mut("mirrors").into_iter().for_each(|mirrors| remove_fields(mirrors, OF_LOOK));
+        }
         Self { question, status, values }
     }
 }
 
 fn get(node: &Node, path: &str, key: &str) -> (i32, Vec<Value>) {
     let address = node.listen.http.to_string();
-    let header = if path.starts_with("/v1/projects/") { "authorization: Bearer" } else { "statsig-api-key:" };
+    let header = match path {
+        _ if path.starts_with("/v1/projects/") => "authorization: Bearer",
+        _ if path.starts_with("/api/") => "authorization:",
+        _ => "statsig-api-key:",
+    };
     let (status, body) = http_get_with(&address, path, &[&format!("{header} {key}")]).unwrap();
     if status != 200 {
         return (status.into(), Vec::new());

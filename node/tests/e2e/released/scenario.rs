@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::record::{Answer, PROJECTS, Question, Record, Setup, copy_tree, key, start_edge, wait_for_edge};
+use super::since_0_2_0;
 use super::workbench::{Workbench, statsig_project};
 use crate::support::{OPERATOR_TOKEN, http_get_with, until};
 
@@ -24,15 +25,16 @@ fn write_the_data_of_this_version() {
     let mut bench = Workbench::new();
     let signer = bench.run("bundle key {dir}/signing.pem --new").json();
     let signing_key = bench.path("signing.pem");
-    bench.node().start_with(&[("MERIDIAN_BUNDLE__KEY_FILE", signing_key.to_str().unwrap())]);
-    bench.node().wait_ready();
+    bench.start(&[("MERIDIAN_BUNDLE__KEY_FILE", signing_key.to_str().unwrap())]);
     let edge_token = token(&bench, "operator create edges --role edge");
     let mut edge = start_edge(&bench, &edge_token, None);
 
     // A backup makes a snapshot. So the first project is in the snapshot, and the second only in the log.
     let mut questions = fill(&bench, PROJECTS[0]);
+    questions.extend(since_0_2_0::fill(&bench, since_0_2_0::PROJECTS[0]));
     bench.run("backup {dir}/earlier").ok();
     questions.extend(fill(&bench, PROJECTS[1]));
+    questions.extend(since_0_2_0::fill(&bench, since_0_2_0::PROJECTS[1]));
     bench.run("list add shop/live beta {dir}/late").ok();
     bench.run("placement set r1").ok();
 
@@ -42,8 +44,16 @@ fn write_the_data_of_this_version() {
     bench.write("record/bundle", bundle);
     fs::copy(bench.path("record/bundle"), bench.path("bundle")).unwrap();
     let verify = format!("bundle verify {{dir}}/bundle --key {}", signer["public_key"].as_str().unwrap());
-    let lines =
-        ["project list", "key list", "operator list", "limit show", "rollout policy show", "placement show"];
+    let lines = [
+        "project list",
+        "project list --deleted",
+        "key list",
+        "operator list",
+        "issuer list",
+        "limit show",
+        "rollout policy show",
+        "placement show",
+    ];
     questions.extend(lines.into_iter().chain([&*verify]).map(|line| Question::command(OPERATOR_TOKEN, line)));
 
     wait_for_edge(&edge);
@@ -61,13 +71,13 @@ fn write_the_data_of_this_version() {
     compress(&edge.data_dir, &bench.path("record/edge"));
     compress(&bench.cluster.nodes[0].data_dir, &bench.path("record/node"));
     // After the copy, because this snapshot would cover the whole log.
-    bench.node().start_ready();
+    bench.start(&[]);
     bench.run("backup {dir}/record/backup").ok();
     // Last, so that a failed run leaves no record.
     copy_tree(&bench.path("record"), &record.directory, &<[u8]>::to_vec);
 }
 
-fn token(bench: &Workbench, line: &str) -> String {
+pub(super) fn token(bench: &Workbench, line: &str) -> String {
     bench.run(line).json()["token"].as_str().unwrap().to_owned()
 }
 

@@ -6,21 +6,42 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::named_issuer::NamedIssuer;
 use crate::support::{CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, gates, meridian_with};
 
 pub(super) struct Workbench {
     pub(super) cluster: ManualCluster,
+    pub(super) issuer: NamedIssuer,
     directory: TempDir,
 }
 
 impl Workbench {
     /// The node is not started.
     pub(super) fn new() -> Self {
-        Self { cluster: ManualCluster::new(1), directory: TempDir::new().unwrap() }
+        Self {
+            cluster: ManualCluster::new(1),
+            issuer: NamedIssuer::start(),
+            directory: TempDir::new().unwrap(),
+        }
     }
 
     pub(super) fn node(&mut self) -> &mut Node {
         &mut self.cluster.nodes[0]
+    }
+
+    /// Starts the node with these settings, and waits until it is ready.
+    pub(super) fn start(&mut self, variables: &[(&str, &str)]) {
+        self.cluster.nodes[0].start_with(&[variables, &self.issuer.variables()].concat());
+        self.node().wait_ready();
+    }
+
+    /// Signs in as a pipeline that has these claims, or else those of the main branch of acme/configs.
+    pub(super) fn login(&self, claims: &Value) -> CommandOutput {
+        let variables = [
+            ("MERIDIAN_ENDPOINTS", &*self.cluster.endpoints()),
+            ("MERIDIAN_JWT", &*self.issuer.token(claims)),
+        ];
+        meridian_with(&variables, &[&["login", "--jwt", "--print-token"][..], &super::COMMON_FLAGS].concat())
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {

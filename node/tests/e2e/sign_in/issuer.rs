@@ -1,5 +1,6 @@
 //! An issuer that signs any claims. It also stands in for the address at which GitHub gives a job its token.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::UNIX_EPOCH;
 
@@ -18,12 +19,13 @@ pub(super) const AUDIENCE: &str = "meridian-test";
 pub(super) const JOB_SECRET: &str = "secret-of-the-job";
 
 /// Listens until it is dropped.
-pub(super) struct Issuer {
-    pub(super) signer: Arc<Signer>,
+pub(crate) struct Issuer {
+    pub(crate) signer: Arc<Signer>,
+    pub(crate) address: SocketAddr,
     _runtime: Runtime,
 }
 
-pub(super) struct Signer {
+pub(crate) struct Signer {
     pub(super) url: String,
     /// The last one is published, under its index.
     keys: Mutex<Vec<EcdsaKeyPair>>,
@@ -44,10 +46,16 @@ pub(super) fn parameter(form: &str, name: &str) -> String {
 
 impl Issuer {
     pub(super) fn start() -> Self {
+        Self::named(|address| format!("http://{address}"))
+    }
+
+    /// `url` makes the claim `iss` from the address at which the issuer listens.
+    pub(crate) fn named(url: impl FnOnce(SocketAddr) -> String) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        let address = listener.local_addr().unwrap();
+        let url = url(address);
         let metadata = json!({
             "issuer": url, "jwks_uri": format!("{url}/keys"),
             "authorization_endpoint": format!("{url}/authorize"), "token_endpoint": format!("{url}/token"),
@@ -61,7 +69,7 @@ impl Issuer {
             .route("/job", get(job))
             .with_state(signer.clone());
         runtime.spawn(async move { axum::serve(listener, router).await });
-        Self { signer, _runtime: runtime }
+        Self { signer, address, _runtime: runtime }
     }
 }
 
@@ -108,7 +116,7 @@ impl Signer {
     }
 
     /// The token of a push to the main branch of acme/configs, with other claims over it. `null` removes a claim.
-    pub(super) fn token(&self, other: &Value) -> String {
+    pub(crate) fn token(&self, other: &Value) -> String {
         self.sign(&self.unsigned(&json!({ "alg": "ES256", "kid": self.key_id() }), other))
     }
 

@@ -9,6 +9,7 @@ use proptest::prelude::*;
 
 pub mod deletions;
 pub mod facts;
+pub mod issuers;
 pub mod rollouts;
 
 pub const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];

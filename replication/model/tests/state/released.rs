@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use meridian_model::state::{State, Tally};
-use meridian_model::{RequestId, wire};
+use meridian_model::state::{Directory, State, Tally};
+use meridian_model::{KeyKind, RequestId, wire};
 use meridian_proto::formats;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
@@ -19,9 +19,25 @@ fn file(version: u32) -> String {
     format!("{}/tests/released/state-{version}.zst", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Applies a log, and checks that each command encodes to the same bytes.
-fn replay(mut log: &[u8]) -> Tally {
+/// The state version that brought a feature, its name, and whether a state has it.
+type Feature = (u32, &'static str, fn(&Directory) -> bool);
+
+/// A random log may miss a feature, and would then hold none of its rules.
+const FEATURES: &[Feature] = &[
+    (4, "a pin", |it| it.environments().any(|(at, _)| it.pins(at).next().is_some())),
+    (4, "a queued change", |it| !it.queues().is_empty()),
+    (4, "a mirror", |it| it.mirrors().next().is_some()),
+    (4, "a public key", |it| it.keys().any(|key| key.kind == KeyKind::Public)),
+    (4, "a rule of an issuer", |it| it.issuer_rules().next().is_some()),
+    (4, "a sign-in", |it| it.sign_in_count() > 0),
+    (4, "a token for one environment", |it| it.operators().any(|token| !token.narrowing.is_empty())),
+    (4, "a deleted environment", |it| it.all_deleted(None).any(|(owner, _)| owner.at().is_some())),
+];
+
+/// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.
+fn replay(version: u32, mut log: &[u8]) -> Tally {
     let mut state = State::default();
+    let mut missing = Vec::from_iter(FEATURES.iter().filter(|(since, ..)| *since <= version));
     while let Some((length, rest)) = log.split_first_chunk() {
         let (body, rest) = rest.split_at(u64::from_be_bytes(*length) as usize);
         let command = wire::decode_command(body.to_vec().into()).unwrap();
@@ -31,8 +47,11 @@ fn replay(mut log: &[u8]) -> Tally {
             "nodes of that version would read {command:?} as another one"
         );
         state.apply(command);
+        missing.retain(|(.., is_in)| !is_in(state.directory()));
         log = rest;
     }
+    let missing = Vec::from_iter(missing.iter().map(|(_, name, _)| name));
+    assert!(missing.is_empty(), "the log of version {version} never leads to {missing:?}");
     state.tally()
 }
 
@@ -44,7 +63,7 @@ fn released_logs_replay_to_same_state() {
         let (rows, log) = rest.split_first_chunk().unwrap();
         let expected = Tally { digest: *digest, rows: u64::from_be_bytes(*rows) };
         assert!(expected.rows > 100);
-        assert_eq!(replay(log), expected, "version {version}");
+        assert_eq!(replay(version, log), expected, "version {version}");
     }
 }
 
@@ -62,6 +81,7 @@ fn write_the_log_of_this_version() {
         10 => commands::command(),
         10 => commands::facts::command(),
         1 => commands::deletions::command(),
+        2 => commands::issuers::command(),
     ];
     for nth in 0..COMMANDS {
         let mut command = strategy.new_tree(&mut runner).unwrap().current();
@@ -74,7 +94,7 @@ fn write_the_log_of_this_version() {
         log.extend((body.len() as u64).to_be_bytes());
         log.extend(body);
     }
-    let Tally { digest, rows } = replay(&log);
+    let Tally { digest, rows } = replay(formats::STATE, &log);
     let bytes = [&digest[..], &rows.to_be_bytes(), &log].concat();
     std::fs::write(path, zstd::encode_all(&bytes[..], 19).unwrap()).unwrap();
 }

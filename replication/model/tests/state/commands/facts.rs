@@ -6,7 +6,7 @@ use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::objects::{Field, ObjectEdit};
 use meridian_model::pin::{Cause, Pin, PinMode, Pinned};
-use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject};
+use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
 use proptest::prelude::*;
@@ -43,7 +43,7 @@ fn pin() -> impl Strategy<Value = Pin> {
                 time_ms: 0,
                 last_publisher: None,
                 ends_with: None,
-                was_off_at_source: false,
+                was_off_at_source: n == 2,
             }
         },
     )
@@ -76,6 +76,8 @@ fn queued() -> impl Strategy<Value = QueuedChange> {
         ObjectChange::Switch(true),
         ObjectChange::Delete,
         ObjectChange::AsInVersion(1),
+        ObjectChange::Stop,
+        ObjectChange::Edit(Edit { kind: EditKind::ALL[0], json: "{}".into(), active: Some(false) }),
     ];
     (any::<u64>(), select(&IDS[..2]), select(changes.to_vec())).prop_map(|(n, id, change)| QueuedChange {
         ticket: RequestId((u128::from(n) << 64).to_be_bytes()),

@@ -7,18 +7,20 @@ if ! said=$({ python3 -m venv target/tools && target/tools/bin/pip install --qui
     echo "SKIPPED installing ${tools[*]}: ${said##*$'\n'}"
 fi
 
+# terraform/check.sh finds the provider in target/conda/plugins.
+programs=(actionlint=1.7 grpcurl=1.9 terraform=1.11 terraform-provider-aws=5.100)
 conda=$(command -v micromamba conda | head -n 1) || true
 if [ -z "$conda" ]; then
-    echo "SKIPPED installing actionlint and grpcurl: that takes micromamba or conda"
-elif said=$("$conda" create --yes --quiet --prefix "$PWD/target/actionlint" --override-channels --channel conda-forge 'actionlint=1.7' 'grpcurl=1.9' 2>&1); then
+    echo "SKIPPED installing ${programs[*]}: that takes micromamba or conda"
+elif said=$("$conda" create --yes --quiet --prefix "$PWD/target/conda" --override-channels --channel conda-forge "${programs[@]}" 2>&1); then
     mkdir -p target/tools/bin
-    ln --symbolic --force "$PWD/target/actionlint/bin/"{actionlint,grpcurl} target/tools/bin/
+    ln --symbolic --force "$PWD/target/conda/bin/"{actionlint,grpcurl,terraform} target/tools/bin/
 else
-    echo "SKIPPED installing actionlint and grpcurl: ${said##*$'\n'}"
+    echo "SKIPPED installing ${programs[*]}: ${said##*$'\n'}"
 fi
 
 # One call, because apt-get and dpkg lock what they change.
-packages=(curl e2fsprogs haproxy iproute2 jq libfaketime libnginx-mod-stream man-db nftables nginx prometheus python3 strace systemd-container)
+packages=(curl e2fsprogs haproxy iproute2 jq libfaketime libnginx-mod-stream man-db nftables nginx openssl procps prometheus python3 strace systemd-container)
 # GitHub's runners have a browser, and Ubuntu has no package of this name.
 command -v chromium >/dev/null || packages+=(chromium)
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then

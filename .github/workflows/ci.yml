@@ -20,8 +20,8 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      # Installs the compiler of rust-toolchain.toml first, because its version is part of the cache's key.
-      - run: rustup toolchain install
+      # Installs the compiler first, because its version is part of the cache's key.
+      - run: rustup default "$(cat .ci/rust-version)" && rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.ref == 'refs/heads/main' }}

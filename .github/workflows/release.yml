@@ -54,7 +54,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - run: rustup toolchain install
+      - run: rustup default "$(cat .ci/rust-version)"
       - run: node/packaging/archive.sh
       - uses: actions/upload-artifact@v7
         with:

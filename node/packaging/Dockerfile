@@ -3,8 +3,6 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-# Use the image's compiler, without the extra components of rust-toolchain.toml.
-ENV RUSTUP_TOOLCHAIN=1.95.0
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     cargo build --profile dist --locked --package meridian \
     && install -D target/dist/meridian /image/usr/bin/meridian \

@@ -12,10 +12,10 @@
 #
 # These take minutes more, and run only when named:
 #
-#   upgrade    the released modules against moto, their upgrade, and destroy of a kept cluster
+#   upgrade    the modules of the first and the newest release against moto, their upgrade, and destroy of a kept cluster
 #   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
-# PROVIDER_MIRROR names a directory that `terraform providers mirror` wrote. One directly in /opt is the default.
+# PROVIDER_MIRROR names a directory that `terraform providers mirror` wrote. The default is that of .ci/install.sh, or one in /opt.
 # AWS_PROVIDER_DIR names a directory with another version of the provider. KEEP_READING names that example of the client.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
@@ -31,7 +31,7 @@ export GOGC=400 GOMAXPROCS=1 TF_LOG_SDK=off TF_LOG_PROVIDER_AWS=off
 # Prints the directory of the AWS provider, from a mirror or else from where Terraform finds it.
 find_provider() {
     local mirror=${PROVIDER_MIRROR:-} installed
-    for installed in /opt/*/registry.terraform.io/hashicorp/aws; do
+    for installed in {"$target"/conda/plugins,/opt/*}/registry.terraform.io/hashicorp/aws; do
         [ ! -d "$installed" ] || mirror=${mirror:-${installed%/registry.terraform.io/*}}
     done
     cp modules/region/versions.tf "$work"
@@ -108,10 +108,15 @@ check_plans() {
     needs_provider
     "${isolated[@]}" ip link set lo up || skip "plans: this machine gives no network namespaces"
     reason=$(install_packages pip "$venv" 'moto[server,s3]>=5,<6') || skip "plans: $reason"
-    "${isolated[@]}" "$venv/bin/python" tests/plans.py "$work/$part" "$part"
+    "${isolated[@]}" "$venv/bin/python" tests/plans.py "$work/$part${1:-}" "$@"
 }
 
-check_upgrade() { check_plans; }
+# The first release needs every move that the modules have, and the newest is the one that operators upgrade from.
+check_upgrade() {
+    local releases release
+    mapfile -t releases < <(sed -nE 's/^\| [0-9.]+ \| `([0-9a-f]+)` \|.*/\1/p' ../docs/operations/upgrading.md)
+    for release in "${releases[0]}" "${releases[-1]}"; do check_plans "$release"; done
+}
 
 check_local() {
     needs_reader

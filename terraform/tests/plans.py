@@ -1,5 +1,6 @@
-"""Applies the three-region example with the real provider against moto: plans.py DIRECTORY plans|upgrade.
+"""Applies the three-region example with the real provider against moto: plans.py DIRECTORY [COMMIT].
 
+With a commit, it applies the modules of that release and upgrades them.
 check.sh starts it in a network namespace that has only loopback. The CDN is left out, because moto has no cache policies.
 """
 
@@ -14,7 +15,6 @@ from typing import Any
 
 import stand_in
 
-RELEASE = "31027b3"
 SOURCE, WORK = Path(__file__).resolve().parents[1], Path(sys.argv[1])
 EXAMPLE = WORK / "examples/aws-three-regions"
 DESTRUCTIVE = {"delete", "replace"}
@@ -116,17 +116,19 @@ def keep_rehearsal(kept: dict[str, Any]) -> None:
     expect_none("a missing secret, and a plan that replaces voters, are refused", unsaid)
 
 
-def upgrade(plain: dict[str, Any], optional: dict[str, Any]) -> None:
-    released = subprocess.run(["git", "archive", f"{RELEASE}:terraform"], cwd=SOURCE.parent, capture_output=True, check=False)
+def upgrade(release: str, plain: dict[str, Any], optional: dict[str, Any]) -> None:
+    released = subprocess.run(["git", "archive", f"{release}:terraform"], cwd=SOURCE.parent, capture_output=True, check=False)
     if released.returncode:
-        print(f"SKIPPED the upgrade of the released modules: this checkout lacks the commit {RELEASE}")
+        print(f"SKIPPED the upgrade of the released modules: this checkout lacks the commit {release}")
         return
     subprocess.run(["tar", "--extract", "--exclude=tests"], cwd=WORK, input=released.stdout, check=True)
     run("terraform get")
     terraform(APPLY, plain)
     use_current_modules()
     kept = optional | {"may_be_destroyed": False}
-    expect_none("the upgrade of a kept rehearsal, with every option on, destroys nothing", destroyed(terraform(APPLY, kept)))
+    expect_none(
+        f"the upgrade of a kept rehearsal of {release}, with all options, destroys nothing", destroyed(terraform(APPLY, kept))
+    )
     expect_none("a second plan changes nothing", terraform("plan", kept))
 
     # The steps of the runbook.
@@ -160,7 +162,10 @@ def main() -> None:
     for name in ["terraform.tfvars", "backend.tf"]:
         shutil.copy(SOURCE / f"examples/aws-three-regions/{name}.example", EXAMPLE / name)
     run("terraform init -input=false")
-    {"plans": plans, "upgrade": upgrade}[sys.argv[2]](plain, optional)
+    if len(sys.argv) > 2:
+        upgrade(sys.argv[2], plain, optional)
+    else:
+        plans(plain, optional)
 
 
 if __name__ == "__main__":

@@ -374,3 +374,6 @@ fn malformed(error: MalformedError) -> Status {
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft has stopped: {error}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use meridian_proto::raft as proto;
@@ -39,6 +40,7 @@ use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 pub(crate) mod daemon;
+mod lateness;
 mod outage;
 mod peer_service;
 mod supervisor;
@@ -50,7 +52,7 @@ const WORKER_THREADS: usize = 1;
 
 /// Bounds the wait for tasks that outlive the stop.
 #[cfg(not(feature = "simulation"))]
-const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a running member, for the handle and the peer service.
 pub(crate) struct MemberState {
@@ -287,6 +289,7 @@ async fn run(
     tasks.spawn(failover::run(raft.clone(), state.append_stream_closed.clone()));
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(ticks::run(coordinator.clone()));
+    tasks.spawn(lateness::warn(Duration::from_millis(raft.config().heartbeat_interval)));
     tasks.spawn(outage::survey(state.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));

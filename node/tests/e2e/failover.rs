@@ -1,6 +1,9 @@
-//! `follow`, `watch` and edges leave a node that is cut off, and stay when all nodes are stale.
+//! `follow`, `watch` and edges leave a node that is cut off, and stay when all nodes are stale. A leader that
+//! was late says so.
 
-use super::support::{ManualCluster, Process, until};
+use rustix::process::Signal;
+
+use super::support::{ManualCluster, Process, signal, until};
 
 #[test]
 fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
@@ -37,4 +40,17 @@ fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
         reader.wait_says("no node is fresh");
         reader.kill();
     }
+}
+
+#[test]
+fn paused_leader_names_the_cause_of_the_election() {
+    let cluster = ManualCluster::seeded(3, "1");
+    let leader = cluster.leader();
+    let follower = &cluster.nodes[(leader + 1) % 3];
+    let leader = &cluster.nodes[leader];
+    let term = leader.metric("meridian_raft_term");
+    signal(leader.pid(), Signal::STOP);
+    until("the others elect a leader", || follower.metric("meridian_raft_term") > term);
+    signal(leader.pid(), Signal::CONT);
+    leader.wait_says("raft's thread was late by more than a heartbeat");
 }

@@ -295,6 +295,10 @@ impl Node {
         self.process.as_ref().expect("it runs").pid()
     }
 
+    pub(crate) fn wait_says(&self, text: &str) {
+        self.process.as_ref().expect("it runs").wait_says(text);
+    }
+
     pub(crate) fn wait_ready(&self) {
         eventually("the node is ready", SOON, || self.is_ready().then_some(()));
     }

@@ -36,6 +36,14 @@ pub async fn offload<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await
 }
 
+/// Drops a value whose drop may block on another thread, if the caller belongs to a runtime.
+pub(crate) fn drop_apart(value: impl Send + 'static) {
+    match tokio::runtime::Handle::try_current() {
+        Ok(runtime) if cfg!(not(feature = "simulation")) => drop(runtime.spawn_blocking(move || drop(value))),
+        _ => drop(value),
+    }
+}
+
 /// Runs blocking work on this thread, while the runtime's other tasks move to another one. The
 /// single-threaded runtime of an offline tool waits instead.
 pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {

@@ -3,13 +3,10 @@
 //! The sender names the file, the receiver returns the offset that it has, and acknowledged chunks follow.
 //! File names derive from the content, so a resumed file is the same file.
 
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use meridian_proto::raft as proto;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -109,33 +106,25 @@ pub(crate) async fn send(
 
 /// Sends the file from an offset. A read error ends the stream, which the receiver detects as a short file.
 async fn send_chunks(file: SnapshotFile, offset: u64, parts: mpsc::Sender<proto::SnapshotPart>) {
-    let send = async {
-        let path = file.path().to_owned();
-        let open = move || {
-            let mut input = File::open(path)?;
-            input.seek(SeekFrom::Start(offset))?;
-            io::Result::Ok(input)
-        };
-        let mut input = offload(open).await.map_err(io::Error::other)??;
-        loop {
-            let chunk;
-            (input, chunk) = offload(move || read_chunk(input)).await.map_err(io::Error::other)??;
-            let part = |chunk| proto::SnapshotPart { part: Some(proto::snapshot_part::Part::Chunk(chunk)) };
-            if chunk.is_empty() || parts.send(part(chunk)).await.is_err() {
-                return io::Result::Ok(());
+    for offset in (offset..file.size_bytes()).step_by(CHUNK_BYTES) {
+        let length = (file.size_bytes() - offset).min(CHUNK_BYTES as u64) as usize;
+        let input = file.clone();
+        let chunk = match offload(move || input.read_at(offset, length)).await {
+            Ok(Ok(chunk)) => chunk,
+            Ok(Err(error)) => {
+                return tracing::error!(
+                    error = error.with_cause(),
+                    "cannot read the snapshot that is being sent"
+                );
             }
+            // The runtime ends.
+            Err(_) => return,
+        };
+        let part = proto::SnapshotPart { part: Some(proto::snapshot_part::Part::Chunk(chunk)) };
+        if parts.send(part).await.is_err() {
+            return;
         }
-    };
-    if let Err(error) = send.await {
-        tracing::error!(path = %file.path().display(), %error, "cannot read the snapshot that is being sent");
     }
-}
-
-/// Empty at the end of the file.
-fn read_chunk(mut input: File) -> io::Result<(File, Bytes)> {
-    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-    input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
-    Ok((input, Bytes::from(chunk)))
 }
 
 pub(crate) struct Received {

@@ -22,6 +22,7 @@ use self::format::Writer;
 pub(crate) use self::format::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta, Reader, Record};
 pub(crate) use self::incoming::Incoming;
 use super::{Error, files};
+use crate::platform::drop_apart;
 use crate::types::TypeConfig;
 
 const SUFFIX: &str = ".snapshot";
@@ -47,13 +48,22 @@ pub(crate) struct SnapshotFile {
 }
 
 struct Content {
-    file: File,
+    /// `None` only during the drop.
+    file: Option<File>,
     name: Name,
     cluster_id: String,
     meta: Meta,
     bytes: u64,
     /// Ordered by digest. 48 bytes for each document.
     documents: Box<[DocumentExtent]>,
+}
+
+/// The last close of a removed file frees its blocks, which waits for the disk. A long transfer leaves that close
+/// to Raft's thread.
+impl Drop for Content {
+    fn drop(&mut self) {
+        drop_apart(self.file.take());
+    }
 }
 
 struct DocumentExtent {
@@ -184,8 +194,8 @@ impl SnapshotFile {
         let Reader { file, cluster_id, meta, checksum, .. } = reader;
         let checksum = std::array::from_fn(|at| checksum[at]);
         let name = Name { index: meta.last.index, term: meta.last.leader_id.term, checksum };
-        let content =
-            Content { file: file.into_inner(), name, cluster_id, meta, bytes, documents: documents.into() };
+        let file = Some(file.into_inner());
+        let content = Content { file, name, cluster_id, meta, bytes, documents: documents.into() };
         Ok(Self { path: path.into(), content: Arc::new(content) })
     }
 
@@ -237,15 +247,19 @@ impl SnapshotFile {
 
     pub(crate) fn document(&self, digest: &Digest) -> Result<Option<Bytes>, Error> {
         let Some(extent) = self.extent(digest) else { return Ok(None) };
-        let mut stored = vec![0; extent.length as usize];
-        self.content
-            .file
-            .read_exact_at(&mut stored, extent.offset)
-            .map_err(|error| read_error(&self.path, error))?;
+        let stored = self.read_at(extent.offset, extent.length as usize)?;
         if crc32fast::hash(&stored) != extent.crc {
             return Err(Error::damaged(&self.path, format!("document {digest} does not match its checksum")));
         }
-        Ok(Some(stored.into()))
+        Ok(Some(stored))
+    }
+
+    /// Blocks on the disk.
+    pub(crate) fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, Error> {
+        let file = self.content.file.as_ref().ok_or(Error::Closed)?;
+        let mut bytes = vec![0; length];
+        file.read_exact_at(&mut bytes, offset).map_err(|error| read_error(&self.path, error))?;
+        Ok(bytes.into())
     }
 
     fn extent(&self, digest: &Digest) -> Option<&DocumentExtent> {

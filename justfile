@@ -341,6 +341,10 @@ chaos-upgrade REVISION="" *ARGS:
 learner-join:
     cargo test --release -p meridian-replication --test cluster snapshots:: -- --ignored --nocapture
 
+# Publish 1 GB while each sync of a directory and each read of the log takes 2 s longer. Fails on an election.
+slow-disks:
+    cargo test --workspace --test e2e disks::gigabyte -- --ignored --nocapture
+
 # Lose the leader in four ways. Two minutes.
 chaos-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     {{CHAOS}} run --binary {{BINARY}} --scenario leaders

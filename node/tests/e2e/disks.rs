@@ -9,6 +9,13 @@ use meridian_ctl::exit;
 
 use super::support::{ManualCluster, Node, OPERATOR_TOKEN, http_get_with, until};
 
+/// A busy machine must not cause an election. A follower campaigns after 3 s of silence at most.
+const PATIENT_TIMERS: [(&str, &str); 3] = [
+    ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
+    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
+    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
+];
+
 /// Killed on drop.
 struct Tool(Child);
 
@@ -59,11 +66,31 @@ fn inject(node: &Node, fault: &str) -> Option<Tool> {
     let mut threads = fs::read_dir(format!("/proc/{}/task", node.pid())).ok()?.flatten();
     let is_writer = |name: String| name.starts_with("chunked_wal");
     let writer = threads.find(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(is_writer));
-    let mut strace = Command::new("strace");
-    strace.args(["-o", "/dev/null", "-e", &format!("inject=fdatasync:{fault}"), "-p"]);
-    let mut strace = Tool(strace.arg(writer.unwrap().file_name()).stderr(Stdio::piped()).spawn().ok()?);
-    let line = BufReader::new(strace.0.stderr.as_mut()?).lines().next()?.ok()?;
-    line.ends_with("attached").then_some(strace)
+    let fault = format!("inject=fdatasync:{fault}");
+    attach(&["-o", "/dev/null", "-e", &fault, "-p", writer.unwrap().file_name().to_str()?])
+}
+
+/// Delays each sync of a directory and each read of the log, in all threads. Snapshots use the same calls.
+fn delay_directories_and_reads(node: &Node, delay: &str) -> Option<Tool> {
+    let fault = format!("inject=fsync,pread64:delay_enter={delay}");
+    let trace = node.data_dir.with_extension("trace");
+    let pid = node.pid().to_string();
+    attach(&["-f", "-y", "-o", trace.to_str()?, "-e", "trace=fsync,pread64", "-e", &fault, "-p", &pid])
+}
+
+/// Counts the delayed calls whose line in the trace has both texts.
+fn count_delayed(node: &Node, call: &str, file: &str) -> usize {
+    let trace = fs::read_to_string(node.data_dir.with_extension("trace")).unwrap();
+    trace.lines().filter(|line| line.contains(call) && line.contains(file)).count()
+}
+
+fn attach(arguments: &[&str]) -> Option<Tool> {
+    let mut strace = Tool(Command::new("strace").args(arguments).stderr(Stdio::piped()).spawn().ok()?);
+    let mut lines = BufReader::new(strace.0.stderr.take()?).lines();
+    let line = lines.next()?.ok()?;
+    // strace names each new thread, and would stop at a full pipe.
+    std::thread::spawn(move || lines.count());
+    line.contains(" attached").then_some(strace)
 }
 
 fn first_release(node: &Node) -> String {
@@ -152,12 +179,7 @@ fn failed_sync_restarts_raft_and_loses_no_publish() {
 
 #[test]
 fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
-    // A busy machine must not cause an election.
-    let cluster = ManualCluster::new(3).start_with(&[
-        ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
-        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
-        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
-    ]);
+    let cluster = ManualCluster::new(3).start_with(&PATIENT_TIMERS);
     cluster.seed_release("1");
     let stalls: Option<Vec<_>> = cluster.nodes.iter().map(|node| inject(node, "delay_enter=60s")).collect();
     let Some(stalls) = stalls else { return println!("SKIPPED: strace cannot attach") };
@@ -166,4 +188,48 @@ fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
     cluster.publish_within("2", "1s").fails(exit::OUTCOME_UNKNOWN.into(), &[]);
     drop(stalls);
     cluster.publish("3").ok();
+}
+
+#[test]
+fn slow_sync_of_a_new_log_file_keeps_the_leader() {
+    publish_on_slow_disks(&ManualCluster::new(3).start_with(&PATIENT_TIMERS), "4s", 1);
+}
+
+#[test]
+#[ignore = "takes minutes: `just slow-disks`"]
+fn gigabyte_on_slow_disks_keeps_the_leader() {
+    publish_on_slow_disks(&ManualCluster::new(3).start(), "2s", 16);
+}
+
+/// Publishes until each node has filled so many files of its log, of 64 MiB each.
+fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
+    let nodes = &cluster.nodes;
+    cluster.seed_release("1");
+    nodes.iter().for_each(|node| node.wait_serves("1"));
+    let delays = nodes.iter().map(|node| delay_directories_and_reads(node, delay));
+    let Some(_delays) = delays.collect::<Option<Vec<_>>>() else {
+        return println!("SKIPPED: strace cannot attach");
+    };
+    let terms = || Vec::from_iter(nodes.iter().map(|node| node.metric("meridian_raft_term").unwrap()));
+    let first_terms = terms();
+    let mut random = fastrand::Rng::with_seed(1);
+    // It compresses to 3 MB.
+    let noise = String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(4_100_000));
+    let publishes = (files << 26) / 3_000_000 + 1;
+    for number in 1..=publishes {
+        cluster.publish_within(&format!(r#"[{number},"{noise}"]"#), "2m").ok();
+        assert_eq!(terms(), first_terms, "after publish {number}");
+    }
+    cluster.publish_within("2", "2m").ok();
+    for node in nodes {
+        node.wait_serves("2");
+        let syncs = count_delayed(node, "fsync(", "/log>");
+        let reads = count_delayed(node, "pread64(", ".wal>");
+        println!(
+            "node {}: {publishes} publishes, {syncs} slow syncs, {reads} slow reads of the log",
+            node.id
+        );
+        assert!(syncs >= files, "the test does not reach the sync of the directory");
+    }
+    assert_eq!(terms(), first_terms);
 }

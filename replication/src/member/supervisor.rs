@@ -31,8 +31,12 @@ const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 /// Raft is suspended before a write fails, because a failed write leaves the outcome of a publish unknown.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
-/// A disk that takes longer has failed. raft-log's queue of 1,024 writes would block Raft after about 50 s.
+/// A disk that takes longer has failed. This also bounds the small writes in the log's queue.
 const MAX_SYNC_TIME: Duration = Duration::from_secs(20);
+
+/// Commits that may wait while the state machine reads a document from the disk. openraft's core stops at a full
+/// queue, and its heartbeats with it. This is twice the number of proposals that a leader lets wait.
+const MAX_WAITING_COMMITS: u64 = 65_536;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -187,6 +191,7 @@ pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, St
         replication_lag_threshold: u64::MAX,
         // Only passed through to our own transfer, which has its own deadline.
         install_snapshot_timeout: 60_000,
+        state_machine_channel_size: Some(MAX_WAITING_COMMITS),
         ..Config::default()
     };
     Ok(Arc::new(config.validate().map_err(|error| StartError::Timing(error.to_string()))?))

@@ -61,7 +61,7 @@ pub(crate) fn restore(data_dir: &mut DataDir, store: &Store) -> Result<AppliedSt
     }
 
     // Before Raft starts, so that a replay builds no views, wakes no watchers and counts no arrivals.
-    let replayed = applied.next_index()..log.committed()?.map_or(0, |id| id.index + 1);
+    let replayed = applied.next_index()..log.committed().map_or(0, |id| id.index + 1);
     for entry in log.entries_in(replayed.clone()) {
         replay(entry?, &mut applied, &mut documents)?;
     }

@@ -122,6 +122,7 @@ async fn store(proposals: Vec<Option<EntryPayload>>) -> meridian_model::State {
         };
         assert!(request.into_message().encoded_len() <= MAX_MESSAGE_BYTES);
     }
+    log.sync().await.unwrap();
     drop(log);
     let Disk { store, applied, .. } = open();
     store.write_snapshot(&store.capture(&applied), &store.lock_snapshots().await).unwrap();

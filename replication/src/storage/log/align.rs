@@ -10,22 +10,24 @@
 
 use std::io;
 
+use codeq::OffsetSize as _;
 #[cfg(not(feature = "simulation"))]
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
 
-use super::codec::Stored;
-use super::{Engine, LogStore, purge, read_error};
+use super::codec::{Stored, Types};
+use super::tail::Tail;
+use super::writer::{Engine, purge};
+use super::{LogStore, RaftLog, extent};
 use crate::failpoint::planted;
 use crate::storage::Error;
 use crate::types::{LogId, Vote};
 
 impl LogStore {
     /// Aligns the log with a durable snapshot that ends at `last`, and permits purging up to there. Writes
-    /// nothing if the log has that entry. Blocks.
+    /// nothing if the log has that entry. Blocks. It bypasses the queue, so call it before any other write.
     pub(crate) fn align_with_snapshot(&self, last: LogId) -> Result<(), Error> {
         self.allow_purge(last.index);
-        let purged = self.read(|log| Ok(log.log_state().purged().map(|id| id.0)));
-        let purged = purged.map_err(|error| read_error(&self.shared.dir, error))?;
+        let purged = self.shared.memory.lock().tail.purged();
         let held = self.entry(last.index)?.map(|entry| entry.log_id);
         if held == Some(last) || purged == Some(last) || planted("skip-log-alignment") {
             return Ok(());
@@ -33,21 +35,26 @@ impl LogStore {
         tracing::info!(snapshot = %last, "the log does not reach the newest snapshot, and now begins after it");
         // An earlier release may have run on such a log. Its commit index then proves that the entries after
         // the snapshot are the leader's.
-        let is_contradicted = held.is_some() && self.committed()? <= Some(last);
-        let written = self.write(|engine| {
-            raise_vote(engine, last)?;
+        let is_contradicted = held.is_some() && self.committed() <= Some(last);
+        let mut engine = self.shared.engine.write();
+        let Engine { log, unsynced, .. } = engine.as_mut().ok_or(Error::Closed)?;
+        let mut write = || {
+            raise_vote(log, last)?;
             if is_contradicted {
-                engine.log.truncate(last.index)?;
+                log.truncate(last.index)?;
             }
-            purge(engine, last).map(Some)
-        });
-        written.map_err(Error::io("write the log in", &self.shared.dir))
+            let last_record = purge(log, last)?;
+            self.shared.usage.advance(extent(log, last_record.end().0));
+            self.shared.memory.lock().tail = Tail::of(log);
+            unsynced.sync(log).map(drop)
+        };
+        write().map_err(Error::io("write the log in", &self.shared.dir))
     }
 }
 
 /// Raft assumes that no entry is of a later leader than the vote. The vote cannot elect a second leader, because
 /// it names one that has won.
-fn raise_vote(Engine { log, .. }: &mut Engine, last: LogId) -> io::Result<()> {
+fn raise_vote(log: &mut RaftLog<Types>, last: LogId) -> io::Result<()> {
     if log.log_state().vote().is_none_or(|vote| vote.0.leader_id < last.leader_id) {
         log.save_vote(Stored(Vote { leader_id: last.leader_id, committed: false }))?;
     }

@@ -20,7 +20,8 @@ use crate::wire::{MalformedError, Wire};
 /// A log id or a vote is three numbers; a frame that claims more is damaged.
 const MAX_SMALL_BYTES: usize = 64;
 
-/// Memory of a cached entry beside its payload. It keeps the cache within its bound for small entries.
+/// Memory of a cached entry beside its payload. It keeps the cache within its bound for small entries. It also
+/// exceeds what a record adds to its payload in the file.
 pub(super) const CACHED_ENTRY_OVERHEAD_BYTES: u64 = 128;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,8 +39,12 @@ impl raft_log::Types for Types {
     }
 
     fn payload_size(payload: &Self::LogPayload) -> u64 {
-        payload_bytes(&payload.0) as u64 + CACHED_ENTRY_OVERHEAD_BYTES
+        cached_bytes(&payload.0) as u64
     }
+}
+
+pub(super) fn cached_bytes(payload: &EntryPayload) -> usize {
+    payload_bytes(payload) + CACHED_ENTRY_OVERHEAD_BYTES as usize
 }
 
 /// The bytes of an entry that vary.

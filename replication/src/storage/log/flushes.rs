@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 use crate::storage::metrics::{FLUSH_MICROS, Flushes};
 
-/// New entries wait outside of Raft while this much is not durable, because a full queue of raft-log blocks
-/// Raft's thread.
+/// New entries wait outside of Raft while this much is not durable, because the log's queue keeps them in
+/// memory.
 const MAX_BACKLOG_BYTES: u64 = 32 << 20;
 
 /// Short compared with the time that a disk needs for the backlog.
@@ -60,7 +60,7 @@ impl FlushTimes {
         self.longest_wait().max(Duration::from_micros(self.0.last_micros.load(Relaxed)))
     }
 
-    /// Waits until the log takes more entries without blocking.
+    /// Waits until the log has room for more entries.
     pub(crate) async fn room(&self) {
         while self.0.backlog_bytes.load(Relaxed) >= MAX_BACKLOG_BYTES {
             tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{fmt, io, mem};
+use std::{io, mem};
 
 use codeq::OffsetSize as _;
 use raft_log::Callback;
@@ -16,7 +16,7 @@ use super::RaftLog;
 use super::codec::Types;
 use super::completion::Completion;
 
-/// A larger group gains nothing. It goes to raft-log's queue, which is bounded and blocks its caller.
+/// A larger group gains nothing. It would only delay its first write, and enlarge raft-log's buffer.
 const MAX_GROUP_BYTES: usize = 1 << 20;
 
 /// Writes that are in the log and not durable yet.
@@ -24,10 +24,6 @@ const MAX_GROUP_BYTES: usize = 1 << 20;
 pub(super) struct UnsyncedWrites {
     writes: Vec<Completion>,
     bytes: usize,
-    /// A task syncs these writes when the disk is free.
-    pub(super) has_sync_task: bool,
-    /// Syncs requested since the log was opened.
-    pub(super) syncs: u64,
     /// The offset up to which a sync has succeeded.
     pub(super) durable_end: Arc<AtomicU64>,
 }
@@ -39,12 +35,6 @@ pub(super) struct Synced {
     durable_end: Arc<AtomicU64>,
     /// Dropped when the writes are reported or abandoned.
     _over: oneshot::Sender<()>,
-}
-
-impl fmt::Debug for UnsyncedWrites {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} writes", self.writes.len())
-    }
 }
 
 impl UnsyncedWrites {
@@ -65,16 +55,27 @@ impl UnsyncedWrites {
     pub(super) fn sync(&mut self, log: &mut RaftLog<Types>) -> io::Result<oneshot::Receiver<()>> {
         let (over, ended) = oneshot::channel();
         self.bytes = 0;
-        self.syncs += 1;
         let (end, durable_end) = (end_offset(log)?, self.durable_end.clone());
         log.flush(true, Some(Synced { writes: mem::take(&mut self.writes), end, durable_end, _over: over }))?;
         Ok(ended)
     }
 
-    /// Reports all waiting writes as failed.
-    pub(super) fn fail_all(&mut self) {
-        self.writes.clear();
+    /// Puts all writes so far into the file, and reports none. The receiver completes as for a sync.
+    pub(super) fn write_out(&self, log: &mut RaftLog<Types>) -> io::Result<oneshot::Receiver<()>> {
+        let (over, ended) = oneshot::channel();
+        let durable_end = self.durable_end.clone();
+        log.flush(false, Some(Synced { writes: Vec::new(), end: 0, durable_end, _over: over }))?;
+        Ok(ended)
     }
+
+    /// Reports all waiting writes as failed.
+    pub(super) fn fail_all(&mut self, error: &io::Error) {
+        self.writes.drain(..).for_each(|write| write.end(Err(copy(error))));
+    }
+}
+
+fn copy(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
 }
 
 /// An empty append writes nothing, and returns the position of the last record.
@@ -88,8 +89,7 @@ impl Callback for Synced {
             self.durable_end.fetch_max(self.end, Ordering::AcqRel);
         }
         for write in self.writes {
-            let result = result.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()));
-            write.end(result.copied());
+            write.end(result.as_ref().copied().map_err(copy));
         }
     }
 }

@@ -6,28 +6,29 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 #[cfg(not(feature = "simulation"))]
 use raft_log::Types as _;
 
 use super::codec::Types;
 use super::group_commit::{UnsyncedWrites, end_offset};
+use super::queue::Queue;
 use super::scan::chunks;
+use super::tail::Tail;
 use super::usage::Extent;
+use super::writer::{Engine, chunk_end};
 use super::{
-    Bounds, CACHE_ENTRIES, Engine, FlushTimes, LogStore, LogUsage, RaftLog, Shared, extent, read_error,
+    Bounds, CACHE_ENTRIES, Closer, FlushTimes, LogStore, LogUsage, Memory, RaftLog, Shared, extent,
+    read_error,
 };
 use crate::storage::{Error, files};
 
 /// Allocated only while the log opens.
 const READ_BUFFER_BYTES: usize = 8 << 20;
-
-/// raft-log blocks its caller beyond this. It exceeds the backlog of [`FlushTimes::room`] together with the
-/// entries that have passed that check and are not in the log yet.
-const QUEUE_BYTES: usize = 256 << 20;
 
 impl LogStore {
     /// Opens the log in `dir`, creating it if it is not there, and replays it: about 3 s for 1 GB. Blocks.
@@ -60,7 +61,8 @@ impl LogStore {
         let mut config = raft_log::Config::new(utf8);
         // The default waits 1 ms for company before each sync, also where there is none.
         config.wal.flush_batch_wait = Some(Duration::ZERO);
-        config.wal.flush_queue_max_bytes = Some(QUEUE_BYTES);
+        // Only bytes end a chunk, so that the writer can foresee it.
+        config.wal.chunk_max_records = Some(usize::MAX);
         config.wal.chunk_max_size = Some(bounds.chunk_bytes);
         config.wal.read_buffer_size = Some(READ_BUFFER_BYTES);
         config.wal.truncate_incomplete_record = Some(true);
@@ -74,25 +76,25 @@ impl LogStore {
         let unsynced = UnsyncedWrites::default();
         let durable_end = unsynced.durable_end.clone();
         durable_end.store(end_offset(&mut log).map_err(|error| read_error(dir, error))?, Ordering::Release);
-        let engine = RwLock::new(Some(Engine { log, unsynced, commit_waits: false, failed: false }));
-        let shared = Shared {
-            engine,
+        let memory = Mutex::new(Memory { tail: Tail::of(&log), queue: Queue::default() });
+        let chunk_end = chunk_end(&log, bounds.chunk_bytes);
+        let shared = Arc::new(Shared {
+            engine: RwLock::new(Some(Engine { log, unsynced, chunk_end })),
+            memory,
             durable_end,
             usage,
             flushes,
             dir: dir.to_owned(),
             keep_from: 0.into(),
-            cache_bytes: bounds.cache_bytes,
-        };
-        Ok(Self { shared: Arc::new(shared) })
+            bounds,
+        });
+        Ok(Self { _closer: Arc::new(Closer(shared.clone())), shared })
     }
 
     /// Closes the log for all clones, and removes the records that no successful sync covers, as a power cut
     /// may. Blocks. Repeat it after an error, but never once the directory was opened again.
     pub(crate) fn discard_unsynced(&self) -> Result<(), Error> {
-        let engine = self.shared.engine.write().unwrap_or_else(PoisonError::into_inner).take();
-        // Waits for the log's thread, and so for its last report.
-        drop(engine);
+        self.shared.close();
         let end = self.shared.durable_end.load(Ordering::Acquire);
         for (start, path) in chunks(&self.shared.dir)?.into_iter().rev() {
             if start < end {

@@ -1,10 +1,7 @@
 //! Reads log entries in pieces of bounded size.
 //!
-//! Most reads hit the payload cache and run in place, because a switch of threads costs more. A read that may
-//! miss the cache, judged by the bytes after it, runs on a blocking thread. After a truncation that guess can
-//! be wrong, and one piece is read from disk on the async thread.
-//!
-//! A read blocks writers, and so heartbeats, until its piece is complete. Streams therefore read pieces too.
+//! Most reads find their entries in the tail and run in place, because a switch of threads costs more. All others
+//! run on a blocking thread. They hold raft-log for one entry at a time, so a write waits for one read at most.
 
 use std::fmt::Debug;
 use std::io;
@@ -13,10 +10,9 @@ use std::ops::{Bound, Range, RangeBounds};
 use futures::stream::{self, Stream, TryStreamExt as _};
 use openraft::storage::RaftLogReader;
 use openraft::{Entry as RaftEntry, OptionalSend};
-use raft_log::Types as _;
 
-use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Stored, Types, payload_bytes};
-use super::{CACHE_ENTRIES, LogStore, read_error};
+use super::codec::{Stored, payload_bytes};
+use super::{LogStore, Shared, read_error};
 use crate::failpoint::planted;
 use crate::platform::offload;
 use crate::storage::Error;
@@ -26,14 +22,13 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 pub(super) const MAX_PIECE_BYTES: usize = 2 << 20;
 
 impl LogStore {
-    pub(crate) fn committed(&self) -> Result<Option<LogId>, Error> {
-        let committed = self.read(|log| Ok(log.log_state().committed().map(|id| id.0)));
-        committed.map_err(|error| read_error(&self.shared.dir, error))
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.shared.memory.lock().tail.committed
     }
 
     /// `None` if the entry is purged. Blocks on the disk.
     pub(crate) fn entry(&self, index: u64) -> Result<Option<Entry>, Error> {
-        Ok(self.load(index..index + 1, 0).map_err(|error| read_error(&self.shared.dir, error))?.pop())
+        Ok(self.shared.load(index..index + 1, 0).map_err(|error| read_error(&self.shared.dir, error))?.pop())
     }
 
     /// A missing entry is an error. Blocks on the disk.
@@ -44,47 +39,62 @@ impl LogStore {
     /// Consecutive entries of `range`, up to `max_bytes` but at least one. Purged entries are left out, so a
     /// caller that needs them checks the first index.
     async fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        if self.is_cached(range.start) {
-            return self.load(range, max_bytes);
+        if let Some(entries) = self.shared.load_from_tail(&range, max_bytes) {
+            return entries;
         }
-        let store = self.clone();
-        offload(move || store.load(range, max_bytes)).await.map_err(io::Error::other)?
+        let shared = self.shared.clone();
+        offload(move || shared.load(range, max_bytes)).await.map_err(io::Error::other)?
+    }
+}
+
+impl Shared {
+    /// `None` if the range begins before the tail.
+    fn load_from_tail(&self, range: &Range<u64>, max_bytes: usize) -> Option<io::Result<Vec<Entry>>> {
+        let tail = &self.memory.lock().tail;
+        let indexes = tail.span().clamp(range);
+        let entry = |index| tail.get(index).cloned().ok_or_else(|| gap(index));
+        (indexes.is_empty() || indexes.start >= tail.start()).then(|| piece(indexes.map(entry), max_bytes))
     }
 
-    /// Whether everything from `start` on fits into the cache.
-    pub(super) fn is_cached(&self, start: u64) -> bool {
-        let (entries, bytes) = self.shared.usage.tail(start);
-        entries <= CACHE_ENTRIES as u64
-            && bytes.saturating_add(entries * CACHED_ENTRY_OVERHEAD_BYTES) <= self.shared.cache_bytes as u64
-    }
-
+    /// Blocks on the disk.
     fn load(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        self.read(|log| {
-            let end = range.end.min(Types::next_log_index(log.log_state().last()));
-            if range.start >= end {
-                return Ok(Vec::new());
+        loop {
+            let span = self.memory.lock().tail.span();
+            let entries = piece(span.clamp(&range).map(|index| self.load_one(index)), max_bytes);
+            // A truncation between two entries would mix two histories, and a purge would look like damage.
+            if self.memory.lock().tail.still_has(&span) {
+                return entries;
             }
-            let mut entries: Vec<Entry> = Vec::new();
-            let mut bytes = 0_usize;
-            let mut next = None;
-            for entry in log.read(range.start, end) {
-                let (Stored(log_id), Stored(payload)) = entry?;
-                if next.is_some_and(|next| next != log_id.index) {
-                    break;
-                }
-                bytes = bytes.saturating_add(payload_bytes(&payload));
-                if bytes > max_bytes && !entries.is_empty() {
-                    return Ok(entries);
-                }
-                next = Some(log_id.index + 1);
-                entries.push(RaftEntry { log_id, payload });
-            }
-            match next {
-                Some(next) if next != end => Err(gap(next)),
-                _ => Ok(entries),
-            }
-        })
+        }
     }
+
+    fn load_one(&self, index: u64) -> io::Result<Entry> {
+        if let Some(entry) = self.memory.lock().tail.get(index) {
+            return Ok(entry.clone());
+        }
+        let engine = self.engine.read();
+        let log = &engine.as_ref().ok_or(io::ErrorKind::NotConnected)?.log;
+        let (Stored(log_id), Stored(payload)) =
+            log.read(index, index + 1).next().ok_or_else(|| gap(index))??;
+        Ok(RaftEntry { log_id, payload })
+    }
+}
+
+/// Takes entries up to `max_bytes`, but at least one.
+fn piece(entries: impl Iterator<Item = io::Result<Entry>>, max_bytes: usize) -> io::Result<Vec<Entry>> {
+    let mut piece = Vec::new();
+    let mut bytes = 0_usize;
+    for entry in entries {
+        let entry = entry?;
+        bytes = bytes.saturating_add(payload_bytes(&entry.payload));
+        if bytes <= max_bytes || piece.is_empty() {
+            piece.push(entry);
+        }
+        if bytes > max_bytes {
+            break;
+        }
+    }
+    Ok(piece)
 }
 
 /// Skipping an entry would let replicas drift apart in silence, so a missing one is fatal.
@@ -136,7 +146,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let range = bounds(&range);
-        let end = range.end.min(self.shared.usage.next_index());
+        let end = range.end.min(self.shared.memory.lock().tail.span().indexes.end);
         let pieces = stream::try_unfold((self.clone(), range.start), move |(store, start)| async move {
             if start >= end {
                 return Ok(None);
@@ -155,6 +165,6 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if planted("forget-votes") {
             return Ok(None);
         }
-        self.read(|log| Ok(log.log_state().vote().map(|vote| vote.0)))
+        Ok(self.shared.memory.lock().tail.vote)
     }
 }

@@ -192,8 +192,9 @@ impl RaftLog<Types> {
 
     pub(super) fn append(
         &mut self,
-        entries: Vec<(Stored<LogId>, Stored<EntryPayload>)>,
+        entries: impl IntoIterator<Item = (Stored<LogId>, Stored<EntryPayload>)>,
     ) -> io::Result<Segment> {
+        let entries = Vec::from_iter(entries);
         for (position, (at, _)) in entries.iter().enumerate() {
             let expected = Types::next_log_index(self.state.last()) + position as u64;
             if at.0.index != expected || Some(at) <= self.state.last() {

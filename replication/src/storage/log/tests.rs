@@ -3,12 +3,14 @@
 mod damage;
 mod reads;
 mod reopen;
+mod stalls;
 mod suite;
 mod writes;
 
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::RaftLogReader as _;
@@ -18,7 +20,7 @@ use super::*;
 use crate::types::{EncodedCommand, EntryPayload, LeaderId};
 
 /// Small enough that a test crosses many chunks and misses the cache.
-const SMALL: Bounds = Bounds { chunk_bytes: 4096, cache_bytes: 4096 };
+const SMALL: Bounds = Bounds { chunk_bytes: 4096, cache_bytes: 4096, tail_bytes: 1024 };
 
 fn id(term: u64, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: 1 }, index }
@@ -63,6 +65,10 @@ async fn all(store: &LogStore) -> Vec<Entry> {
 async fn first_and_last(store: &LogStore) -> (Option<LogId>, Option<LogId>) {
     let state = store.clone().get_log_state().await.unwrap();
     (state.last_purged_log_id, state.last_log_id)
+}
+
+fn stat(store: &LogStore) -> raft_log::Stat<Types> {
+    store.shared.engine.read().as_ref().unwrap().log.stat()
 }
 
 /// Copies the files as a killed process would leave them.

@@ -47,16 +47,6 @@ impl LogUsage {
         Some(sizes.first_index + entries.checked_sub(1)?)
     }
 
-    /// Number and size of the entries from `start` on.
-    pub(super) fn tail(&self, start: u64) -> (u64, u64) {
-        let sizes = self.0.lock();
-        (sizes.next_index().saturating_sub(start), sizes.since(start))
-    }
-
-    pub(super) fn next_index(&self) -> u64 {
-        self.0.lock().next_index()
-    }
-
     /// Initialises the sizes of an opened log. `chunks` gives the end offset and the next index of each
     /// chunk, oldest first.
     pub(super) fn restore(&self, now: Extent, start_offset: u64, chunks: impl Iterator<Item = (u64, u64)>) {

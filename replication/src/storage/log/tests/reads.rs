@@ -6,7 +6,7 @@ use super::super::read::MAX_PIECE_BYTES;
 use super::*;
 
 /// With a cache of one chunk, so that all but the newest entries are read from disk.
-const LARGE: Bounds = Bounds { chunk_bytes: 1 << 20, cache_bytes: 1 << 20 };
+const LARGE: Bounds = Bounds { chunk_bytes: 1 << 20, cache_bytes: 1 << 20, tail_bytes: 1 << 18 };
 
 async fn filled(dir: &Path, count: u64, bytes: usize) -> LogStore {
     let mut store = open_with(dir, LARGE);
@@ -17,7 +17,7 @@ async fn filled(dir: &Path, count: u64, bytes: usize) -> LogStore {
 }
 
 fn disk_reads(store: &LogStore) -> u64 {
-    store.read(|log| Ok(log.stat().payload_cache_miss)).unwrap()
+    stat(store).payload_cache_miss
 }
 
 #[tokio::test]
@@ -67,7 +67,6 @@ async fn a_stream_holds_one_piece_at_a_time() {
     let mut store = filled(dir.path(), 120, bytes).await;
     let piece = (MAX_PIECE_BYTES / bytes) as u64;
     let watcher = store.clone();
-    assert!(!store.is_cached(0) && !store.is_cached(100) && store.is_cached(115));
 
     let stream = store.entries_stream(0..120).await;
     let mut stream = std::pin::pin!(stream);

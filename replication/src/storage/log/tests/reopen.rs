@@ -1,5 +1,10 @@
 //! Writes that were reported durable survive a crash.
 
+use raft_log::api::raft_log_writer::RaftLogWriter as _;
+use tokio::time::sleep;
+
+use super::super::codec::Stored;
+use super::super::writer::COMMIT_DELAY;
 use super::*;
 
 #[tokio::test]
@@ -32,14 +37,15 @@ async fn a_commit_gets_into_the_file_without_another_write() {
     store.save_committed(Some(id(1, 4))).await.unwrap();
     let written = async {
         while open(crash(dir.path()).path()).read_committed().await.unwrap() != Some(id(1, 4)) {
-            tokio::time::sleep(COMMIT_DELAY / 5).await;
+            sleep(COMMIT_DELAY / 5).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(20), written).await.unwrap();
 
     store.save_committed(Some(id(1, 9))).await.unwrap();
+    store.sync().await.unwrap();
     drop(store);
-    assert_eq!(open(dir.path()).read_committed().await.unwrap(), Some(id(1, 9)), "closed before it was due");
+    assert_eq!(open(dir.path()).read_committed().await.unwrap(), Some(id(1, 9)), "synced before it was due");
 }
 
 #[tokio::test]
@@ -160,7 +166,7 @@ async fn commit_index_is_synced_within_two_seconds_without_another_write() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     append(&mut store, entries(1, 0..=9, 200)).await.unwrap();
-    let syncs = |store: &LogStore| store.shared.engine.read().unwrap().as_ref().unwrap().unsynced.syncs;
+    let syncs = |store: &LogStore| store.shared.memory.lock().queue.syncs;
     let before = syncs(&store);
     tokio::time::pause();
     for index in [4, 9] {
@@ -198,9 +204,11 @@ async fn discard_keeps_exactly_the_writes_that_were_reported_durable() {
         append(&mut store, entries(1, 0..=99, 200)).await.unwrap();
         store.save_vote(&vote(2, 3, false)).await.unwrap();
         store.purge(id(1, 49)).await.unwrap();
+        store.sync().await.unwrap();
         // These reach the files without a report, as after a failed sync.
-        let lost = entries(1, 100..=99 + unsynced, 200).into_iter().map(|entry| storable(entry).unwrap());
-        store.write(|engine| engine.log.append(lost).map(Some)).unwrap();
+        let lost = entries(1, 100..=99 + unsynced, 200).into_iter();
+        let lost = lost.map(|entry| (Stored(entry.log_id), Stored(entry.payload)));
+        store.shared.engine.write().as_mut().unwrap().log.append(lost).unwrap();
 
         store.discard_unsynced().unwrap();
         let mut reopened = open(dir.path());

@@ -28,13 +28,11 @@ async fn writes_are_reported_in_order() {
 
 #[tokio::test]
 async fn concurrent_appends_share_a_sync() {
-    // The first is synced alone; the others wait for it together, unless they are large.
-    for (writes, bytes, syncs) in [(1, 100, 1), (200, 100, 2), (5, 1 << 20, 5)] {
+    // The writer finds all of them in the queue, and syncs them together unless they are large.
+    for (writes, bytes, syncs) in [(1, 100, 1), (200, 100, 1), (5, 1 << 20, 5)] {
         let dir = tempfile::tempdir().unwrap();
         let mut store = LogStore::open(dir.path()).unwrap();
-        let synced = |store: &LogStore| {
-            store.read(|log| Ok(log.stat().flush_metrics.sync_batch_count)).expect("readable")
-        };
+        let synced = |store: &LogStore| stat(store).flush_metrics.sync_batch_count;
         let before = synced(&store);
         let mut waiting = Vec::new();
         for index in 0..writes {
@@ -122,9 +120,8 @@ async fn log_refuses_writes_after_a_failed_one() {
     append(&mut store, entries(1, 0..=0, 10)).await.unwrap();
     // The open file takes what is written to it; the next chunk can't be created.
     files::rename(&path, &dir.path().join("moved")).unwrap();
-    let (sender, durable) = TypeConfig::oneshot();
-    store.append(entries(1, 1..=20, 1000), IOFlushed::signal(sender)).await.unwrap_err();
-    durable.await.unwrap().unwrap_err();
+    let error = append(&mut store, entries(1, 1..=20, 1000)).await.unwrap_err();
+    assert!(error.to_string().contains("No such file"), "{error}");
 
     files::rename(&dir.path().join("moved"), &path).unwrap();
     let error = append(&mut store, entries(1, 21..=21, 10)).await.unwrap_err();

@@ -23,7 +23,6 @@ fn the_size_of_each_entry_is_known() {
         assert_eq!(usage.bytes_since(index), 9999_u64.saturating_sub(index) * 1000, "since {index}");
     }
     assert_eq!(usage.stats().retained_bytes, 10_000_000);
-    assert_eq!(usage.tail(9000).0, 1000);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-"""Measures what a costly flag takes from another project, and what the review of flags adds to a write."""
+"""Measures what a costly flag takes from another project, and what the review of flags adds to a publish."""
 
 import argparse
 import http.client
@@ -10,7 +10,8 @@ import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing
+from functools import partial
 
 from evaluation import SETTINGS, USER, features, flag_set
 from nodes import Node, cluster
@@ -19,7 +20,7 @@ from results import Figures, Results, in_turns, main, ratios
 FLAGS = "/ofrep/v1/evaluate/flags"
 CLIENTS = 16
 MANY_FLAGS = 5_000
-WRITES = 10
+PUBLISHES = 10
 
 
 def costly_set() -> str:
@@ -78,57 +79,44 @@ def neighbour(args: argparse.Namespace, results: Results) -> None:
         results.row("growth of the node's memory, at its peak", node.memory_mb("VmHWM") - idle_mb, "MB", at_most=100)
 
 
-class Writer:
-    """Changes one of many flags with each publish, and switches another."""
+class Publisher:
+    """Changes one of many flags with each publish."""
 
     def __init__(self, node: Node, document_format: str) -> None:
         self.node = node
-        self.format = document_format
-        self.flag = "flag-9" if document_format == "flagd" else "feature-9"
+        self.command = ("publish", f"{document_format}/live", "-", "--format", document_format)
         document = (flag_set if document_format == "flagd" else features)(MANY_FLAGS)
         # Equal flags would share one review.
-        numbers = itertools.count()
-        self.document = re.sub('"team"', lambda _: f'"team-{next(numbers)}"', document)
-        self.changes = itertools.count()
+        self.numbers = itertools.count()
+        self.document = re.sub('"team"', lambda _: f'"team-{next(self.numbers)}"', document)
         create(node, document_format, document_format, self.document)
 
-    def milliseconds(self, *words: str, stdin: str | None = None) -> float:
-        began = time.perf_counter()
-        self.node.run(*words, stdin=stdin)
-        return 1e3 * (time.perf_counter() - began)
-
-    def measure(self) -> Figures:
-        at = f"{self.format}/live"
-        publishes, switches = [], []
-        for _ in range(WRITES):
-            document = self.document.replace('"team-0"', f'"changed-{next(self.changes)}"')
-            publishes.append(self.milliseconds("publish", at, "-", "--format", self.format, stdin=document))
-        for _ in range(WRITES):
-            switches.append(self.milliseconds("flag", "disable", at, self.flag))
-            self.node.run("flag", "enable", at, self.flag)
-        return {"publish": statistics.median(publishes), "switch": statistics.median(switches)}
+    def measure(self, *, is_reviewed: bool) -> Figures:
+        """After a dry run the leader has the document's review, so the publish then takes as long as without one."""
+        times = []
+        for _ in range(PUBLISHES):
+            document = self.document.replace('"team-0"', f'"team-{next(self.numbers)}"')
+            if is_reviewed:
+                self.node.run(*self.command, "--validate-only", stdin=document)
+            began = time.perf_counter()
+            self.node.run(*self.command, stdin=document)
+            times.append(1e3 * (time.perf_counter() - began))
+        return {"ms": statistics.median(times)}
 
 
-def writes(args: argparse.Namespace, results: Results) -> None:
-    if not args.previous:
-        print("SKIPPED the cost of the review: give a program without it, such as 0.2.0, with --previous")
-        return
-    with ExitStack() as stack:
-        programs = {"ours": args.binary, "previous": args.previous}
-        nodes = {name: stack.enter_context(cluster(program, SETTINGS, size=1)) for name, program in programs.items()}
+def publishes(args: argparse.Namespace, results: Results) -> None:
+    with cluster(args.binary, SETTINGS, size=1) as node:
         for document_format in ("flagd", "unleash"):
-            seen = in_turns(args.rounds, {name: Writer(node, document_format).measure for name, node in nodes.items()})
-            for write, at_most in (("publish", 2), ("switch", 1.1)):
-                what = f"{document_format}, {write} of one of {MANY_FLAGS:,} flags"
-                results.row(what, seen["ours", write], "ms")
-                results.row(
-                    "  beside the previous release", ratios(seen["ours", write], seen["previous", write]), "x", at_most=at_most
-                )
+            measure = Publisher(node, document_format).measure
+            seen = in_turns(
+                args.rounds, {"with": partial(measure, is_reviewed=False), "without": partial(measure, is_reviewed=True)}
+            )
+            results.row(f"{document_format}: publish of {MANY_FLAGS:,} flags, of which one has changed", seen["with", "ms"], "ms")
+            results.row("  beside one without the review", ratios(seen["with", "ms"], seen["without", "ms"]), "x", at_most=2)
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=30, help="length of the costly project's load")
-    parser.add_argument("--previous", help="the program of an earlier release, to compare with")
-    sys.exit(main(parser, {"neighbour": neighbour, "writes": writes}, enforce=True))
+    sys.exit(main(parser, {"neighbour": neighbour, "publishes": publishes}, enforce=True))

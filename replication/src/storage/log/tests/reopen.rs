@@ -122,7 +122,8 @@ async fn purging_deletes_files_and_the_rest_can_be_read() {
     assert!(files > 10, "{files} files");
 
     store.purge(id(1, 189)).await.unwrap();
-    // Deleting is queued like a write: what is durable after it proves it done.
+    store.sync().await.unwrap();
+    // raft-log deletes files after the sync of the purge, so a write in a later sync proves it done.
     store.save_vote(&vote(1, 1, true)).await.unwrap();
     assert!(chunks(dir.path()).len() <= 3, "{:?}", chunks(dir.path()));
     assert!(store.usage().stats().disk_bytes < bytes / 5);

@@ -3,6 +3,7 @@
 //! They have the syntax and the results of the crate `regex`, which Unleash's and Statsig's engines use. That crate
 //! keeps megabytes of cache for each pattern and thread, which a visitor's texts can fill. This one keeps none.
 
+use regex::RegexBuilder;
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config, WhichCaptures};
 use regex_syntax::ParserBuilder;
@@ -15,6 +16,9 @@ const MAX_READING_BYTES: usize = 16 << 20;
 
 /// More than any pattern that `regex` compiles, such as `\w{200}`.
 const MAX_COMPILED_BYTES: usize = 32 << 20;
+
+/// `regex` compiles each pattern up to this size.
+const SURELY_PORTABLE_BYTES: usize = 1 << 20;
 
 /// A pattern as a document has it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +64,12 @@ impl Source {
     /// An estimate of its memory once it is compiled.
     pub(crate) fn compiled_bytes(&self) -> Result<usize, Unusable> {
         Ok(Size::of(&self.parse()?).bytes)
+    }
+
+    /// Whether SDKs compile it too, within the bound of `regex`. Its time grows with [`Self::compiled_bytes`].
+    pub(crate) fn is_portable(&self, compiled_bytes: usize) -> bool {
+        compiled_bytes <= SURELY_PORTABLE_BYTES
+            || RegexBuilder::new(&self.text).case_insensitive(self.ignores_case).build().is_ok()
     }
 
     pub(crate) fn compile(&self) -> Result<Pattern, Unusable> {

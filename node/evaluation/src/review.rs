@@ -60,6 +60,12 @@ impl Review {
         review
     }
 
+    /// Why the engine cannot compile what a form adds to one object. `old` and `new` are its JSON. The forms for flagd
+    /// write only what its engine reads. Blocks.
+    pub fn new_flaw(format: Format, old: Option<&str>, new: &str) -> Option<String> {
+        (format == Format::Unleash).then(|| unleash::new_flaw(old, new))?
+    }
+
     /// At most one for each flag, sorted by id.
     pub fn faults(&self) -> &[Fault] {
         &self.faults

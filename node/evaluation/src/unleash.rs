@@ -27,7 +27,7 @@ pub(crate) mod trial;
 mod user;
 mod variants;
 
-pub use additions::new_flaw;
+pub(crate) use additions::new_flaw;
 use audit::Audit;
 use document::{Constraint, Document, Feature, Strategy};
 pub use user::User;
@@ -95,6 +95,7 @@ impl Engine {
             features.iter().map(|feature| &feature.needs),
             segments.iter().map(|(id, segment)| (*id, &segment.needs)),
             Source::compiled_bytes,
+            Source::is_portable,
         );
         let patterns =
             audit.usable_patterns().filter_map(|source| Some((source.clone(), source.compile().ok()?)));

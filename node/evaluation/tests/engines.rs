@@ -34,7 +34,9 @@ fn flagd_rules_select_variants() {
         (json!({"$ref": "is_one"}), json!("many"), "false"),
         (json!({"$ref": "absent"}), json!(1), "PARSE_ERROR"),
         (json!({"$ref": "cycle"}), json!(1), "PARSE_ERROR"),
-        (json!({"if": [true, "a", {"unknown": []}]}), json!(1), "PARSE_ERROR"),
+        (json!({"if": [x, "a", {"unknown": []}]}), json!(1), "PARSE_ERROR"),
+        // A stopped flag.
+        (json!({"if": [true, "a", {"unknown": []}]}), json!(1), "a"),
         (x.clone(), json!(7), "7"),
         (json!({"!=": [x, ""]}), json!(null), "true"),
         (json!({"==": [x, null]}), json!(""), "false"),
@@ -226,7 +228,7 @@ fn unleash_feature_that_would_crash_the_library_costs_only_itself() {
 #[test]
 fn unleash_patterns_take_linear_time_and_the_largest_give_way() {
     let mut all = Vec::from_iter(
-        (0..20).map(|n| constrained(&format!("f{n:02}"), "REGEX", &format!(r"\w{{200}}{n}|a"))),
+        (0..20).map(|n| constrained(&format!("f{n:02}"), "REGEX", &format!(r"\w{{150}}{n}|a"))),
     );
     all.push(constrained("small", "REGEX", "^(a+)+$"));
     let engine = features(&all.into(), &json!([]));

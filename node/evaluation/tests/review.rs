@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use meridian_evaluation::{Review, unleash};
+use meridian_evaluation::Review;
 use meridian_model::Format;
 use serde_json::{Value, json};
 
@@ -61,6 +61,8 @@ fn unleash_constraints_are_judged_by_the_engine() {
         ("STR_STARTS_WITH", "CORP\\", Some(("values", "remove its last backslash"))),
         ("in", "a", Some(("operator", "write \"IN\""))),
         ("REGEX", r"^[\w.+-]{1,64}@example\.com$", None),
+        // The Python SDK cannot compile it.
+        ("REGEX", r"^[\w.+-]{1,64}@[\w.-]{1,160}$", Some(("value", "too large"))),
         ("REGEX", "(?!a)", Some(("value", "matches nothing"))),
         ("REGEX", r"(\w{500}){500}", Some(("value", "too large"))),
     ] {
@@ -118,13 +120,24 @@ fn next_review_follows_a_changed_segment_and_a_switch() {
 }
 
 #[test]
+fn child_of_a_lost_feature_has_a_fault_too() {
+    let mut document = features(&constrained(&constraint("NUM_GT", ".5")), &json!([]));
+    document["features"][0]["dependencies"] = json!([{"feature": "checkout", "enabled": false}]);
+    let review = review(Format::Unleash, &document, &Review::default());
+    assert!(review.fault("feature/plain").unwrap().message.contains("its parent checkout is off"));
+}
+
+#[test]
 fn edit_is_judged_only_by_what_it_adds() {
     let feature =
         |constraints: &[Value]| json!({"strategies": [{"name": "default", "constraints": constraints}]});
     let [old, sound, new] = [constraint("NUM_GT", ".5"), constraint("IN", "a"), constraint("IN", "C:\\")];
     let before = feature(std::slice::from_ref(&old)).to_string();
-    assert_eq!(unleash::new_flaw(Some(&before), &feature(&[old.clone(), sound]).to_string()), None);
-    let flaw = unleash::new_flaw(Some(&before), &feature(&[old, new]).to_string());
+    assert_eq!(
+        Review::new_flaw(Format::Unleash, Some(&before), &feature(&[old.clone(), sound]).to_string()),
+        None
+    );
+    let flaw = Review::new_flaw(Format::Unleash, Some(&before), &feature(&[old, new]).to_string());
     assert!(flaw.unwrap().contains("last backslash"));
 }
 
@@ -143,12 +156,15 @@ fn flagd_rules_that_do_not_compile_or_that_multiply_have_a_fault() {
         (json!({"some": [{"var": "groups"}, {"in": [{"var": ""}, ["a", "b"]]}]}), None),
         (over_items(json!({"+": [accumulator, {"var": "current"}]})), None),
         (json!({"fractional": [{"cat": [{"var": "$flagd.flagKey"}, {"var": "email"}]}, ["on"]]}), None),
-        (for_staff(over_items(json!([accumulator]))), Some("a user with 1000 items in \"user.items\"")),
+        (for_staff(over_items(json!([accumulator]))), Some("reaches it with 1000 items in \"user.items\"")),
         (
             over_items(json!({"cat": [accumulator, accumulator]})),
             Some("its \"reduce\" takes more time or memory"),
         ),
-        ((0..28).fold(json!("\""), |inner, _| json!({"cat": [[[inner]]]})), Some("for any user")),
+        (
+            (0..28).fold(json!("\""), |inner, _| json!({"cat": [[[inner]]]})),
+            Some("for each user who reaches it"),
+        ),
         (json!({"sounds_like": []}), Some("the operator \"sounds_like\"")),
         (json!({"!": true, "!!": true}), Some("several members")),
         (json!({"$ref": "absent"}), Some("the evaluator \"absent\" does not exist")),

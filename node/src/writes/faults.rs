@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meridian_evaluation::{Review, unleash};
+use meridian_evaluation::Review;
+use meridian_model::Document;
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::objects::{Change, Content, Id, ObjectError, Rewording};
-use meridian_model::{Document, Format};
 
 use super::pipeline::Job;
 use super::{Answer, Author, Mode, Pace};
@@ -91,18 +91,20 @@ impl Job<'_> {
     }
 }
 
-/// Refuses a value from `flag create` or from a form of the page that would turn the feature off for browsers. The forms
-/// for flagd write only what its engine reads. Blocks.
+/// Refuses a value from `flag create` or from a form of the page that would turn the feature off for browsers. Blocks.
 pub(super) fn refuse_unreadable_values(edited: &Edited, changes: &[(Id, Change)]) -> Result<(), ObjectError> {
     let Edited { old, new, .. } = edited;
     let is_form =
         |change: &Change| matches!(change, Change::Reword(Rewording { content: Content::Rules(_), .. }));
-    let forms = changes.iter().filter(|(_, change)| new.format() == Format::Unleash && is_form(change));
+    let forms = changes.iter().filter(|(_, change)| is_form(change));
     let findings = Vec::from_iter(forms.filter_map(|(id, _)| {
-        let message =
-            unleash::new_flaw(old.get(id).map(|object| old.source(object)), new.source(new.get(id)?))?;
+        let message = Review::new_flaw(
+            new.format(),
+            old.get(id).map(|object| old.source(object)),
+            new.source(new.get(id)?),
+        )?;
         Some(Finding {
-            path: format!("{id}#"),
+            path: format!("{id}#rules"),
             rule: rule::OBJECTS_RULES,
             message,
             severity: Severity::Error,

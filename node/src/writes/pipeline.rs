@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::documents::Indexes;
+use super::faults::Written;
 use super::validation::Valid;
 use super::{Answer, Author, Conflict, Effect, Mode, Sender, Shared, To, What, Write, WriteError, Writes};
 use crate::auth::Reason;
@@ -183,7 +184,17 @@ impl<'a> Job<'a> {
         if options.based_on.is_some_and(|version| head < version) {
             self.handle().barrier(self.time_left()).await?;
         }
-        Ok(self.prepare(&self.view(), valid).await?.answer)
+        let view = self.view();
+        let is_new = options.allow_new_environment && view.directory.environment(at).is_none();
+        if let Some(valid) = valid.filter(|_| is_new) {
+            let warnings = valid.warnings.clone();
+            return Ok(Answer {
+                warnings,
+                written: Written::whole(&valid.document),
+                ..Answer::new(Effect::Released, 0)
+            });
+        }
+        Ok(self.prepare(&view, valid).await?.answer)
     }
 
     /// Whether the mutation of a retry could differ from that of its first attempt. The log would then take the retry

@@ -93,6 +93,8 @@ pub(crate) struct Options {
     pub(crate) over: Vec<String>,
     pub(crate) keep_pins: bool,
     pub(crate) mode: Mode,
+    /// A plan checks a document for an environment that does not exist yet.
+    pub(crate) allow_new_environment: bool,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
 }
@@ -185,6 +187,7 @@ impl Options {
             based_on: _,
             keep_pins: _,
             mode: _,
+            allow_new_environment: _,
             mirror: _,
         } = self;
         [

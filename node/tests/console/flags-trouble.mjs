@@ -9,7 +9,7 @@ const MARKUP = "<img src=x onerror=alert(1)>";
 export async function testTrouble(tools) {
   const { meridian, put, newTab, tokenOf } = tools;
   await meridian("project", "create", "web");
-  for (const name of ["staging", "live", "settings", "features"]) await meridian("env", "create", `web/${name}`);
+  for (const name of ["staging", "live", "settings"]) await meridian("env", "create", `web/${name}`);
   const flags = { checkout: flag({ defaultVariant: "on" }), banner: flag() };
   await put("web/live", "flagd", JSON.stringify({ flags }));
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
@@ -283,13 +283,14 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   assert.equal(await page.getByText("other regions").count(), 0);
 }
 
-async function faults({ page, put, step, open, control, press, sees, inspect }) {
+async function faults({ page, meridian, put, step, open, control, press, sees, inspect }) {
   step("a flag that nodes cannot evaluate is marked, and the form writes no such value");
   const feature = (name, constraint) => ({ name, enabled: true, strategies: [{ name: "default", constraints: [constraint] }] });
   const features = [
     feature("launch", { contextName: "currentTime", operator: "DATE_AFTER", value: "2026-01-31" }),
     feature("folders", { contextName: "path", operator: "STR_STARTS_WITH", values: ["D:"] }),
   ];
+  await meridian("env", "create", "web/features");
   await put("web/features", "unleash", JSON.stringify({ version: 2, features }));
   await open("web/features");
   await sees("Fault", page.getByRole("row", { name: /launch/ }));

@@ -159,6 +159,10 @@ pub struct Options {
     pub keep_pins: bool,
     #[prost(enumeration = "Mode", tag = "13")]
     pub mode: i32,
+    /// For the plan of a document: an environment that does not exist gives the document's warnings instead of NOT_FOUND. An older
+    /// node ignores this, which only loses the warnings, so it leaves `needs` as it is.
+    #[prost(bool, tag = "14")]
+    pub allow_new_environment: bool,
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
@@ -937,14 +941,15 @@ pub struct DescribeClusterResponse {
     pub expiring: ::prost::alloc::vec::Vec<ExpiringCredential>,
     #[prost(uint32, tag = "4")]
     pub expiring_count: u32,
-    /// At most 20 environments whose newest release has an enabled flag that nodes cannot evaluate.
+    /// At most 20 environments in which a region serves an enabled flag that nodes cannot evaluate.
     #[prost(message, repeated, tag = "5")]
     pub faults: ::prost::alloc::vec::Vec<Faults>,
     #[prost(uint32, tag = "6")]
     pub faulty_environment_count: u32,
-    /// The environments that the node has not checked for this yet. The next request goes on with them.
-    #[prost(uint32, tag = "7")]
-    pub unchecked_environment_count: u32,
+    /// The environments that the node has not checked for this yet. The next request goes on with them. Absent if the node is
+    /// too old to check any.
+    #[prost(uint32, optional, tag = "7")]
+    pub unchecked_environment_count: ::core::option::Option<u32>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -103,7 +103,7 @@ pub fn evaluate(input: &[u8]) {
     }
     assert!(toggles.iter().any(|toggle| toggle.name == NEIGHBOUR), "the neighbour is off");
     for fault in toggles.iter().filter_map(|toggle| review.fault(&Type::Feature.id(toggle.name))) {
-        assert!(fault.message.contains("matches nothing"), "it is on, although {}", fault.message);
+        assert!(!fault.message.contains("is off for all users"), "it is on, although {}", fault.message);
     }
     if is_hostile {
         return;

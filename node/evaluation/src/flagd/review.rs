@@ -102,8 +102,8 @@ impl Prober<'_> {
         self.steps += budget.spent() + lists.len() * LIST_ITEMS * 16;
         (result == Err(Failure::TooCostly)).then(|| {
             let users = match lists.keys().next() {
-                Some(name) => format!("a user with {LIST_ITEMS} items in {}", Quoted(name)),
-                None => "any user".to_owned(),
+                Some(name) => format!("a user who reaches it with {LIST_ITEMS} items in {}", Quoted(name)),
+                None => "each user who reaches it".to_owned(),
             };
             let operator = Quoted(operator);
             format!("its {operator} takes more time or memory than a node gives it, for {users}: simplify the rule")
@@ -139,7 +139,7 @@ fn fault(listed: &Listed<'_>, is_enabled: bool, cause: &str) -> Fault {
         id: Type::Flag.id(&listed.key),
         path: flag.key("targeting").to_string(),
         message: format!(
-            "{when}{name} gives browsers, phones and other OFREP clients an error and their own default, because {cause}"
+            "{when}{name} can give browsers, phones and other OFREP clients an error and their own default, because {cause}"
         ),
         is_enabled,
     }

@@ -97,10 +97,16 @@ impl<'a> PublishedFlag<'a> {
         self.state != "DISABLED"
     }
 
-    /// `None` if it is absent or empty.
+    /// `None` if it is absent or empty. A stopped flag has `{"if":[true,"off",OLD]}`. This leaves `OLD` out, because a stop
+    /// must also work for a rule that does not compile.
     pub(super) fn targeting(&self) -> Result<Option<Value>, Flaw> {
         let Some(source) = self.targeting else { return Ok(None) };
-        let rule: Context = serde_json::from_str(source.get()).map_err(Flaw::unreadable)?;
+        let mut rule: Context = serde_json::from_str(source.get()).map_err(Flaw::unreadable)?;
+        if let Some(Value::Array(arguments)) = rule.get_mut("if")
+            && let [Value::Bool(true), Value::String(_), _] = arguments[..]
+        {
+            arguments.pop();
+        }
         Ok((!rule.is_empty()).then_some(Value::Object(rule)))
     }
 

@@ -12,19 +12,20 @@ use super::flaw::Flaw;
 use super::probes::items;
 use super::test::Test;
 use crate::guard::with_stack;
+use crate::pattern::{Source, Unusable};
 use crate::review::COMPILING_OPERATORS;
 
 /// Bounds the time of the check, which holds a turn of validations. The review of the document covers all patterns.
-const MAX_READING_BYTES: usize = 32 << 20;
+const MAX_PATTERNS_BYTES: usize = 48 << 20;
 
 /// Why the engine cannot compile a strategy or a constraint that only `new` has. Both are the JSON of the object.
-pub fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
+pub(crate) fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
     let read = |source: &str| serde_json::from_str::<Value>(source).unwrap_or_default();
     let old = old.map(read).unwrap_or_default();
     let new = read(new);
     let old_strategies = HashSet::<_>::from_iter(items(&old["strategies"]).iter().map(parameters));
     let old_constraints = HashSet::<_>::from_iter(constraints(&old));
-    let mut reading_bytes = 0;
+    let mut room_bytes = MAX_PATTERNS_BYTES;
     let flaw = with_stack(COMPILING_OPERATORS, || {
         let mut strategies =
             items(&new["strategies"]).iter().filter(|it| !old_strategies.contains(&parameters(it)));
@@ -36,9 +37,7 @@ pub fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
                     match document::constraint(&Constraint::deserialize(constraint).ok()?) {
                         Ok(Compiled::Test(_)) => None,
                         Ok(Compiled::Pattern { source, .. }) => {
-                            reading_bytes += source.reading_bytes();
-                            let unusable = (reading_bytes <= MAX_READING_BYTES)
-                                .then(|| source.compiled_bytes().err())??;
+                            let unusable = judge(&source, &mut room_bytes)?;
                             Some(Flaw::of_pattern(&source, unusable))
                         }
                         Err(flaw) => Some(flaw),
@@ -49,6 +48,18 @@ pub fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
     flaw.map(|flaw| {
         format!("this rule would fail in browsers and in SDKs with Unleash's engine, because {}", flaw.cause)
     })
+}
+
+/// `None` if the pattern works, or if the check has no room left for it.
+fn judge(source: &Source, room_bytes: &mut usize) -> Option<Unusable> {
+    *room_bytes = room_bytes.checked_sub(source.reading_bytes())?;
+    match source.compiled_bytes() {
+        Ok(bytes) => {
+            *room_bytes = room_bytes.checked_sub(bytes)?;
+            (!source.is_portable(bytes)).then_some(Unusable::TooLarge)
+        }
+        Err(unusable) => Some(unusable),
+    }
 }
 
 fn parameters(strategy: &Value) -> [&Value; 2] {

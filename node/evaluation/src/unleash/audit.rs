@@ -43,6 +43,8 @@ pub(super) enum Effect {
     HasNoRoom,
     /// A pattern matches nothing, here and in each SDK with Yggdrasil.
     NeverMatches,
+    /// Its parent is off here. Only a review looks for this, because the engine follows a parent by itself.
+    LosesParent,
 }
 
 /// The segments that enabled features name.
@@ -51,18 +53,20 @@ pub(super) fn used_segments<'a>(features: impl Iterator<Item = &'a Needs>) -> Ha
 }
 
 impl<'a> Audit<'a> {
-    /// `weigh` is [`Source::compiled_bytes`], or remembers it.
+    /// `weigh` is [`Source::compiled_bytes`] and `is_portable` is [`Source::is_portable`], or they remember these.
     pub(super) fn new(
         features: impl Iterator<Item = &'a Needs> + Clone,
         segments: impl Iterator<Item = (i32, &'a Needs)> + Clone,
         weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
+        is_portable: impl FnMut(&Source, usize) -> bool,
     ) -> Self {
         let used = used_segments(features.clone());
         let used = segments.clone().filter(|(id, _)| used.contains(id)).map(|(_, needs)| needs);
         let owners = features.filter(|feature| feature.is_enabled).chain(used);
         // Sorted, so that all nodes leave out the same patterns.
         let sources = BTreeSet::from_iter(owners.flat_map(|needs| &needs.patterns).map(|used| &used.what));
-        let mut audit = Self { segments: HashMap::new(), patterns: admit(Vec::from_iter(sources), weigh) };
+        let mut audit =
+            Self { segments: HashMap::new(), patterns: admit(Vec::from_iter(sources), weigh, is_portable) };
         let findings = segments.map(|(id, needs)| {
             (id, audit.finding(needs).map(|finding| Finding { segment: Some(id), ..finding }))
         });
@@ -116,15 +120,21 @@ impl<'a> Audit<'a> {
 fn admit(
     sources: Vec<&Source>,
     mut weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
+    mut is_portable: impl FnMut(&Source, usize) -> bool,
 ) -> HashMap<&Source, Verdict> {
     let reading = Vec::from_iter(sources.iter().map(|source| source.reading_bytes()));
     let readable = sources.iter().zip(affordable(&reading, MAX_ENGINE_BYTES));
     let weights = Vec::from_iter(readable.map(|(source, is_read)| is_read.then(|| weigh(source))));
     let bytes = Vec::from_iter(weights.iter().map(|weight| weight.and_then(Result::ok).unwrap_or(0)));
-    let verdicts = weights.iter().zip(affordable(&bytes, MAX_PATTERNS_BYTES)).map(|judged| match judged {
-        (Some(Err(unusable)), _) => Verdict::Unusable(*unusable),
-        (Some(Ok(_)), true) => Verdict::Usable,
-        (Some(Ok(_)), false) | (None, _) => Verdict::NoRoom,
+    let judged = sources.into_iter().zip(weights).zip(affordable(&bytes, MAX_PATTERNS_BYTES));
+    let verdicts = judged.map(|((source, weight), fits)| {
+        let verdict = match weight {
+            Some(Err(unusable)) => Verdict::Unusable(unusable),
+            Some(Ok(bytes)) if fits && is_portable(source, bytes) => Verdict::Usable,
+            Some(Ok(_)) if fits => Verdict::Unusable(Unusable::TooLarge),
+            Some(Ok(_)) | None => Verdict::NoRoom,
+        };
+        (source, verdict)
     });
-    sources.into_iter().zip(verdicts).collect()
+    verdicts.collect()
 }

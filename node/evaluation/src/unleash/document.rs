@@ -65,6 +65,7 @@ pub(super) struct Needs {
     /// Of a feature.
     pub(super) name: String,
     pub(super) is_enabled: bool,
+    pub(super) parents: Vec<String>,
     /// The first part that does not compile.
     pub(super) flaw: Option<Flaw>,
     pub(super) segments: Vec<Used<i32>>,
@@ -137,6 +138,7 @@ impl Needs {
         let flaw_bytes = self.flaw.as_ref().map_or(0, |flaw| flaw.place.len() + flaw.cause.len());
         size_of::<Self>()
             + self.name.len()
+            + self.parents.iter().map(|name| USE_BYTES + name.len()).sum::<usize>()
             + flaw_bytes
             + USE_BYTES * self.segments.len()
             + patterns.sum::<usize>()
@@ -172,6 +174,7 @@ fn feature(source: &str, has_strategies: fn(bool) -> bool) -> Compiled<Feature> 
         }
     };
     let mut needs = Needs { name: published.name, is_enabled: published.enabled, ..Needs::default() };
+    needs.parents = published.dependencies.iter().flatten().map(|it| it.feature.clone()).collect();
     let listed = published.strategies.filter(|_| has_strategies(published.enabled));
     let compiled = listed.map_or(Ok(Vec::new()), |listed| strategies(listed.get(), &mut needs));
     let value = Feature {

@@ -57,7 +57,12 @@ impl Flaw {
 
     pub(super) fn last_backslash(text: &str) -> Self {
         let text = Quoted(text);
-        Self::new("", format!("that engine cannot read {text}: remove its last backslash"))
+        Self::new(
+            "",
+            format!(
+                "that engine cannot read {text}: remove its last backslash, or match it with \\x5c in a pattern"
+            ),
+        )
     }
 
     pub(super) fn bare_quote(text: &str) -> Self {
@@ -71,8 +76,12 @@ impl Flaw {
     pub(super) fn of_pattern(source: &Source, unusable: Unusable) -> Self {
         let pattern = Quoted(&source.text);
         let cause = match unusable {
-            Unusable::Syntax => format!("{pattern} is not a pattern in the syntax of RE2"),
-            Unusable::TooLarge => format!("the pattern {pattern} is too large: repeat less"),
+            Unusable::Syntax => format!(
+                "{pattern} is not a pattern in the syntax of RE2: escape a literal * or (, and use no lookaround"
+            ),
+            Unusable::TooLarge => format!(
+                "the pattern {pattern} is too large: write [A-Za-z0-9_] for \\w, and + for a range such as {{1,255}}"
+            ),
         };
         Self::new("", cause)
     }

@@ -1,12 +1,13 @@
 //! Names the features that the engine turns off, and those with a pattern that matches nothing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use meridian_model::objects::Type;
 
 use super::audit::{Audit, Effect, Finding};
 use super::document::{self, Document, Needs};
+use super::flaw::Flaw;
 use crate::pattern::Unusable;
 use crate::review::Memo;
 use crate::trial::judge::short;
@@ -17,6 +18,7 @@ pub(crate) struct Known {
     features: Memo<Arc<Needs>>,
     segments: Memo<Arc<Needs>>,
     patterns: Memo<Result<usize, Unusable>>,
+    portable: Memo<bool>,
 }
 
 impl Known {
@@ -36,9 +38,12 @@ impl Known {
             features.iter().map(Arc::as_ref),
             segments.iter().map(|(id, needs)| (*id, &**needs)),
             |source| self.patterns.get(&earlier.patterns, source, || source.compiled_bytes()),
+            |source, bytes| self.portable.get(&earlier.portable, source, || source.is_portable(bytes)),
         );
+        let lost = features.iter().filter(|feature| feature.is_enabled && audit.turns_off(feature));
+        let lost = HashSet::<&str>::from_iter(lost.map(|feature| feature.name.as_str()));
         let faults = features.iter().enumerate().filter_map(|(index, feature)| {
-            let finding = audit.finding(feature)?;
+            let finding = audit.finding(feature).or_else(|| lost_parent(feature, &lost))?;
             let owner = match finding.segment {
                 Some(id) => format!("$.segments[{}]", segment_indexes[&id]),
                 None => format!("$.features[{index}]"),
@@ -53,7 +58,16 @@ impl Known {
         self.features.memory_bytes(needs_bytes)
             + self.segments.memory_bytes(needs_bytes)
             + self.patterns.memory_bytes(|_| 0)
+            + self.portable.memory_bytes(|_| 0)
     }
+}
+
+fn lost_parent(feature: &Needs, lost: &HashSet<&str>) -> Option<Finding> {
+    let (index, parent) =
+        feature.parents.iter().enumerate().find(|(_, name)| lost.contains(name.as_str()))?;
+    let cause = format!("its parent {} is off for them: mend that feature", short(parent));
+    let flaw = Flaw { place: format!(".dependencies[{index}]"), cause };
+    Some(Finding { flaw, segment: None, effect: Effect::LosesParent })
 }
 
 fn fault(feature: &Needs, owner: &str, finding: &Finding) -> Fault {
@@ -63,6 +77,7 @@ fn fault(feature: &Needs, owner: &str, finding: &Finding) -> Fault {
     let effect = match finding.effect {
         Effect::DoesNotCompile => format!("{name} is off for all users of {READERS}"),
         Effect::HasNoRoom => format!("{name} is off for all users of browsers and phones"),
+        Effect::LosesParent => format!("{name} may give browsers and phones another result than SDKs"),
         Effect::NeverMatches => format!("a pattern of {name} matches nothing for {READERS}"),
     };
     Fault {

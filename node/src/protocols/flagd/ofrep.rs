@@ -106,7 +106,7 @@ async fn one_flag(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
         })?;
         let mut user = user(context).map_err(|error| invalid(&key, error))?;
         let resolution = flag.evaluate(&mut user, budget).map_err(|failure| {
-            let hint = "`meridian flag list` shows the flags that nodes cannot evaluate, and `meridian flag try` tries one user";
+            let hint = "`meridian flag list` shows the flags that nodes cannot evaluate, each with its cause";
             refusal(StatusCode::BAD_REQUEST, &key, failure.code(), failure.to_string(), hint)
         })?;
         Ok(Answer::new(&Evaluation::new(flag, Ok(resolution))))

@@ -48,7 +48,7 @@ fn flagd_rule_that_nests_or_multiplies_fails_alone() {
     for options in [&["--validate-only"][..], &[]] {
         let said = said(try_publish(&cluster, "flagd", &json!({"flags": flags}), options));
         assert!(
-            said.contains("wraps gives browsers") && said.matches("evaluation/fails").count() == 1,
+            said.contains("wraps can give browsers") && said.matches("evaluation/fails").count() == 1,
             "{said}"
         );
     }
@@ -71,6 +71,24 @@ fn flagd_rule_that_nests_or_multiplies_fails_alone() {
 }
 
 #[test]
+fn plan_warns_of_a_new_environment_and_a_stop_mends_the_flag() {
+    let (cluster, key) = cluster();
+    let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
+        "targeting": {"sounds_like": []}});
+    let document = json!({"flags": {"f": flag}});
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("blog")).unwrap();
+    std::fs::write(directory.path().join("blog/new.flagd.json"), document.to_string()).unwrap();
+    let planned = cluster.meridian(&["plan", directory.path().to_str().unwrap()]);
+    assert!(planned.stdout.contains("f can give browsers"), "{planned:#?}");
+
+    said(try_publish(&cluster, "flagd", &document, &[]));
+    run(&cluster, "flag stop shop/flags f");
+    assert_eq!(ask(&cluster.nodes[0], &format!("POST {FLAGS}/f"), &key, "", "{}").body["value"], false);
+    assert!(!run(&cluster, "flag list shop/flags").contains("FAULT"));
+}
+
+#[test]
 fn unleash_features_share_a_costly_segment() {
     let (cluster, key) = cluster();
     let pattern =
@@ -79,7 +97,7 @@ fn unleash_features_share_a_costly_segment() {
     let features = Value::from_iter(features.chain([feature("plain", json!([{"name": "default"}]))]));
     let document =
         json!({"version": 2, "features": features, "segments": [{"id": 1, "constraints": [pattern]}]});
-    assert!(!said(try_publish(&cluster, "unleash", &document, &[])).contains("warning"));
+    assert!(!said(try_publish(&cluster, "unleash", &document, &[])).contains("evaluation/fails"));
     assert_eq!(toggles(&cluster, &key, "email=ann@example.com").split(' ').count(), 14);
     assert_eq!(toggles(&cluster, &key, "email=ann@example.org"), "plain");
 }

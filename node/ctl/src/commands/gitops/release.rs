@@ -254,6 +254,7 @@ pub(super) async fn dry_run(
     options.set_mode(Mode::Plan);
     options.expect_version = Some(state.head(&name).version);
     options.reason = "plan".to_owned();
+    options.allow_new_environment = !state.environments.contains_key(&name);
     let accepted = Accept::ALL.iter().filter(|it| **it != Accept::UnknownEvaluator || overrides.has(**it));
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
     let known = policy.filter(|policy| state.policies.contains_key(&policy.base.name));
@@ -272,7 +273,7 @@ pub(super) async fn dry_run(
             {
                 options.set_when_busy(WhenBusy::Replace);
             }
-            // Nodes validate first, so the document is valid. `apply` creates the environment.
+            // An older node validates first, so the document is valid. `apply` creates the environment.
             Err(Error::NotFound { .. }) if !state.environments.contains_key(&name) => {
                 return Ok(DryRun::default());
             }

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use meridian_evaluation::Review;
-use meridian_model::Name;
 use meridian_model::credential::Operator;
+use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::GetLastUseRequest;
 use meridian_proto::admin_v2::{DescribeClusterRequest, DescribeClusterResponse, ExpiringCredential, Faults};
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::grpc::admin::caller::Caller;
 use crate::now_ms;
-use crate::reviews::Pending;
+use crate::reviews::{Pending, Summary};
 use crate::rollout::Survey;
 use crate::tls::validity::{SOON, warning_time};
 
@@ -63,34 +63,31 @@ impl Caller {
 
     async fn add_faults(&self, response: &mut DescribeClusterResponse) {
         let deadline = Instant::now() + REVIEWING_TIME;
+        let reviews = &self.shared.access.reviews;
         let view = self.handle().catalog().view();
-        let newest = view.directory.environments().filter_map(|(at, environment)| {
-            let release = view.directory.release(at, environment.head)?;
-            (Review::covers(release.format) && self.sees_environment(at)).then_some((at, release))
-        });
-        for (at, release) in Vec::from_iter(newest) {
-            let patience = deadline.saturating_duration_since(Instant::now());
-            let load = async { self.stored_document(release).await.ok() };
-            match self
-                .shared
-                .access
-                .reviews
-                .summary(at, (release.format, release.digest), patience, load)
-                .await
-            {
-                Err(Pending) => response.unchecked_environment_count += 1,
-                Ok(None) => {}
-                Ok(Some(summary)) => {
-                    response.faulty_environment_count += 1;
-                    let mut faults = Faults::default();
-                    faults.environment = at.to_string();
-                    faults.flag_count = summary.count as u32;
-                    faults.id = summary.first.id.to_string();
-                    faults.message.clone_from(&summary.first.message);
-                    response.faults.push(faults);
+        let directory = &view.directory;
+        let mut unchecked_count = 0;
+        for (at, environment) in
+            Vec::from_iter(directory.environments().filter(|(at, _)| self.sees_environment(at)))
+        {
+            // During a rollout, the regions that it has not reached serve the earlier release.
+            let versions = [environment.head].into_iter().chain(environment.staged.map(|staged| staged.from));
+            let releases = versions.filter_map(|version| directory.release(at, version));
+            let mut found = Ok(None);
+            for release in Vec::from_iter(releases.filter(|release| Review::covers(release.format))) {
+                let patience = deadline.saturating_duration_since(Instant::now());
+                let load = async { self.stored_document(release).await.ok() };
+                if matches!(found, Ok(None)) {
+                    found = reviews.summary(at, (release.format, release.digest), patience, load).await;
                 }
             }
+            match found {
+                Err(Pending) => unchecked_count += 1,
+                Ok(summary) => response.faults.extend(summary.map(|summary| faults(at, &summary))),
+            }
         }
+        response.unchecked_environment_count = Some(unchecked_count);
+        response.faulty_environment_count = response.faults.len() as u32;
         response.faults.truncate(MAX_FAULTY);
     }
 
@@ -130,6 +127,15 @@ impl Caller {
             credential.last_used_at_ms = uses.last_used_at_ms.get(&credential.id).copied();
         }
     }
+}
+
+fn faults(at: &EnvironmentRef, summary: &Summary) -> Faults {
+    let mut faults = Faults::default();
+    faults.environment = at.to_string();
+    faults.flag_count = summary.count as u32;
+    faults.id = summary.first.id.to_string();
+    faults.message.clone_from(&summary.first.message);
+    faults
 }
 
 fn ends_soon(token: &Operator, now_ms: u64) -> bool {

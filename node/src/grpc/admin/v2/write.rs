@@ -130,6 +130,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         again: given.again,
         over: given.over,
         keep_pins: given.keep_pins,
+        allow_new_environment: given.allow_new_environment,
     })
 }
 

@@ -3,17 +3,10 @@
 
 use std::sync::LazyLock;
 
-use meridian_evaluation::holds_context;
 use meridian_fuzz::{TARGETS, Target};
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
-    // libFuzzer's hook ends the process at each panic, also at one that an engine catches and turns into a flag's error.
-    let abort = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if !holds_context() {
-            abort(panic);
-        }
-    }));
+    meridian_fuzz::hide_caught_panics();
     let wanted = std::env::var("MERIDIAN_FUZZ_TARGET").unwrap_or_default();
     let found = TARGETS.into_iter().find(|(name, _)| *name == wanted);
     found.expect("MERIDIAN_FUZZ_TARGET names a directory of chaos/fuzz/seeds").1

@@ -19,6 +19,20 @@ mod seeds;
 pub mod state;
 pub mod wire;
 
+/// Keeps the current hook from the panics that an engine catches, as a node does. libFuzzer's hook would end the process, and
+/// the backtrace of the default hook takes tens of megabytes.
+pub fn hide_caught_panics() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        let report = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if !meridian_evaluation::holds_context() {
+                report(panic);
+            }
+        }));
+    });
+}
+
 pub type Target = fn(&[u8]);
 
 /// All targets by name.

@@ -21,6 +21,7 @@ const MAX_BYTES: u64 = 48 << 20;
 const MAX_RULE_LEVELS: usize = 124;
 
 fn bounded<T: Send>(what: &str, work: impl FnOnce() -> T + Send) -> T {
+    meridian_fuzz::hide_caught_panics();
     let measured = || {
         let mut result = None;
         let bytes = allocation_counter::measure(|| result = Some(work())).bytes_max;

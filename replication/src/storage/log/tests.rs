@@ -71,13 +71,20 @@ fn stat(store: &LogStore) -> raft_log::Stat<Types> {
     store.shared.engine.read().as_ref().unwrap().log.stat()
 }
 
-/// Copies the files as a killed process would leave them.
+/// Copies the files as a killed process would leave them. Begins again if a file comes or goes meanwhile, because
+/// raft-log deletes the files of a purge after it has reported the sync.
 fn crash(dir: &Path) -> TempDir {
-    let copy = tempfile::tempdir().unwrap();
-    for file in chunks(dir) {
-        fs::copy(&file, copy.path().join(file.file_name().unwrap())).unwrap();
+    loop {
+        let copy = tempfile::tempdir().unwrap();
+        let files = chunks(dir);
+        let copy_file =
+            |file: &PathBuf| fs::copy(file, copy.path().join(file.file_name().unwrap())).map(drop);
+        let copied = files.iter().try_for_each(copy_file);
+        if chunks(dir) == files {
+            copied.unwrap();
+            return copy;
+        }
     }
-    copy
 }
 
 /// The log's files, oldest first.

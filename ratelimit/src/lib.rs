@@ -1,7 +1,8 @@
 //! Rate limits and overload protection.
 //!
 //! [`Limiter`] limits requests by node, peer address, project and SDK key. [`ByteBudget`] bounds the document
-//! bytes in flight, [`min_throughput`] disconnects slow readers, and [`age`] bounds the life of streams.
+//! bytes in flight, and [`lease`] lends them to responses that share a document.
+//! [`min_throughput`] disconnects slow readers, and [`age`] bounds the life of streams.
 //!
 //! - A rate decision never waits, stays within preallocated memory, and costs about one hash lookup.
 //! - A limit never admits more than its rate times the elapsed time, plus its burst.
@@ -15,6 +16,7 @@ mod bucket;
 pub mod budget;
 pub mod grpc;
 pub mod http;
+pub mod lease;
 pub mod limiter;
 pub mod min_throughput;
 pub mod quota;

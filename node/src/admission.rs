@@ -18,6 +18,7 @@ use axum::http::request::Parts;
 use futures::FutureExt as _;
 use meridian_model::{KeyHash, KeyId, Name};
 use meridian_proto::raft::RefusedOften;
+use meridian_ratelimit::lease::{Lease, Leases};
 use meridian_ratelimit::{ByteBudget, GuardLayer, Limit, LimitError, Peer, RetryAfter, age, budget, limiter};
 use meridian_replication::failpoint::planted;
 use tokio::time::MissedTickBehavior;
@@ -36,8 +37,7 @@ use top_rejected::{Subject, TopRejected};
 /// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
 const MAX_UNMETERED_BYTES: u64 = 4 << 10;
 
-/// A larger response counts as this much, because the clients of a document share its bytes. Otherwise two slow clients of
-/// a large document would hold the whole share of their project.
+/// A larger response counts as this much. Otherwise two large documents would hold the whole share of their project.
 const MAX_METERED_BYTES: u64 = 8 << 20;
 
 /// The drain rate of the delivery queue until one is measured: a tenth of a fast network.
@@ -55,6 +55,8 @@ struct Inner {
     limits: limiter::Limiter<Name, KeyId>,
     config: ArcSwap<Limits>,
     deliveries: ByteBudget<Name>,
+    /// Lends the bytes of `deliveries`.
+    leases: Leases<Name>,
     shedder: LoadShedder,
     retry_after: RetryAfter,
     refused: TopRejected,
@@ -92,8 +94,9 @@ impl Class {
 pub struct BytePermit {
     /// The requested size. A document larger than the budget holds less.
     requested: u64,
-    /// `None` for small responses.
-    _bytes: Option<budget::Held<Name>>,
+    /// A small response has neither.
+    _shared: Option<Lease<Name>>,
+    _copy: Option<Box<budget::Held<Name>>>,
 }
 
 impl BytePermit {
@@ -112,10 +115,12 @@ impl Admission {
             waiting: config.delivery_queue,
             assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
         };
+        let deliveries = ByteBudget::new(budget, retry_after.clone());
         Self(Arc::new(Inner {
             limits: limiter::Limiter::new(options, retry_after.clone()),
             config: ArcSwap::from_pointee(config.clone()),
-            deliveries: ByteBudget::new(budget, retry_after.clone()),
+            leases: Leases::new(deliveries.clone()),
+            deliveries,
             shedder: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
             retry_after,
             refused: TopRejected::new(Instant::now()),
@@ -173,14 +178,22 @@ impl Admission {
         self.0.refused.top(Instant::now())
     }
 
-    /// Waits for room in the byte budget. Dropping the future leaves the queue.
+    /// Waits for room in the byte budget, for a document that its responses share. Dropping the future leaves the queue.
     pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<BytePermit, LimitError> {
-        let permit = if bytes <= MAX_UNMETERED_BYTES {
-            None
-        } else {
-            Some(self.0.deliveries.hold(project, bytes.min(MAX_METERED_BYTES)).await?)
-        };
-        Ok(BytePermit { requested: bytes, _bytes: permit })
+        let mut permit = BytePermit { requested: bytes, ..BytePermit::default() };
+        if bytes > MAX_UNMETERED_BYTES {
+            permit._shared = Some(self.0.leases.take(project, bytes.min(MAX_METERED_BYTES)).await?);
+        }
+        Ok(permit)
+    }
+
+    /// Like [`Self::deliver`], for a response that has its own copy. It keeps its bytes until it is sent.
+    pub async fn deliver_copy(&self, project: &Name, bytes: u64) -> Result<BytePermit, LimitError> {
+        let mut permit = BytePermit { requested: bytes, ..BytePermit::default() };
+        if bytes > MAX_UNMETERED_BYTES {
+            permit._copy = Some(Box::new(self.0.leases.hold(project, bytes.min(MAX_METERED_BYTES)).await?));
+        }
+        Ok(permit)
     }
 
     /// Calls `look` and reserves the bytes that `weigh` reports for its result. Looks again after a wait,

@@ -39,7 +39,7 @@ pub struct Auth {
     probe_keys: ProbeKeys,
     denials: Denials,
     last_use: LastUse,
-    /// An agent knows one key, so it cannot tell whether the cluster knows another.
+    /// An agent knows only the keys of one rotation, so it cannot tell whether the cluster knows another.
     is_agent: bool,
     hides_names: bool,
 }
@@ -73,7 +73,7 @@ pub enum DeniedError {
     Expired,
     #[error("this sdk key reads another environment than the one asked for")]
     OtherEnvironment,
-    #[error("this agent serves only the sdk key with which it was started")]
+    #[error("this agent serves only the sdk key with which it was started, and its partner in a rotation")]
     NotTheAgentsKey,
     #[error("this is a public key, which can only have flags evaluated")]
     OnlyEvaluates,
@@ -82,6 +82,11 @@ pub enum DeniedError {
 }
 
 impl DeniedError {
+    /// Whether a node that lags would deny a valid credential so. It then catches up first, because clients take a denial as final.
+    pub(crate) fn may_be_new(&self) -> bool {
+        matches!(self, Self::Unknown | Self::Expired | Self::NotTheAgentsKey)
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown | Self::Expired => Reason::Unknown,

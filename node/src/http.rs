@@ -147,7 +147,7 @@ pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Creden
     if let Some(known) = access.auth.authenticate(secret) {
         return Ok(known);
     }
-    if access.auth.denial(secret).reason() == Reason::Unknown {
+    if access.auth.denial(secret).may_be_new() {
         catch_up(access).await?;
     }
     access.auth.authenticate(secret).ok_or_else(|| Refusal::invalid_key(&access.auth.denial(secret)))

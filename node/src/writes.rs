@@ -10,7 +10,7 @@
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
 //! | `faults` | the warnings about flags that nodes cannot evaluate |
-//! | `pins` | what a write does to pins, and its warnings about them |
+//! | `pins` | asking the model what a write does to pins and stops, and the warnings about that |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
 mod answer;

@@ -150,6 +150,9 @@ pub const REST: &str = "rest";
 /// Bounds the work for each reference. An object with a longer id belongs to `rest`.
 pub const MAX_OBJECT_ID_BYTES: usize = 1_024;
 
+/// The member in which a stopped object carries what its stop has replaced.
+pub const STOP_RECORD: &str = "meridianStop";
+
 /// The type of an object. It belongs to at most one format, so an id alone tells where the object stands and how it
 /// is switched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -18,10 +18,13 @@ pub const SNAPSHOT: u32 = 1;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 4;
+pub const STATE: u32 = 5;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
+
+/// The first [`STATE`] in which a stop outlasts later writes, and an agent knows both keys of a rotation.
+pub const STOPS_STATE_VERSION: u32 = 5;
 
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.

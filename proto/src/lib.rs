@@ -53,7 +53,7 @@ mod meridian {
             generated!("meridian.admin.v2");
 
             /// The revision of this contract, for the field `needs` of a request.
-            pub const REVISION: u32 = 1;
+            pub const REVISION: u32 = 2;
         }
     }
     pub mod raft {

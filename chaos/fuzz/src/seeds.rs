@@ -67,6 +67,7 @@ fn history() -> Vec<Command> {
             expect_version: Some(0),
             message: "the first".into(),
             keep_format: true,
+            settled: None,
             pace: Default::default(),
             overrides: Default::default(),
         },

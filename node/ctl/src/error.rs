@@ -88,8 +88,22 @@ impl Kind {
 pub(crate) struct FindingView {
     severity: &'static str,
     path: String,
-    rule: String,
+    pub(crate) rule: String,
     message: String,
+}
+
+impl FindingView {
+    /// Whether it goes before the line of success, because an operator in a hurry reads only the first line.
+    pub(crate) fn is_urgent(&self) -> bool {
+        ["stop/ended", "stop/unforced"].contains(&self.rule.as_str())
+    }
+
+    pub(crate) fn write_all<'a>(
+        findings: impl Iterator<Item = &'a Self>,
+        to: &mut dyn std::io::Write,
+    ) -> std::io::Result<()> {
+        findings.map(Self::text).try_for_each(|text| writeln!(to, "{text}"))
+    }
 }
 
 impl From<Finding> for FindingView {

@@ -71,7 +71,7 @@ impl<'a> Walk<'a> {
             || if spec.is_gate { (spec.default_value == true).into() } else { spec.default_value.clone() };
         for rule in &spec.rules {
             // Nodes serve a disabled spec with only its holdouts.
-            if !spec.enabled && !self.project.is_holdout(rule, self.meter)? {
+            if spec.is_forced() || !spec.enabled && !self.project.is_holdout(rule, self.meter)? {
                 verdicts.push(Verdict::not_reached(&Answer::switched_off().because));
                 continue;
             }

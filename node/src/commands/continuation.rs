@@ -17,7 +17,8 @@ pub(super) struct Floor {
 pub(super) fn text(Continuation { next_version, revision, clock_is_behind }: Continuation) -> String {
     let mut text = format!(
         "versions continue at {next_version} and revisions at {revision}, above all lost ones. a client that holds a \
-         lost version keeps it until the next publish to its environment"
+         lost version keeps it until the next publish to its environment. stops that are newer than this data are \
+         lost: repeat each `meridian flag stop` before that publish"
     );
     if clock_is_behind {
         text += &format!(

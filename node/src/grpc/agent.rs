@@ -52,6 +52,9 @@ pub(super) const SERVICE: SdkService = SdkService {
     ],
 };
 
+/// The number of `FollowResponse.documents`.
+const DOCUMENTS_FIELD: u32 = 3;
+
 type Answer = Result<Response<GrpcFrame>, Status>;
 
 async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
@@ -170,8 +173,16 @@ impl AgentStream {
             if let Some(change) = &mut self.change
                 && let Some(bytes) = change.next_bytes()
             {
-                let permit = self.access.admission.deliver(&self.reader.environment.project, bytes).await?;
-                let frame = GrpcFrame::new(&change.next_message(), SharedFields::default(), permit);
+                let Access { admission, agents, .. } = &*self.access;
+                let project = &self.reader.environment.project;
+                let permit = match change.has_document() {
+                    true => admission.deliver(project, bytes).await?,
+                    false => admission.deliver_copy(project, bytes).await?,
+                };
+                let (message, document) = change.next_parts();
+                let shared =
+                    document.map(|document| SharedFields::plain(DOCUMENTS_FIELD, agents.encoded(&document)));
+                let frame = GrpcFrame::new(&message, shared.unwrap_or_default(), permit);
                 self.change.take_if(|change| change.next_bytes().is_none());
                 return Ok(frame);
             }

@@ -212,12 +212,14 @@ pub(crate) enum CallKind {
 pub(crate) struct AuthError {
     /// Set if it counts as an authentication denial.
     reason: Option<Reason>,
+    /// See [`DeniedError::may_be_new`].
+    may_be_new: bool,
     status: Status,
 }
 
 impl From<Status> for AuthError {
     fn from(status: Status) -> Self {
-        Self { reason: None, status }
+        Self { reason: None, may_be_new: false, status }
     }
 }
 
@@ -229,7 +231,11 @@ impl From<AuthError> for Status {
 
 impl From<DeniedError> for AuthError {
     fn from(denied: DeniedError) -> Self {
-        Self { reason: Some(denied.reason()), status: status::denied(&denied) }
+        Self {
+            reason: Some(denied.reason()),
+            may_be_new: denied.may_be_new(),
+            status: status::denied(&denied),
+        }
     }
 }
 
@@ -258,7 +264,7 @@ impl Access {
             CallKind::Stream => self.health.service().ready(),
         };
         in_service.map_err(|away| status::not_serving(&away))?;
-        self.ready().map_err(|status| AuthError { reason: Some(Reason::NotReady), status })
+        self.ready().map_err(|status| AuthError { reason: Some(Reason::NotReady), may_be_new: false, status })
     }
 }
 
@@ -271,16 +277,18 @@ impl Caller<'_> {
     ) -> Result<Reader, Status> {
         let result = match look_up() {
             Err(unknown)
-                if unknown.reason == Some(Reason::Unknown)
+                if unknown.may_be_new
                     || (unknown.status.code() == Code::NotFound
                         && *consistency != Consistency::default()) =>
             {
                 // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
                 match Box::pin(self.access.checker.catch_up()).await {
                     Ok(()) => look_up(),
-                    Err(why) => {
-                        Err(AuthError { reason: Some(Reason::NotReady), status: status::uncertain(&why) })
-                    }
+                    Err(why) => Err(AuthError {
+                        reason: Some(Reason::NotReady),
+                        may_be_new: false,
+                        status: status::uncertain(&why),
+                    }),
                 }
             }
             result => result,
@@ -313,6 +321,7 @@ impl Caller<'_> {
     ) -> Result<Reader, AuthError> {
         let credential = auth::bearer(self.headers).ok_or_else(|| AuthError {
             reason: Some(Reason::NoCredential),
+            may_be_new: false,
             status: Status::unauthenticated(
                 "send an sdk key or an operator token as `authorization: Bearer …`",
             ),

@@ -68,6 +68,7 @@ impl Shop {
             expect_version: None,
             message: String::new(),
             keep_format: false,
+            settled: None,
             pace: Default::default(),
             overrides: Default::default(),
         });

@@ -101,7 +101,7 @@ impl Source {
             config: Config { release: wire::release(release), freshness, document },
         };
         let file = bundle.sign(&signer);
-        let permit = self.access.admission.deliver(&at.project, file.len() as u64).await?;
+        let permit = self.access.admission.deliver_copy(&at.project, file.len() as u64).await?;
         let name = format!("{}-{}-{}.bundle", at.project, at.environment, release.version);
         let described = [
             (CONTENT_TYPE, "application/octet-stream".to_owned()),

@@ -183,7 +183,7 @@ impl Context {
     ) -> Result<Reader, Refusal> {
         let Access { auth, events, .. } = &*self.access;
         let holder = match auth.may_read(credential, &environment) {
-            Err(DeniedError::Unknown | DeniedError::Expired) => {
+            Err(denied) if denied.may_be_new() => {
                 catch_up(&self.access).await?;
                 auth.may_read(credential, &environment)?
             }

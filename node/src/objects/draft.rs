@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use meridian_model::Document;
 use meridian_model::formats::{Finding, Options};
 use meridian_model::objects::{self, Change, Id, Index, ObjectEdit, ObjectError, Shown};
+use meridian_model::pin::Stops;
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
@@ -41,9 +42,11 @@ impl Edited {
     pub(crate) fn new(
         old: Arc<Index>,
         changes: &[(Id, Change)],
+        stops: &Stops,
         options: Options<'_>,
     ) -> Result<Self, ObjectError> {
         let (new, warnings) = objects::check(&old, changes, objects::edit(&old, changes)?, options)?;
+        let new = stops.force(&new).unwrap_or(new);
         let document = Document::seal(new.format(), new.document().clone());
         Ok(Self { old, new: Arc::new(new), document, warnings })
     }

@@ -2,12 +2,13 @@
 //!
 //! An agent's own stream does not count, because it would outlive an application that crashes.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 
-use meridian_model::{KeyHash, Version};
+use bytes::Bytes;
+use meridian_model::{Digest, Document, Format, KeyHash, Version, wire};
 use meridian_proto::relay::{LocalStream, ReportClientsRequest};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,9 +25,19 @@ const MAX_DELAY_MS: u64 = 5_000;
 /// The key is part of it, so that the holder of another key cannot speak for an agent.
 type AgentId = (KeyHash, u64);
 
-/// Bounded by the open streams, because each entry belongs to one. Clones share it.
+/// The agents of one release get it within a second, so few documents are under way at once. Each has 4 MB at most.
+const MAX_ENCODED_DOCUMENTS: usize = 8;
+
+/// Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Agents(Arc<Mutex<BTreeMap<AgentId, Weak<Agent>>>>);
+pub(crate) struct Agents {
+    /// Bounded by the open streams, because each entry belongs to one.
+    open: Arc<Mutex<BTreeMap<AgentId, Weak<Agent>>>>,
+    /// The newest is the first.
+    encoded: Arc<Mutex<VecDeque<Encoded>>>,
+}
+
+type Encoded = ((Format, Digest), Bytes);
 
 /// Its clients end when its last stream does.
 pub(crate) struct Agent {
@@ -55,7 +66,7 @@ impl Agents {
     /// An agent that opens a new stream before its old one has ended keeps its clients.
     pub(crate) fn join(&self, key: KeyHash, client_id: u64) -> Arc<Agent> {
         let id = (key, client_id);
-        let mut agents = self.0.lock();
+        let mut agents = self.open.lock();
         agents.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
             let proofs = watch::Sender::new(());
             let agent = Arc::new(Agent { id, agents: self.clone(), proofs, clients: Mutex::default() });
@@ -64,14 +75,27 @@ impl Agents {
         })
     }
 
+    /// A document as agents get it. They share the bytes, so that a hung agent holds no copy.
+    pub(crate) fn encoded(&self, document: &Document) -> Bytes {
+        let id = (document.format, document.digest);
+        let mut encoded = self.encoded.lock();
+        if let Some((_, bytes)) = encoded.iter().find(|(known, _)| *known == id) {
+            return bytes.clone();
+        }
+        let bytes = wire::encode_document(document);
+        encoded.truncate(MAX_ENCODED_DOCUMENTS - 1);
+        encoded.push_front((id, bytes.clone()));
+        bytes
+    }
+
     pub(crate) fn get(&self, key: KeyHash, client_id: u64) -> Option<Arc<Agent>> {
-        self.0.lock().get(&(key, client_id))?.upgrade()
+        self.open.lock().get(&(key, client_id))?.upgrade()
     }
 }
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        if let Entry::Occupied(entry) = self.agents.0.lock().entry(self.id)
+        if let Entry::Occupied(entry) = self.agents.open.lock().entry(self.id)
             && entry.get().strong_count() == 0
         {
             entry.remove();

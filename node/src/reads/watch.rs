@@ -189,6 +189,8 @@ impl<F: Feed> Watch<F> {
 
     /// Waits for the next message. A stream ends only with an error.
     pub(crate) async fn next(&mut self) -> Result<Update<F>, F::Error> {
+        // The listener asks for a message when the one before has left its buffers.
+        self.tracked.iter().for_each(|tracked| tracked.set_unread(false));
         let sent = self.newest().await;
         self.last_sent = Instant::now();
         if sent.is_err()
@@ -288,6 +290,7 @@ impl<F: Feed> Watch<F> {
         let version = served.release.version;
         let Some((message, document)) = next else { return tracked.unchanged(version) };
         F::ask_for_report(message, tracked.sent(sight(visible, version), !document.is_empty()));
+        tracked.set_unread(!document.is_empty());
     }
 
     fn record_push(&self, visible: &Visible<'_>) {

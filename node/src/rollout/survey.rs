@@ -280,6 +280,12 @@ impl Survey {
         }
     }
 
+    /// Whether a client lacks this version because it rejects what it was sent.
+    pub fn is_rejected(&self, at: &EnvironmentRef, version: Version) -> bool {
+        let counts = self.answers(at, version, None).into_iter().filter_map(|(_, counts)| counts);
+        counts.flat_map(|counts| &counts.laggards).any(|client| client.rejected.is_some())
+    }
+
     /// What the clients of the current stage show at this moment.
     fn result(&self, at: &EnvironmentRef, rollout: &Rollout, answers: &[Answer<'_>]) -> String {
         if !answers.is_empty() && answered(answers).next().is_none() {

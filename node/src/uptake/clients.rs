@@ -338,6 +338,10 @@ impl TrackedStream {
         self.stream.lock().life.sent = version;
     }
 
+    pub(crate) fn set_unread(&self, is_unread: bool) {
+        self.stream.lock().is_unread = is_unread;
+    }
+
     pub(crate) fn report(&self, report: Report<'_>) {
         self.stream.lock().report(report);
     }
@@ -353,7 +357,9 @@ impl TrackedStream {
 impl Drop for TrackedStream {
     fn drop(&mut self) {
         let mut ledger = self.key.ledger.lock();
-        let stream = std::mem::take(&mut *self.stream.lock());
+        let mut stream = std::mem::take(&mut *self.stream.lock());
+        // A client may read a document and end before the node notices that it has.
+        stream.is_unread = false;
         let now = self.clients.uptime_ms().saturating_sub(self.ended_ms_ago).max(stream.life.began);
         self.clients.streams.fetch_sub(1, Relaxed);
         self.key.reporters.fetch_sub(u32::from(stream.report_within_ms > 0), Relaxed);

@@ -315,14 +315,16 @@ impl Ledger {
     /// Adds how many clients have a version, and names some that lack it.
     pub(super) fn add_progress(&self, sum: &mut VersionUptake, key: u64, version: Version, now: u64) {
         let mut add = |id: u64, stream: &Stream, disconnected: bool| {
-            let is_updated = stream.has() >= version;
+            let is_updated = stream.has_read() >= version;
+            let obstacle =
+                stream.obstacle.as_deref().or(stream.is_unread.then_some("it does not read its stream"));
             Legacy::add_stream(sum, id, stream, version);
             add_client(sum, is_updated, || LaggingClient {
                 unreported_ms: stream.asked_at.map(|at| now.saturating_sub(at)),
                 rejected: stream.rejection(version).map(str::to_owned),
-                obstacle: stream.obstacle.as_deref().unwrap_or_default().to_owned(),
+                obstacle: obstacle.unwrap_or_default().to_owned(),
                 disconnected,
-                has: stream.has(),
+                has: stream.has_read(),
                 ..laggard(&stream.life, key)
             });
         };

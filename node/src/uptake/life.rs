@@ -78,6 +78,8 @@ pub(super) struct Stream {
     pub(super) obstacle: Option<Box<str>>,
     /// It rejects the old version too, so its rejection says nothing about the new one.
     pub(super) is_sick: bool,
+    /// Its newest document is still on its way.
+    pub(super) is_unread: bool,
     /// Whether a rollout brought its document.
     is_on_trial: bool,
 }
@@ -97,6 +99,11 @@ impl Stream {
 
     pub(super) fn has(&self) -> Version {
         if self.asked_at.is_some() || self.rejected.is_some() { self.had } else { self.life.sent }
+    }
+
+    /// Like [`Self::has`], without a document that a hung client has not read.
+    pub(super) fn has_read(&self) -> Version {
+        if self.is_unread { self.had } else { self.has() }
     }
 
     /// Records a message, and returns its `report_within_ms`.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_model::formats::Finding;
-use meridian_model::pin::Met;
+use meridian_model::pin::{Met, Pin};
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
@@ -20,6 +20,8 @@ pub(crate) struct Answer {
     pub(crate) revision: u64,
     pub(crate) warnings: Vec<Finding>,
     pub(crate) pins: Vec<Met>,
+    /// The stops that the write has made or repeated.
+    pub(crate) stops: Vec<Pin>,
     pub(crate) schedule: Option<Schedule>,
     /// The environment has no rollout policy, and has not chosen `now`.
     pub(crate) has_no_policy: bool,
@@ -88,6 +90,7 @@ impl Answer {
             revision: 0,
             warnings: Vec::new(),
             pins: Vec::new(),
+            stops: Vec::new(),
             schedule: None,
             has_no_policy: false,
             changed: Vec::new(),

@@ -22,7 +22,7 @@ pub(crate) enum WriteError {
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
     /// Never empty.
-    #[error("{at} is left as it is, because {}{}", .pins[0].pin, more_pins(.pins.len() - 1))]
+    #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0]))]
     Pinned { at: EnvironmentRef, pins: Vec<Met> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
@@ -106,6 +106,10 @@ pub(crate) enum Conflict {
     )]
     PinsOff,
     #[error(
+        "a stop with a value needs state version 5: run `meridian upgrade finish`, or use `meridian flag set --now`"
+    )]
+    StopValueOff,
+    #[error(
         "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
@@ -170,6 +174,15 @@ pub(super) fn and_more(count: usize) -> String {
 pub(super) fn as_argument(id: &str) -> &str {
     let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
     if is_plain && Shown(id).to_string() == id { id } else { "ID" }
+}
+
+/// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.
+fn way_out(at: &EnvironmentRef, Met { pin, .. }: &Met) -> String {
+    let id = as_argument(&pin.id);
+    let text = format!(
+        "; this write does not keep the stop: lift it with `meridian flag enable {at} {id}`, or with --over {id}"
+    );
+    if pin.stop.is_some() { text } else { String::new() }
 }
 
 fn more_pins(count: usize) -> String {

@@ -41,15 +41,21 @@ impl Job<'_> {
         let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
         let met = pin.map(|(number, pin)| writer.meet_list((number, pin.clone()), ids));
         if origin.is_source() {
-            verdict.met.extend(met);
+            verdict.ruling.met.extend(met);
         } else if verdict.facts.is_some() {
             // A change by hand joins the list's pin instead of ending it, so it only warns.
             let undone = met.filter(|met| {
                 met.pin.principal != writer.principal && matches!(met.pin.pinned, Pinned::Ids { .. })
             });
-            answer.warnings.extend(warnings(at, undone.as_slice(), &writer.principal));
+            answer.warnings.extend(warnings::of_met(
+                at,
+                undone.as_slice(),
+                &writer.principal,
+                origin,
+                self.handle().now_ms(),
+            ));
             // The log keeps the pin only if the environment has a source.
-            verdict.new.pins.extend(self.maker(origin).list_pin(name, ids));
+            verdict.ruling.new.pins.extend(self.maker(origin).list_pin(name, ids));
         }
         self.refuse_pinned(&verdict)?;
         let facts = self.record(directory, verdict, &mut answer);

@@ -7,20 +7,16 @@ mod document;
 mod list;
 mod looks;
 
-use std::sync::Arc;
-
 use meridian_model::formats::change::Accepted;
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::mirror::{Mirror, Source};
-use meridian_model::objects::{Id, Index, Shown};
-use meridian_model::pin::{Cause, Pin};
+use meridian_model::objects::{Id, Shown};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal};
 
 pub(crate) use self::looks::{Look, Looks, Overdue, State};
 use super::pipeline::{Job, MAX_ATTEMPTS, Prepared};
 use super::{Answer, Conflict, Effect, MirrorOptions, Options, Sender, Shared, What, Write, WriteError};
-use crate::objects::draft::Edited;
 
 pub(super) async fn submit(
     shared: &Shared,
@@ -82,18 +78,6 @@ pub(crate) fn must_mirror<'d>(
     Err(Conflict::OtherSource { at: at.clone(), format, differs }.into())
 }
 
-/// Whether an operator, and not the mirror, has set the switch of an object.
-fn is_switched_here(id: &Id, pins: &[(u64, Arc<Pin>)]) -> bool {
-    pins.iter().any(|(_, pin)| pin.id == *id && pin.has_switch() && !pin.was_off_at_source)
-}
-
-/// The objects that are off in `off`, and on in `next`, except for those whose switch an operator has set.
-pub(super) fn switched_on(off: &Index, next: &Index, pins: &[(u64, Arc<Pin>)]) -> Vec<Id> {
-    let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
-    let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
-    ids.filter(|id| is_on(id) && !is_switched_here(id, pins)).cloned().collect()
-}
-
 /// Tells an operator that a write pauses the mirror, or that it leaves objects off.
 pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl Iterator<Item = Finding> {
     let pause = pauses.then(|| {
@@ -110,27 +94,7 @@ pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl It
 }
 
 impl Job<'_> {
-    /// Refuses a change of objects that switches on what a mirror has switched off. It needs no source, so it also holds
-    /// while that is down.
-    pub(super) fn must_leave_off(&self, directory: &Directory, newest: &Edited) -> Result<(), WriteError> {
-        if !directory.follows_mirror(&self.write.at) {
-            return Ok(());
-        }
-        self.refuse_off_at_source(&switched_on(&newest.old, &newest.new, &self.pins(directory)))
-    }
-
-    /// Marks the new pins of switches that the mirror had set already.
-    pub(super) fn mark_off_at_source(&self, directory: &Directory, before: &Index, new: &mut [Pin]) {
-        if !directory.follows_mirror(&self.write.at) {
-            return;
-        }
-        let pins = self.pins(directory);
-        for pin in new {
-            let was_off = before.get(&pin.id).is_some_and(|object| object.enabled == Some(false));
-            pin.was_off_at_source = was_off && pin.cause == Cause::Off && !is_switched_here(&pin.id, &pins);
-        }
-    }
-
+    /// Refuses a write that switches on what a mirror has switched off. It needs no source, so it also holds while that is down.
     pub(super) fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
         if ids.is_empty() {
             return Ok(());

@@ -5,6 +5,7 @@ mod derive;
 pub(super) mod message;
 mod pins;
 mod repeat;
+mod stops;
 
 use meridian_model::formats::Finding;
 use meridian_model::formats::change::{Content, emptied};
@@ -46,7 +47,7 @@ impl Job<'_> {
             settled: running.filter(|_| is_now).and(directory.settled(at)),
             compared: options.based_on,
         };
-        let derived = self.derive(directory, changes, format, bases).await?;
+        let derived = self.derive(directory, changes, format, bases, self.pins(directory)).await?;
         let draft = &derived.draft;
         if waits_for.is_some() {
             self.must_not_be_queued(directory, &derived)?;
@@ -139,6 +140,7 @@ impl Job<'_> {
             expect_version,
             message,
             keep_format: false,
+            settled: None,
             pace,
             overrides,
         };

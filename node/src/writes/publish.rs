@@ -8,7 +8,7 @@ use meridian_model::objects::{Id, Shown, changed_ids, with_change};
 use meridian_model::pin::Cause;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::{Directory, PublishPlan};
-use meridian_model::{Document, Mutation, Refusal, Release, Role, Version};
+use meridian_model::{Document, Mutation, Refusal, Release, Role, Version, wire};
 use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 
@@ -28,15 +28,14 @@ impl Job<'_> {
         self.check_named_policy(directory)?;
 
         // What the log would do. A refusal of the log is left to the log, which audits it.
-        let git_revert = self.git_revert(directory, &valid.document).await?;
         let mut overrides = options.overrides();
-        overrides.replace |= git_revert.is_some();
-        let is_repeat = self.plan(directory, &valid.document, &overrides).is_ok_and(|plan| plan.is_repeat);
+        let is_repeat =
+            |document| self.plan(directory, document, &options.overrides()).is_ok_and(|plan| plan.is_repeat);
 
-        // Pins. With `keep_pins` they give another document.
+        // Pins. Stops give another document, and so does `keep_pins`.
         let origin = options.source.unwrap_or(Origin::Publish);
         let mut verdict = Verdict::new(self.facts(directory, origin), directory, at);
-        if !is_repeat {
+        if !is_repeat(&valid.document) {
             let is_by_hand = options.source.is_none()
                 && directory.pinning(at).is_some_and(|pinning| pinning.source.is_some())
                 && (options.pace == Pace::Now
@@ -47,9 +46,17 @@ impl Job<'_> {
                 .await?;
         }
         if let Some(kept) = &verdict.kept {
-            self.bounds(directory).check(kept)?;
+            self.bounds(directory).check_rollback(kept)?;
         }
         let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
+        let has_stops = verdict.kept_stops().next().is_some();
+        let compared = if has_stops { &document } else { &valid.document };
+        let is_repeat = is_repeat(compared);
+        if is_repeat {
+            verdict.leave_pins();
+        }
+        let git_revert = self.git_revert(directory, compared).await?;
+        overrides.replace |= git_revert.is_some();
         overrides.again |= verdict.lifts_take_back();
         // Pins decide for a mirror, because a take-back pauses it if an object gets none.
         overrides.again |= origin == Origin::Mirror && directory.reverted_with(at, document.digest).is_some();
@@ -97,7 +104,13 @@ impl Job<'_> {
         answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
         answer.git_revert = git_revert;
         answer.written = Written::whole(&document);
-        let facts = self.record(directory, verdict, &mut answer);
+        let settled = verdict.settled.take();
+        let mut facts = self.record(directory, verdict, &mut answer);
+        if let Some(facts) = facts.as_mut().filter(|_| has_stops) {
+            // A retry may meet other stops.
+            let as_sent = self.publish_mutation(directory, valid.document.clone(), None, overrides.clone());
+            facts.fingerprint = Some(wire::fingerprint(&as_sent));
+        }
         answer.warnings.extend(warnings);
         answer.warnings.extend(valid.warnings.iter().cloned());
         if is_dry_run {
@@ -109,11 +122,12 @@ impl Job<'_> {
                 None => schedule::of_running(directory, at, version),
             };
         }
-        let mutation = served.is_none().then(|| self.publish_mutation(directory, document, overrides));
+        let mutation =
+            served.is_none().then(|| self.publish_mutation(directory, document, settled, overrides));
         Ok(Prepared { mutation, facts, answer })
     }
 
-    /// Answers a retry. The log compares it with the first attempt, unless the document depends on pins.
+    /// Answers a retry. The log compares it with the first attempt, unless it depends on `keep_pins`.
     pub(super) async fn repeat_publish(
         &self,
         valid: &Valid,
@@ -122,7 +136,8 @@ impl Job<'_> {
         let Write { at, options, id, .. } = self.write;
         let directory = &self.view().directory;
         if !options.keep_pins {
-            let mutation = self.publish_mutation(directory, valid.document.clone(), options.overrides());
+            let mutation =
+                self.publish_mutation(directory, valid.document.clone(), None, options.overrides());
             first = self.propose(*id, mutation, None).await?;
         }
         let mut answer = Answer::new(Effect::Released, 0);
@@ -170,7 +185,13 @@ impl Job<'_> {
         (is_settled && (newest.digest, newest.format) == (document.digest, document.format)).then_some(newest)
     }
 
-    fn publish_mutation(&self, directory: &Directory, document: Document, overrides: Overrides) -> Mutation {
+    fn publish_mutation(
+        &self,
+        directory: &Directory,
+        document: Document,
+        settled: Option<Document>,
+        overrides: Overrides,
+    ) -> Mutation {
         let Write { at, options, .. } = self.write;
         Mutation::Publish {
             environment: at.clone(),
@@ -182,6 +203,7 @@ impl Job<'_> {
             keep_format: !options.accepted.has_format() && directory.state_version() >= 2,
             pace: self.pace(),
             overrides,
+            settled,
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use meridian_model::facts::{Origin, Seen};
-use meridian_model::pin::{Cause, Effect as PinEffect, Met, PinMode};
+use meridian_model::pin::{Cause, Effect as PinEffect, PinMode};
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Version};
@@ -20,7 +20,7 @@ use super::{Answer, Conflict, Effect, Mode, To, Write, WriteError};
 /// Two operators who take a release back within this time react to the same fault.
 const REACTION_MS: u64 = 60_000;
 
-/// With `keep_pins`, a rollback passes over this many releases that are only kill switches.
+/// A rollback passes over this many releases that are only stops, or with `keep_pins` only kill switches.
 const MAX_SKIPPED_SWITCHES: usize = 16;
 
 impl Job<'_> {
@@ -91,13 +91,12 @@ impl Job<'_> {
         if let (Some(facts), Some(settled)) = (&mut verdict.facts, running.and(directory.settled(at))) {
             // No new pin can stop it, but its own pins are those of this rollout.
             facts.seen = Some(Seen { counter: u64::MAX, rollout: running.map(|running| running.version) });
-            let mut meeting =
-                self.meeting(directory, origin, (!origin.is_source()).then_some(Cause::TakenBack));
+            let makes = (!origin.is_source()).then_some(Cause::TakenBack);
             // A source's files are not in this write, so it adopts no pin.
-            meeting.writer.origin = Origin::Abort;
-            meeting.keeps = false;
+            let writer = self.writer(directory, if origin.is_source() { Origin::Abort } else { origin });
             let mut held = Verdict { facts: Some(facts.clone()), ..Verdict::default() };
-            let hold = async { self.meet(directory, meeting, &self.stored(settled).await?, &mut held).await };
+            let hold =
+                async { self.meet(directory, writer, makes, &self.stored(settled).await?, &mut held).await };
             match tokio::time::timeout(self.time_left() / 2, hold).await {
                 Ok(Ok(())) => verdict = held,
                 Ok(Err(_)) | Err(_) => verdict.is_unchecked = true,
@@ -124,7 +123,9 @@ impl Job<'_> {
             version =
                 directory.earlier_than(at, version).ok_or_else(|| Conflict::NoEarlierDocument(at.clone()))?;
             let prepared = self.restore(view, version).await?;
-            if prepared.mutation.is_some() || !options.keep_pins || skipped == MAX_SKIPPED_SWITCHES {
+            let skips = options.keep_pins
+                || prepared.facts.as_ref().is_some_and(|facts| !facts.kept_stops.is_empty());
+            if prepared.mutation.is_some() || !skips || skipped == MAX_SKIPPED_SWITCHES {
                 return Ok(prepared);
             }
             skipped += 1;
@@ -159,17 +160,17 @@ impl Job<'_> {
         let kept = verdict.kept.clone();
         let environment = directory.find_environment(at)?;
         let served = match &kept {
-            Some(_) if verdict.is_all_kept && !environment.is_cut() => {
+            Some(_) if verdict.is_all_kept() && !environment.is_cut() => {
                 self.served_already_as(directory, environment.head)
             }
             kept => self.served_already(directory, kept.as_ref().unwrap_or(&document)),
         };
         if served.is_some() && !options.keep_pins {
             // The switch is all that this rollback would undo.
-            let stops = |met: &mut Met| {
-                met.effect = if met.effect == PinEffect::Kept { PinEffect::Stops } else { met.effect }
-            };
-            verdict.met.iter_mut().for_each(stops);
+            let is_strict = directory.pinning(at).is_some_and(|pinning| pinning.mode == PinMode::Strict);
+            let kept = verdict.ruling.met.iter_mut().filter(|met| met.effect == PinEffect::Kept);
+            kept.filter(|met| met.pin.stop.is_none() || is_strict)
+                .for_each(|met| met.effect = PinEffect::Stops);
         }
         self.refuse_pinned(&verdict)?;
 
@@ -180,8 +181,7 @@ impl Job<'_> {
         if let Some(served) = served {
             answer.release = Some(served.clone());
             answer.revision = view.revision;
-            verdict.met.retain(|met| !met.effect.ends_pin());
-            verdict.new = Default::default();
+            verdict.leave_pins();
             let facts = self.record(directory, verdict, &mut answer);
             return Ok(Prepared { mutation: None, facts, answer });
         }
@@ -216,28 +216,16 @@ impl Job<'_> {
         verdict: &mut Verdict,
     ) -> Result<(), WriteError> {
         let at = &self.write.at;
-        let mut meeting = self.meeting(directory, Origin::Rollback, Some(Cause::TakenBack));
-        meeting.keeps = true;
-        // An operator who takes back their own last change corrects a slip, and pins nothing with that.
-        let newest = directory.release(at, meeting.head);
-        let is_of_newest = |pin: &Arc<meridian_model::pin::Pin>| {
-            pin.version == meeting.head
-                && pin.principal == meeting.writer.principal
-                && newest.is_some_and(|newest| newest.author == pin.by)
-        };
-        let undoes_only_newest =
-            directory.release_before(at, meeting.head).is_some_and(|before| before.digest == target.digest);
-        // A colleague who has repeated the switch has made no release, but wants it to stay.
-        let is_seconded = meeting.pins.iter().any(|(_, pin)| {
-            pin.version == meeting.head
-                && pin.cause == Cause::Off
-                && pin.principal != meeting.writer.principal
-        });
-        if undoes_only_newest && !is_seconded && meeting.pins.iter().any(|(_, pin)| is_of_newest(pin)) {
-            meeting.writer.based_on = Some(meeting.head);
-            meeting.makes = None;
+        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        let mut writer = self.writer(directory, Origin::Rollback);
+        let undoes_newest =
+            directory.release_before(at, head).is_some_and(|before| before.digest == target.digest);
+        let newest = directory.release(at, head).filter(|_| undoes_newest);
+        let is_slip = newest.is_some_and(|newest| writer.corrects_slip(&self.pins(directory), newest));
+        if is_slip {
+            writer.based_on = Some(head);
         }
-        self.meet(directory, meeting, document, verdict).await
+        self.meet(directory, writer, (!is_slip).then_some(Cause::TakenBack), document, verdict).await
     }
 
     /// The newest release, if a rollback that only differs from it in layout would change nothing.

@@ -55,14 +55,16 @@ fn agent_fails_over_starts_from_disk_and_never_goes_back() {
     assert_eq!(get(&agent, CONFIG, &key).1, "2", "a restart keeps the newer version");
     cluster.meridian(&["rollout", "abort", "shop/live", "--reason", "test"]).ok();
     wait_serves(&agent, &key, "1");
+    until("the agent refuses another key", || {
+        let (status, text) = get(&agent, CONFIG, "secret-of-another-application");
+        status == 403 && text.contains("send the agent's key")
+    });
 
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     agent.kill();
     agent.start_ready();
     assert_eq!(get(&agent, CONFIG, &key), (200, "1".to_owned()));
     wait_fresh(&agent, 503);
-    let (status, text) = get(&agent, CONFIG, "secret-of-another-application");
-    assert!(status == 403 && text.contains("send the agent's key"), "{text}");
     assert_eq!(agent.stop().code(), Some(0));
 }
 

@@ -220,9 +220,9 @@ fn edit_keeps_a_newer_stop_and_a_conflict_names_its_author() {
     live.http("/objects/ENV", json!({"rules": {"checkout": rules}, "based_on_version": 1}), 200);
     assert_eq!(live.object("checkout")["stopped"], true);
     let kept = live.http("/objects/ENV", json!({"text": {"flag/checkout": flag("on")}}), 200);
-    assert_eq!(column(&kept["warnings"], "/rule"), json!(["objects/switch-kept"]));
+    assert_eq!(column(&kept["warnings"], "/rule"), json!(["objects/switch-kept", "pin/kept"]));
+    assert!(live.run("flag rollback ENV checkout --to 1").contains("pin/kept"));
     assert_eq!(live.object("checkout")["stopped"], true);
-    assert!(live.run("flag rollback ENV checkout --to 1").contains("switched on"));
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn stop_outlasts_abort_rollback_and_apply() {
     until("the queued flag is there", || at.served()["flags"]["young"].is_object());
     at.finish_rollout();
     at.run("pin mode strict ENV").ok();
-    at.run("rollback ENV --to 1").says(&["it stays off", "stopped flag/checkout"]);
+    at.run("rollback ENV --to 1").says(&["all users still get false", "stopped flag/checkout"]);
     assert!(is_stopped());
 
     // `DISABLED` leaves the value to the application, so it does not stand in for the stop.
@@ -306,7 +306,14 @@ fn policy_only_token_undoes_no_kill_switch_of_another_operator() {
     deploy.run("flag enable ENV cart").ok();
     team.bob.run("flag stop ENV cart --now --reason INC-2").ok();
     deploy.run("flag enable ENV cart").fails(6, &["INC-2"]);
-    deploy.run("flag rollback ENV cart --to 1").fails(6, &["INC-2"]);
+    deploy.run("flag rollback ENV cart --to 1").says(&["INC-2", "pin/kept"]);
+    deploy.publish(11, 1, "").says(&["INC-2", "pin/kept"]);
+    deploy.publish(11, 1, "--over cart").fails(6, &["policy-only"]);
+    assert_eq!(team.cart_and_price(), (false, 11));
+    team.ann.run("flag enable ENV cart").ok();
+
+    team.bob.run("flag disable ENV cart --now --reason INC-3").ok();
+    deploy.run("flag rollback ENV cart --to 1").fails(6, &["INC-3"]);
     let refusal = deploy.publish(10, 1, "").fails(4, &["--keep-pins", "policy-only"]);
     assert!(!refusal.contains("--over") && !team.cart_and_price().0, "{refusal}");
     team.ann.run("flag enable ENV cart").ok();

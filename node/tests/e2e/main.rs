@@ -61,6 +61,7 @@ mod secrets;
 mod shares;
 mod sign_in;
 mod statsig;
+mod stops;
 mod support;
 mod systemd;
 mod traces;

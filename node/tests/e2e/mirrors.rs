@@ -421,6 +421,41 @@ fn stop_counts_as_off() {
 }
 
 #[test]
+fn kill_switch_of_unleash_is_urgent_in_both_directions() {
+    let (mirrored, vendor) = Mirrored::of_stand_in("mirror-inverted", "unleash");
+    let look = |payments: bool| {
+        let feature =
+            |name, is_on| json!({"name": name, "type": "kill-switch", "enabled": is_on, "strategies": []});
+        vendor.serve(
+            json!({"version": 2, "features": [feature("payments", payments), feature("mail", false)]}),
+        );
+        mirrored.run("mirror run ENV SOURCE --once").ok()
+    };
+    look(false);
+    mirrored.run("rollout use ENV slow").ok();
+    mirrored.run("flag enable ENV mail --now --reason incident").ok();
+    assert!(look(true).contains("switched on: feature/payments"));
+    assert!(look(false).contains("switched off: feature/payments\n"));
+    assert_eq!(mirrored.run("get ENV --output json").json()["document"]["features"][1]["enabled"], true);
+}
+
+#[test]
+fn slow_list_delays_no_kill_switch() {
+    let (mirrored, vendor) = Mirrored::of_stand_in("mirror-slow-list", "statsig");
+    // It accepts connections, and never answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    vendor.serve_lists(json!({"beta": {"url": format!("http://{}/", silent.local_addr().unwrap()), "fileID": "1", "size": 10}}));
+    vendor.serve(project(1, &[]));
+    let _mirror = mirrored.start("mirror run ENV SOURCE --interval 1s");
+    let (mut download, _) = silent.accept().unwrap();
+    vendor.serve(project(2, &["a"]));
+    until("the gate is off", || mirrored.run("flag list ENV --off").stdout.contains("gate/a"));
+    download.set_nonblocking(true).unwrap();
+    let ended = std::io::copy(&mut download, &mut std::io::sink());
+    assert!(ended.is_err(), "the mirror has given up its download first");
+}
+
+#[test]
 fn two_mirrors_never_go_back_and_one_suffices() {
     const CHANGES: u64 = 50;
     let (it, vendor) = Mirrored::of_stand_in("paired", "flagd");

@@ -85,10 +85,11 @@ if ! "${isolated[@]}" true 2>"$work/unshare"; then
 fi
 trials=$target/debug/examples/trials
 if [ ! -x "$trials" ]; then
-    echo "SKIPPED words: $trials is missing (cargo build --workspace --example trials)" >&2
+    echo "SKIPPED words and stops: $trials is missing (cargo build --workspace --example trials)" >&2
     [ "${MERIDIAN_REQUIRE_SDK:-0}" = 0 ] || status=1
 elif [ ${#documents[@]} = 0 ] && [ $((${#installed[@]} + ${#of_unleash[@]})) -gt 0 ]; then
     "${isolated[@]}" python3 "$here/words.py" "$binary" "$trials" "${installed[@]}" "${of_unleash[@]}" || status=1
+    [ -n "$only_words" ] || "${isolated[@]}" python3 "$here/stops.py" "$binary" "$trials" "${installed[@]}" "${of_unleash[@]}" || status=1
 fi
 [ -z "$only_words" ] || exit "$status"
 if [ ${#of_unleash[@]} -gt 0 ] && [ ${#documents[@]} = 0 ]; then

@@ -169,7 +169,11 @@ def meaning(flag, names):
             for it in rule["conditions"]
         ]
         rules.append([sorted(conditions, key=str), +shares])
-    return [rules, values[flag["otherwise"]]]
+    # The writer of a Statsig gate turns "everybody else gets on" into a last rule.
+    otherwise = json.dumps(values[flag["otherwise"]])
+    if rules and not rules[-1][0] and len(rules[-1][1]) == 1:
+        (otherwise,) = rules.pop()[1]
+    return [rules, otherwise if all(conditions for conditions, _ in rules) else None]
 
 
 def differences_from_words(project):

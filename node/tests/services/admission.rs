@@ -235,8 +235,8 @@ async fn byte_budget_delays_only_full_documents() {
     let version = node.publish(Format::Json, &document).await.version;
     let gauge = |name: &str| scraped(&node, &format!("meridian_admission_delivery_{name}"));
 
-    let reader = unread(&node, KEY).await;
-    until("the document is under way", async || gauge("held_bytes") > 3e6).await;
+    let copy = node.access.admission.deliver_copy(&"shop".parse().unwrap(), 3 << 20).await.unwrap();
+    assert!(gauge("held_bytes") > 3e6);
     let mut in_line = unread(&node, "revoked-abcdefghijklmnop").await;
     let mut waiting = node.config().max_decoding_message_size(8 << 20);
     let waiting = tokio::spawn(async move { waiting.get_config(fetch(OTHER_KEY)).await });
@@ -262,10 +262,33 @@ async fn byte_budget_delays_only_full_documents() {
     drop(gone);
     until("it left", async || gauge("waiting") == 1.0).await;
 
-    drop(reader);
+    drop(copy);
     let answer = waiting.await.unwrap().unwrap().into_inner();
     assert_eq!(answer.document.len(), document.len());
     until("all is given back", async || gauge("held_bytes") == 0.0).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn healthy_client_does_not_wait_for_hung_ones() {
+    let limits = Limits { delivery_bytes: 4 << 20, ..Limits::default() };
+    let node = two_tenants(&limits).await;
+    let mut hung = Vec::new();
+    // Each document takes the whole share of the project.
+    for size_bytes in [3 << 20, 7 << 19] {
+        let document = quoted(size_bytes);
+        node.publish(Format::Json, &document).await;
+        for _ in 0..3 {
+            hung.push(unread(&node, KEY).await);
+        }
+        let mut healthy = node.config().max_decoding_message_size(8 << 20);
+        assert_eq!(
+            healthy.get_config(fetch(OTHER_KEY)).await.unwrap().into_inner().document.len(),
+            document.len()
+        );
+    }
+    assert_eq!(scraped(&node, "meridian_config_streams"), 6.0, "the node has not had to end a hung stream");
+    drop(hung);
     node.stop().await;
 }
 

@@ -65,6 +65,9 @@ pub struct Edit {
     /// False stops the flag for all users, whatever default their application has. True switches it on.
     #[prost(bool, optional, tag = "5")]
     pub active: ::core::option::Option<bool>,
+    /// Revision 2. For a stop without content: the variant, or the JSON, that all users get instead of the safe value.
+    #[prost(string, optional, tag = "6")]
+    pub value: ::core::option::Option<::prost::alloc::string::String>,
     /// JSON. Absent: only the switch changes.
     #[prost(oneof = "edit::Content", tags = "2, 3, 4")]
     pub content: ::core::option::Option<edit::Content>,
@@ -336,6 +339,9 @@ pub struct WriteResponse {
     /// In a dry run, which any member answers from its own state.
     #[prost(message, optional, tag = "17")]
     pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+    /// The stops that the write has made or repeated. They stay until an operator lifts them.
+    #[prost(message, repeated, tag = "18")]
+    pub stops: ::prost::alloc::vec::Vec<Pin>,
     /// Why the leader has not taken a mirror's document. The other fields then describe the switches that have passed.
     #[prost(message, optional, tag = "22")]
     pub hold: ::core::option::Option<Look>,
@@ -426,6 +432,9 @@ pub struct Pin {
     /// For people: `on-call switched gate/checkout off in version 43: INC-812`.
     #[prost(string, tag = "10")]
     pub text: ::prost::alloc::string::String,
+    /// For a stop that outlasts later writes: the beginning of the JSON that all users get. Otherwise empty.
+    #[prost(string, tag = "11")]
+    pub gives: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -575,7 +584,7 @@ pub struct ObjectAdditions {
     pub reach: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub description: ::prost::alloc::string::String,
-    /// It is off, and the defaults of applications play no part.
+    /// Its rules do not apply, and neither does a default that could switch it on.
     #[prost(bool, tag = "6")]
     pub stopped: bool,
     /// Absent if no kept release has changed it, or while `last_changes_pending`.
@@ -806,6 +815,9 @@ pub struct Environment {
     pub pins: ::prost::alloc::vec::Vec<Pin>,
     #[prost(message, repeated, tag = "8")]
     pub queue: ::prost::alloc::vec::Vec<QueuedChange>,
+    /// The five oldest stops, also if the request does not name the environment.
+    #[prost(message, repeated, tag = "9")]
+    pub oldest_stops: ::prost::alloc::vec::Vec<Pin>,
     /// It takes documents of up to 25,000,000 bytes instead of 4,190,000.
     #[prost(bool, tag = "20")]
     pub large_documents: bool,
@@ -1072,6 +1084,9 @@ pub struct DescribeRolloutsResponse {
     /// If the request names a version: the results of the ended stages of its rollout, also after the next one has begun.
     #[prost(string, repeated, tag = "4")]
     pub results: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If the request names a version: clients lack it because they reject the running rollout.
+    #[prost(bool, tag = "5")]
+    pub is_rollout_rejected: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

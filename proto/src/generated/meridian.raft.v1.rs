@@ -207,6 +207,9 @@ pub struct Publish {
     pub keep_format: bool,
     #[prost(message, optional, tag = "10")]
     pub overrides: ::core::option::Option<Overrides>,
+    /// From state version 5 on, with `replace`: the settled document with the stops of the replaced rollout.
+    #[prost(message, optional, tag = "11")]
+    pub settled: ::core::option::Option<Document>,
     /// Absent: by the policy of the environment.
     #[prost(oneof = "publish::Pace", tags = "7, 8, 9")]
     pub pace: ::core::option::Option<publish::Pace>,
@@ -268,6 +271,12 @@ pub struct Facts {
     pub order: ::core::option::Option<u64>,
     #[prost(bool, tag = "17")]
     pub pauses_mirror: bool,
+    /// From state version 5 on.
+    #[prost(uint64, repeated, tag = "18")]
+    pub kept_stops: ::prost::alloc::vec::Vec<u64>,
+    /// 8 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "19")]
+    pub fingerprint: ::prost::bytes::Bytes,
 }
 /// Nested message and enum types in `Facts`.
 pub mod facts {
@@ -342,6 +351,11 @@ pub struct Pin {
     pub origin: u32,
     #[prost(bool, tag = "15")]
     pub was_off_at_source: bool,
+    /// From state version 5 on.
+    #[prost(message, optional, tag = "16")]
+    pub stop: ::core::option::Option<pin::Stop>,
+    #[prost(bool, tag = "17")]
+    pub is_reminder: bool,
     #[prost(oneof = "pin::Pinned", tags = "11, 12, 13")]
     pub pinned: ::core::option::Option<pin::Pinned>,
 }
@@ -361,6 +375,14 @@ pub mod pin {
         pub was: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
         #[prost(message, repeated, tag = "2")]
         pub fields: ::prost::alloc::vec::Vec<Field>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Stop {
+        /// The SHA-256 of the value's canonical JSON.
+        #[prost(bytes = "bytes", tag = "1")]
+        pub value: ::prost::bytes::Bytes,
+        #[prost(string, tag = "2")]
+        pub shown: ::prost::alloc::string::String,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Ids {
@@ -411,7 +433,7 @@ pub mod queued_change {
         /// Empty for an object that the document lacked.
         #[prost(bytes = "bytes", tag = "2")]
         pub digest: ::prost::bytes::Bytes,
-        #[prost(oneof = "object::Change", tags = "3, 4, 5, 6, 7, 8, 9")]
+        #[prost(oneof = "object::Change", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
         pub change: ::core::option::Option<object::Change>,
     }
     /// Nested message and enum types in `Object`.
@@ -432,6 +454,9 @@ pub mod queued_change {
             Stop(bool),
             #[prost(message, tag = "9")]
             Edit(super::Edit),
+            /// From state version 5 on: a stop with the value that the operator has named.
+            #[prost(string, tag = "10")]
+            StopWith(::prost::alloc::string::String),
         }
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1251,6 +1276,9 @@ pub struct KeyRow {
     /// The number of a `KeyKind`.
     #[prost(uint32, tag = "8")]
     pub kind: u32,
+    /// From state version 5 on: the id of the key from whose rotation it came, or empty.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub replaces: ::prost::bytes::Bytes,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -38,6 +38,7 @@ impl Commands {
             expect_version: None,
             message: String::new(),
             keep_format: false,
+            settled: None,
             pace: Default::default(),
             overrides: Default::default(),
         })

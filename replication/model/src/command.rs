@@ -159,6 +159,8 @@ pub enum Mutation {
         keep_format: bool,
         pace: Pace,
         overrides: Overrides,
+        /// For a publish that replaces a rollout: the settled document with the stops of that rollout. From state version 5 on.
+        settled: Option<Document>,
     },
     /// A new release with the document of a kept one, served in every region.
     Rollback {
@@ -266,7 +268,7 @@ impl Mutation {
     pub fn documents(&self) -> impl Iterator<Item = &Document> {
         let documents = match self {
             Self::Publish { document, pace: Pace::Switch(other), .. } => [Some(document), Some(&**other)],
-            Self::Publish { document, .. } => [Some(document), None],
+            Self::Publish { document, settled, .. } => [Some(document), settled.as_ref()],
             Self::Rollback { kept, .. } => [kept.as_ref(), None],
             _ => [None; 2],
         };
@@ -299,6 +301,7 @@ impl Mutation {
 
     fn state_version_without_documents(&self) -> u32 {
         match self {
+            Self::Publish { settled: Some(_), .. } => 5,
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
             Self::SetIssuer { .. } | Self::SetIssuerRule { .. } | Self::SignIn(_) | Self::SignOut { .. } => 4,
             Self::Publish { .. } if self.documents().any(Document::is_large) => 4,

@@ -1,6 +1,6 @@
 //! Credentials: SDK keys, which read one environment, and operator tokens.
 
-use crate::ids::{EnvironmentRef, KeyHash};
+use crate::ids::{EnvironmentRef, KeyHash, KeyId};
 use crate::quota::QuotaOverride;
 use crate::row::RowKey;
 
@@ -26,6 +26,8 @@ pub struct SdkKey {
     /// `None` for a key that reads whole documents.
     pub targets: Option<Targets>,
     pub kind: KeyKind,
+    /// The key from whose rotation it came, from state version 5 on.
+    pub replaces: Option<KeyId>,
 }
 
 /// What the clients of a key are to a rollout. The numbers are stored.

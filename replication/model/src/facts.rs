@@ -29,6 +29,10 @@ pub struct Facts {
     pub order: Option<u64>,
     /// A change has no pin, so a mirror would undo it.
     pub pauses_mirror: bool,
+    /// The numbers of the stops that the leader has put into the document. The write is stale if one has ended.
+    pub kept_stops: Vec<u64>,
+    /// The fingerprint of the mutation with the document as it was sent, if stops have changed that.
+    pub fingerprint: Option<[u8; 8]>,
 }
 
 impl Facts {
@@ -45,6 +49,8 @@ impl Facts {
             drops: Vec::new(),
             order: None,
             pauses_mirror: false,
+            kept_stops: Vec::new(),
+            fingerprint: None,
         }
     }
 }

@@ -179,6 +179,11 @@ pub mod rule {
         PIN_STOPS = "pin/stops";
         PIN_UNCHECKED = "pin/unchecked";
         PIN_UNUSED = "pin/unused";
+        STOP_ENDED = "stop/ended";
+        STOP_INVERTED = "stop/inverted";
+        STOP_TOO_LARGE = "stop/too-large-for-grpc";
+        STOP_UNFORCED = "stop/unforced";
+        STOP_UNGUARDED = "stop/unguarded";
         QUEUE_DROPPED = "queue/dropped";
         ROLLOUT_NO_POLICY = "rollout/no-policy";
         ROLLOUT_SCHEDULE = "rollout/schedule";

@@ -12,6 +12,7 @@ mod index;
 pub mod payload;
 mod rewording;
 pub(crate) mod scan;
+pub(crate) mod stop;
 pub(crate) mod switch;
 pub(crate) mod text;
 mod value;
@@ -23,7 +24,7 @@ pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
 pub use index::Index;
 pub use rewording::{Content, Rewording};
-pub use switch::stopped;
+pub use stop::{STOP_RECORD, SafeValue, Stop, is_inverted, stopped};
 pub use text::Shown;
 pub use value::{Field, ObjectEdit, ObjectValue, ValueHash, changed_ids, with_change};
 
@@ -40,7 +41,7 @@ pub struct Object {
     pub digest: Digest,
     /// `None` if it has no switch. A stop makes it false too.
     pub enabled: Option<bool>,
-    /// It is off, and the defaults of applications play no part.
+    /// Its rules do not apply, and neither does a default that could switch it on.
     pub is_stopped: bool,
     /// The position of its value in the document. Empty for `rest`.
     pub span: Range<usize>,

@@ -1,22 +1,27 @@
 //! Pins. A pin says that a value was taken away on purpose, so that it does not return unnoticed (ADR 0028).
 //!
-//! The leader makes pins with [`Maker`], and checks a write against them with [`Writer`]. The log only stores them.
+//! The leader asks [`judge`] about each write. The log only stores the pins.
 
+mod judge;
 mod make;
 mod meet;
+mod stops;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
+pub use judge::{Named, Ruling, WholeWrite, Write, is_switched_here, judge};
 pub use make::{Maker, NewPins, Step};
 pub use meet::{Effect, Met, Switched, Writer};
+pub use stops::Stops;
 
-use crate::bounds::MAX_PINNED_IDS;
+use crate::bounds::{MAX_PINNED_IDS, MAX_PINS};
 use crate::facts::Origin;
 use crate::id_list::{HASH_BYTES, IdHash};
-use crate::ids::Version;
+use crate::ids::{Digest, Version};
 use crate::mirror::Mirror;
 use crate::objects::{Field, Id, Shown, Type, ValueHash};
 
@@ -41,6 +46,21 @@ pub struct Pin {
     pub ends_with: Option<Version>,
     /// A mirror had switched the object off before, so the pin gives no right to switch it on.
     pub was_off_at_source: bool,
+    /// Set for a stop, from state version 5 on. In the mode `warn` it has the rules of any [`Cause::Off`].
+    pub stop: Option<StopValue>,
+    /// It only warns the write that switches its object on, and no list shows it. From state version 5 on.
+    pub is_reminder: bool,
+}
+
+pub type Numbered = (u64, Arc<Pin>);
+
+/// What a stopped flag gives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StopValue {
+    /// Of the canonical JSON.
+    pub value: Digest,
+    /// Its beginning, for people.
+    pub shown: String,
 }
 
 /// The numbers are stored.
@@ -72,7 +92,7 @@ pub enum Pinned {
     Object {
         /// The whole object, in each of the documents that regions served.
         was: Vec<ValueHash>,
-        /// [`Cause::Off`] pins the switch. It has only the member that holds a stop, if it pins one.
+        /// [`Cause::Off`] pins the switch. It has only the member that holds a stop, if the rules hold one.
         fields: Vec<Field>,
     },
     Ids {
@@ -124,13 +144,28 @@ pub fn names(word: &str, id: &str) -> bool {
     word == id || id.split_once('/').is_some_and(|(_, name)| name == word)
 }
 
+/// The pins past the bound: reminders first, then the oldest, and kill switches last. A stop is never among them.
+pub fn evicted<'a>(pins: impl Iterator<Item = (u64, &'a Pin)>) -> Vec<(u64, &'a Pin)> {
+    let mut pins = Vec::from_iter(pins);
+    let surplus = pins.len().saturating_sub(MAX_PINS);
+    pins.retain(|(_, pin)| pin.stop.is_none());
+    pins.sort_unstable_by_key(|(number, pin)| (!pin.is_reminder, pin.cause == Cause::Off, *number));
+    pins.truncate(surplus);
+    pins
+}
+
 impl Pin {
     pub fn is_of_list(&self) -> bool {
         matches!(self.pinned, Pinned::Ids { .. } | Pinned::WholeList)
     }
 
-    /// Whether it pins a stop, for which the object's switch is not enough.
-    pub fn is_stop(&self) -> bool {
+    /// Whether an operator has stopped the flag, in any state version.
+    pub fn is_of_stop(&self) -> bool {
+        self.stop.is_some() || self.is_in_rules()
+    }
+
+    /// Whether it pins a stop for which the object's switch is not enough.
+    fn is_in_rules(&self) -> bool {
         self.cause == Cause::Off
             && matches!(&self.pinned, Pinned::Object { fields, .. } if !fields.is_empty())
     }
@@ -153,14 +188,15 @@ impl Pin {
             Pinned::Ids { added, removed } => (added.len() + removed.len()) * HASH_BYTES,
             Pinned::WholeList => 0,
         };
-        FIXED_BYTES + self.id.len() + self.by.len() + self.reason.len() + pinned
+        let stop = self.stop.as_ref().map_or(0, |stop| size_of::<StopValue>() + stop.shown.len());
+        FIXED_BYTES + self.id.len() + self.by.len() + self.reason.len() + pinned + stop
     }
 
     /// What is pinned, in a few words.
     pub fn summary(&self) -> String {
         const SHOWN_FIELDS: usize = 3;
         let fields = match &self.pinned {
-            _ if self.is_stop() => return "stopped".to_owned(),
+            _ if self.is_of_stop() => return "stopped".to_owned(),
             Pinned::Object { fields, .. } => fields,
             Pinned::WholeList => return "changed by hand".to_owned(),
             Pinned::Ids { added, removed } => {
@@ -197,7 +233,7 @@ impl fmt::Display for Pin {
         let id = Shown(&self.id);
         match (self.cause, self.origin) {
             _ if self.is_of_list() => write!(f, "{by} changed {id} by hand")?,
-            _ if self.is_stop() => write!(f, "{by} stopped {id} in version {version}")?,
+            _ if self.is_of_stop() => write!(f, "{by} stopped {id} in version {version}")?,
             (Cause::Off, _) => write!(f, "{by} switched {id} off in version {version}")?,
             (Cause::ByHand, _) => write!(f, "{by} changed {id} by hand in version {version}")?,
             (Cause::TakenBack, Origin::Revert) => write!(f, "a guard reverted {id} in version {version}")?,

@@ -38,8 +38,25 @@ pub enum ObjectChange {
     Switch(bool),
     Delete,
     AsInVersion(Version),
-    Stop,
+    /// With the value or the variant, if the operator names one.
+    Stop(Option<String>),
     Edit(Edit),
+}
+
+/// What a change does to the switch of its object, by the operator's word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    On,
+    Off,
+    Stop,
+    Delete,
+    Other,
+}
+
+impl Intent {
+    pub fn lifts(self) -> bool {
+        matches!(self, Self::On | Self::Delete)
+    }
 }
 
 /// A change that leaves the switch as it is, unless `active` is set.
@@ -66,16 +83,25 @@ impl EditKind {
 impl ObjectChange {
     /// Whether it changes nothing but the switch.
     pub fn is_switch(&self) -> bool {
-        matches!(self, Self::Switch(_) | Self::Stop)
+        matches!(self, Self::Switch(_) | Self::Stop(_))
+    }
+
+    pub fn intent(&self) -> Intent {
+        match self {
+            Self::Switch(true) | Self::Edit(Edit { active: Some(true), .. }) => Intent::On,
+            Self::Switch(false) => Intent::Off,
+            Self::Stop(_) | Self::Edit(Edit { active: Some(false), .. }) => Intent::Stop,
+            Self::Delete => Intent::Delete,
+            Self::Put(_) | Self::Merge(_) | Self::AsInVersion(_) | Self::Edit(_) => Intent::Other,
+        }
     }
 
     /// Whether the operator has asked for on or for off.
     pub fn switch(&self) -> Option<bool> {
-        match self {
-            Self::Switch(on) => Some(*on),
-            Self::Stop => Some(false),
-            Self::Edit(edit) => edit.active,
-            Self::Put(_) | Self::Merge(_) | Self::Delete | Self::AsInVersion(_) => None,
+        match self.intent() {
+            Intent::On => Some(true),
+            Intent::Off | Intent::Stop => Some(false),
+            Intent::Delete | Intent::Other => None,
         }
     }
 }
@@ -90,8 +116,9 @@ impl QueuedChange {
             ObjectChange::Put(json) | ObjectChange::Merge(json) | ObjectChange::Edit(Edit { json, .. }) => {
                 OBJECT_BYTES + id.len() + json.len()
             }
+            ObjectChange::Stop(Some(value)) => OBJECT_BYTES + id.len() + value.len(),
             ObjectChange::Switch(_)
-            | ObjectChange::Stop
+            | ObjectChange::Stop(None)
             | ObjectChange::Delete
             | ObjectChange::AsInVersion(_) => OBJECT_BYTES + id.len(),
         });

@@ -12,6 +12,8 @@ mod types;
 mod warnings;
 pub(crate) mod words;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde::Serialize;
 
@@ -25,7 +27,9 @@ pub(crate) use warnings::warnings;
 use crate::bounds::max_derived_bytes;
 use crate::document::Format;
 use crate::formats::dialect;
-use crate::objects::{Index, Shown, Type};
+use crate::formats::json::Node;
+use crate::objects::text::Layout;
+use crate::objects::{Index, Shown, Type, stop};
 use grammar::{Grammar, Source, Writing};
 use words::Words;
 
@@ -115,15 +119,30 @@ pub fn write(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused> {
             (grammar.blank)(flag, &grammar::salt(seed, &flag.id, "object"))
         }
     };
-    let old = parse(index, &flag.id, &text, max_derived_bytes(text.len()));
+    let own = without_record(&flag.id, &text);
+    let old = parse(index, &flag.id, &own, max_derived_bytes(text.len()));
     let old = old.ok_or_else(|| no_rules(&flag.id))?;
-    let new = check::tidy(flag);
+    let new = (grammar.restate)(&old, check::tidy(flag));
     if existing.is_some() && new.is_unchanged(&old) {
         return Ok(text.into());
     }
-    let writing = Writing::new(&text, &old, &new, seed);
+    let writing = Writing::new(&own, &old, &new, seed);
     check::flag(index, grammar, &writing)?;
-    Ok((grammar.write)(&writing).into())
+    let written = (grammar.write)(&writing);
+    Ok(match Type::split(&flag.id).filter(|_| own != text) {
+        Some((of_type, _)) => {
+            stop::as_in(of_type, Node::of(&text), Node::of(&written), Layout::default()).into()
+        }
+        None => written.into(),
+    })
+}
+
+/// The text of an object as its author wrote it, if a stop has replaced members of it.
+fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
+    match Type::split(id).filter(|_| stop::has_record(Node::of(text))) {
+        Some((of_type, _)) => stop::lift(of_type, Node::of(text), Layout::default()).into(),
+        None => text.into(),
+    }
 }
 
 fn grammar(index: &Index) -> Result<&'static Grammar, Refused> {
@@ -144,10 +163,20 @@ fn stored(index: &Index, id: &str) -> Option<Flag> {
 
 fn parse(index: &Index, id: &str, text: &str, shared_bytes: usize) -> Option<Flag> {
     let (of_type, name) = Type::split(id).filter(|(of_type, _)| index.format().types().contains(of_type))?;
-    let source = Source::new(index, of_type, name, text, shared_bytes)?;
+    let own = without_record(id, text);
+    let source = Source::new(index, of_type, name, &own, shared_bytes)?;
     let mut flag = (dialect(index.format()).rules?.read)(&source)?;
     flag.id = id.to_owned();
     flag.targets = index.targets(id).map(str::to_owned).collect();
     grammar::number_rules(&mut flag.rules);
+    let stopping = stop::stopping(of_type).filter(|_| own != text);
+    if let Some(value) = stopping.and_then(|stopping| (stopping.gives)(Node::of(text))) {
+        flag.state = State::Stopped;
+        flag.rules.iter_mut().for_each(|rule| rule.applies_while_off = false);
+        flag.facts.while_inactive = Some(stop::ADDED_VARIANT.to_owned());
+        flag.facts.stop_value = Some(value.json);
+        flag.facts.caveat.clear();
+        flag.facts.is_blocked = false;
+    }
     Some(flag)
 }

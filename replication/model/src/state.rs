@@ -118,7 +118,8 @@ impl State {
             let outcome = self.decide_and_audit(self.draft_record(&command), command, &mut changes);
             return Applied { outcome, changes };
         };
-        let fingerprint = wire::fingerprint(&command.mutation);
+        let as_sent = command.facts.as_ref().and_then(|facts| facts.fingerprint);
+        let fingerprint = as_sent.unwrap_or_else(|| wire::fingerprint(&command.mutation));
         if let Some(first) = self.requests.find(id) {
             let settles = matches!(command.mutation, Mutation::Settle);
             let given_up = first.outcome == Outcome::Refused(Refusal::Abandoned);
@@ -211,6 +212,7 @@ impl State {
                     expires_at_ms,
                     targets,
                     kind,
+                    replaces: None,
                 };
                 self.create_key(key, changes)
             }
@@ -280,9 +282,17 @@ impl State {
                 keep_format,
                 pace,
                 overrides,
+                settled,
             } => {
                 let edit = self.edit(environment, by, facts, changes)?;
-                self.publish(edit, document, keep_format, pace, Terms { expect_version, message, overrides })
+                self.publish(
+                    edit,
+                    document,
+                    keep_format,
+                    pace,
+                    settled,
+                    Terms { expect_version, message, overrides },
+                )
             }
             Mutation::Rollback { environment, to_version, expect_version, message, overrides, kept } => {
                 let edit = self.edit(environment, by, facts, changes)?;

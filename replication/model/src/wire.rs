@@ -96,17 +96,22 @@ fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, DecodeError> {
 }
 
 /// A short checksum of a mutation. A document is represented by its digest.
-pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
+pub fn fingerprint(mutation: &Mutation) -> [u8; 8] {
     // The leader sets `keep_format` and drops overrides by the state version, which may rise between attempts.
     let mut mutation = match mutation.state_version() {
         ..3 => mutation_to_proto(mutation),
         3.. => mutation_to_proto(&mutation.clone().without_overrides()),
     };
     if let pb::command::Mutation::Publish(pb::Publish {
-        document: Some(document), keep_format, pace, ..
+        document: Some(document),
+        keep_format,
+        pace,
+        settled,
+        ..
     }) = &mut mutation
     {
         *keep_format = false;
+        *settled = None;
         document.stored = Bytes::new();
         if let Some(pb::publish::Pace::Switched(document)) = pace {
             document.stored = Bytes::new();
@@ -258,18 +263,26 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             }),
             quota: quota.map(quota_to_proto),
         }),
-        Mutation::Publish { document, expect_version, message, keep_format, pace, overrides, .. } => {
-            To::Publish(pb::Publish {
-                project,
-                environment,
-                document: Some(document_to_proto(document)),
-                expect_version: *expect_version,
-                message: message.clone(),
-                keep_format: *keep_format,
-                pace: rollouts::pace_to_proto(pace),
-                overrides: rollouts::overrides_to_proto(overrides),
-            })
-        }
+        Mutation::Publish {
+            document,
+            expect_version,
+            message,
+            keep_format,
+            pace,
+            overrides,
+            settled,
+            ..
+        } => To::Publish(pb::Publish {
+            project,
+            environment,
+            document: Some(document_to_proto(document)),
+            expect_version: *expect_version,
+            message: message.clone(),
+            keep_format: *keep_format,
+            settled: settled.as_ref().map(document_to_proto),
+            pace: rollouts::pace_to_proto(pace),
+            overrides: rollouts::overrides_to_proto(overrides),
+        }),
         Mutation::Rollback { to_version, expect_version, message, overrides, kept, .. } => {
             To::Rollback(pb::Rollback {
                 project,
@@ -412,6 +425,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             expect_version: m.expect_version,
             message: m.message,
             keep_format: m.keep_format,
+            settled: m.settled.map(document_from_proto).transpose()?,
             pace: rollouts::pace_from_proto(m.pace)?,
             overrides: rollouts::overrides_from_proto(m.overrides),
         },

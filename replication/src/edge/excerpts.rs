@@ -7,7 +7,7 @@ use bytes::Bytes;
 use meridian_model::id_list::{CHUNK_ENTRIES, ENTRY_BYTES, IdList, IdListRef};
 use meridian_model::row::RowKey;
 use meridian_model::state::{Directory, Excerpt};
-use meridian_model::{Digest, Document, KeyId, wire};
+use meridian_model::{Digest, Document, KeyId};
 use meridian_proto::relay::{Beginning, FollowResponse, Position, Row};
 
 /// About a quarter of a megabyte.
@@ -82,22 +82,25 @@ impl Change {
         self.position.is_some().then_some(bytes as u64)
     }
 
-    pub fn next_message(&mut self) -> FollowResponse {
+    pub fn has_document(&self) -> bool {
+        self.document.is_some()
+    }
+
+    /// The next message, and the document that belongs into it. That comes apart, so that agents can share its bytes.
+    pub fn next_parts(&mut self) -> (FollowResponse, Option<Document>) {
         let mut message = mem::take(&mut self.first);
-        match self.document.take() {
-            Some(document) => message.documents.push(wire::encode_document(&document)),
-            None => {
-                let chunks = self.chunks.drain(..self.chunks.len().min(CHUNKS_PER_MESSAGE));
-                message.rows.extend(chunks.map(|chunk| match chunk {
-                    Chunk::Put(key) => {
-                        Row { key: key.encode().into(), body: self.directory.edge_row(&key).map(Bytes::from) }
-                    }
-                    Chunk::Remove(key) => Row { key: key.encode().into(), body: None },
-                }));
-            }
+        let document = self.document.take();
+        if document.is_none() {
+            let chunks = self.chunks.drain(..self.chunks.len().min(CHUNKS_PER_MESSAGE));
+            message.rows.extend(chunks.map(|chunk| match chunk {
+                Chunk::Put(key) => {
+                    Row { key: key.encode().into(), body: self.directory.edge_row(&key).map(Bytes::from) }
+                }
+                Chunk::Remove(key) => Row { key: key.encode().into(), body: None },
+            }));
         }
         message.position = self.position.take_if(|_| self.chunks.is_empty());
-        message
+        (message, document)
     }
 }
 

@@ -200,6 +200,7 @@ fn publish(environment: &str, text: &str) -> Mutation {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        settled: None,
         pace: Default::default(),
         overrides: Default::default(),
     }

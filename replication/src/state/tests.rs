@@ -59,6 +59,7 @@ async fn publish(handle: &Handle, bytes: usize, times: usize) {
         expect_version: None,
         message,
         keep_format: false,
+        settled: None,
         pace: Default::default(),
         overrides: Default::default(),
     };
@@ -105,6 +106,7 @@ async fn rollout_documents_stay_in_memory_and_survive_restart() {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        settled: None,
         pace,
         overrides: Overrides { reason: "why".into(), ..Overrides::default() },
     };

@@ -38,6 +38,7 @@ fn publish(bytes: usize, message: String) -> Mutation {
         expect_version: None,
         message,
         keep_format: false,
+        settled: None,
         pace: Default::default(),
         overrides: Default::default(),
     }

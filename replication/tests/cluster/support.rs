@@ -247,6 +247,7 @@ pub fn publish(at: &EnvironmentRef, document: Document) -> Mutation {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        settled: None,
         pace: Default::default(),
         overrides: Default::default(),
     }

@@ -22,8 +22,11 @@ use crate::read::ReadMode;
 use crate::response::Answer;
 use crate::stubs::Stubs;
 
-/// All fields of the contract are of this revision. A later field raises `needs` only in a request that uses it.
+/// The first revision of the contract. A later field raises `needs` only in a request that uses it.
 pub(super) const NEEDS: u32 = 1;
+
+/// An older node would ignore the value, and stop the flag with another one.
+const STOP_VALUE_NEEDS: u32 = 2;
 
 impl Client {
     /// Publishes a document, changes objects or an ID list, rolls back, or aborts a rollout.
@@ -51,7 +54,10 @@ impl Client {
             message.needs = message.needs.max(NEEDS);
             let id = request_id(&mut message.request_id);
             let is_dry_run = is_dry_run(&message);
-            if let Some(What::Objects(_)) = message.what {
+            if let Some(What::Objects(objects)) = &message.what {
+                if objects.edits.iter().any(|edit| edit.value.is_some()) {
+                    message.needs = message.needs.max(STOP_VALUE_NEEDS);
+                }
                 let with_id = |request_id| {
                     let mut message = message.clone();
                     message.request_id = request_id;

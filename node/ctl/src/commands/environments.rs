@@ -19,7 +19,7 @@ use super::queue::QueuedChange;
 use crate::error::CommandError;
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
-use crate::text::{clean, counted};
+use crate::text::{age, clean, counted};
 
 /// `status` and `doctor` must answer soon in a broken cluster, where pins are not what the operator looks for.
 pub(super) const GLANCE_TIME: Duration = Duration::from_secs(2);
@@ -43,6 +43,8 @@ pub(super) struct Environment {
     pub(super) pins: Vec<Pin>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) queue: Vec<QueuedChange>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    oldest_stops: Vec<Pin>,
 }
 
 impl From<admin_v2::Environment> for Environment {
@@ -56,6 +58,7 @@ impl From<admin_v2::Environment> for Environment {
             queued_count: environment.queued_count as usize,
             large_documents: environment.large_documents,
             pins: environment.pins.into_iter().map(Pin::from).collect(),
+            oldest_stops: environment.oldest_stops.into_iter().map(Pin::from).collect(),
             queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
         }
     }
@@ -82,15 +85,22 @@ impl Environment {
     }
 }
 
-/// A line for each of the first environments, with its counts.
-pub(super) fn write_counts(environments: &[Environment], to: &mut dyn Write) -> io::Result<()> {
+/// A line for each of the first environments, with its counts. Stops get a line each, so that none is forgotten.
+pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
     let line = |environment: &Environment| {
         let counts = [(environment.pin_count, "pin"), (environment.queued_count, "queued change")];
         let counts =
             counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, noun)| counted(count, noun));
         format!("{} has {}", environment.name(), Vec::from_iter(counts).join(" and "))
     };
-    write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)
+    write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)?;
+    let stops = environments.iter().flat_map(|environment| {
+        let line = |stop: &Pin| {
+            format!("note: {} has a stop ({}): {}", environment.name(), age(now_ms, stop.time_ms), stop.text)
+        };
+        Vec::from_iter(environment.oldest_stops.iter().map(line))
+    });
+    write_first(stops.collect(), "pin list", to)
 }
 
 fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {

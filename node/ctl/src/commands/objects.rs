@@ -1,5 +1,6 @@
 //! `meridian object`, also called `meridian flag`.
 
+mod arrival;
 pub(crate) mod change;
 pub(crate) mod copy;
 mod create;
@@ -83,23 +84,33 @@ pub enum ObjectCommand {
         #[command(flatten)]
         terms: change::Terms,
     },
-    /// Switch objects on, also after a stop
+    /// Switch objects on, and lift their stops
     #[command(after_help = examples!(
         "meridian flag enable shop/live checkout new_search",
         "meridian flag enable shop/live banner --queue --wait"
     ))]
     Enable(Named),
-    /// Switch objects off
+    /// Switch objects off. In an incident use `meridian flag stop`, which no later write undoes
     #[command(after_help = examples!(
         "meridian flag disable shop/live checkout --message 'cart is slow'",
         "meridian flag disable shop/live checkout --now --reason 'INC-812: charges twice'"
     ))]
     Disable(Named),
-    /// Switch flags off, whatever default their application has
+    /// Give every user the safe value of these flags, until an operator lifts the stop by name
     ///
-    /// Under a rollout policy, a stop without --now goes by stages, and by default another operator's `publish` can undo it.
-    #[command(after_help = examples!("meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'"))]
-    Stop(Named),
+    /// The safe value is false, a flagd flag's variant `off`, or a config's default value. Publishes, rollbacks and mirrors
+    /// pass, and keep the stop. `meridian flag enable` lifts it. Under a rollout policy, a stop without --now goes by stages.
+    #[command(after_help = examples!(
+        "meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'",
+        "meridian flag stop shop/live maintenance --value true --now --reason INC-813"
+    ))]
+    Stop {
+        #[command(flatten)]
+        named: Named,
+        /// The variant or the JSON that every user gets, for a flag whose safe side is another one
+        #[arg(long)]
+        value: Option<String>,
+    },
     /// Delete objects that no remaining object refers to
     #[command(after_help = examples!("meridian flag delete shop/live old_banner --dry-run"))]
     Delete(Named),
@@ -167,11 +178,12 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             let based_on = if other.is_some() { 0 } else { file.version };
             return change::send(client, &environment, objects, based_on, terms, output).await;
         }
-        ObjectCommand::Stop(Named { environment, ids, terms }) => {
+        ObjectCommand::Stop { named: Named { environment, ids, terms }, value } => {
             for id in ids {
                 let mut stop = Edit::default();
                 stop.id = id;
                 stop.active = Some(false);
+                stop.value.clone_from(&value);
                 objects.edits.push(stop);
             }
             return change::send(client, &environment, objects, 0, terms, output).await;

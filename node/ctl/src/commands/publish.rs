@@ -282,9 +282,10 @@ impl Change {
 
 impl View for Change {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        FindingView::write_all(self.warnings.iter().filter(|warning| warning.is_urgent()), to)?;
         writeln!(to, "{} ({})", self.headline, self.release.summary())?;
         self.schedule.iter().try_for_each(|schedule| writeln!(to, "{}", clean(schedule)))?;
-        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+        FindingView::write_all(self.warnings.iter().filter(|warning| !warning.is_urgent()), to)
     }
 }
 

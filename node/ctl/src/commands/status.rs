@@ -283,7 +283,7 @@ impl View for Status {
         if self.placement.version > 0 {
             self.placement.text(now_ms, to)?;
         }
-        environments::write_counts(&self.environments, to)?;
+        environments::write_counts(&self.environments, now_ms, to)?;
         writeln!(to, "cluster {}, answered by node {}", clean(&self.cluster_id), self.answered_by)
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use meridian_client::Client;
-use meridian_client::proto::formats::PINS_STATE_VERSION;
+use meridian_client::proto::formats::{PINS_STATE_VERSION, STOPS_STATE_VERSION};
 use serde::Serialize;
 
 use crate::exit::examples;
@@ -11,7 +11,7 @@ use crate::view::line;
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Raise the cluster's state version, which turns on pins. Older programs cannot run the cluster afterwards
+    /// Raise the cluster's state version, which turns on pins and stops that stay. Older programs cannot run the cluster afterwards
     ///
     /// Run it when all nodes and edges are upgraded. It needs an admin, and is safe to repeat.
     #[command(after_help = examples!("meridian upgrade finish"))]
@@ -31,11 +31,14 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
         state_version_before: response.state_version_before,
         state_version: response.state_version,
     };
-    if (finished.state_version_before + 1..=finished.state_version).contains(&PINS_STATE_VERSION) {
+    let raised = finished.state_version_before + 1..=finished.state_version;
+    if raised.contains(&PINS_STATE_VERSION) {
         output.note(
-            "warning: earlier kill switches have no pin: repeat `meridian flag disable ENV FLAG --now --reason TEXT` \
+            "warning: earlier kill switches have no pin: repeat `meridian flag stop ENV FLAG --now --reason TEXT` \
              for each that must stay off",
         );
+    } else if raised.contains(&STOPS_STATE_VERSION) {
+        output.note("earlier stops keep their old rules: `meridian pin list` shows them, and `meridian flag stop` upgrades one");
     }
     output.show(&line(finished, |&Finished { state_version_before: before, state_version: now }, _| {
         let pins =

@@ -103,7 +103,8 @@ impl<'a> PublishedFlag<'a> {
         let Some(source) = self.targeting else { return Ok(None) };
         let mut rule: Context = serde_json::from_str(source.get()).map_err(Flaw::unreadable)?;
         if let Some(Value::Array(arguments)) = rule.get_mut("if")
-            && let [Value::Bool(true), Value::String(_), _] = arguments[..]
+            && let [test, Value::String(_), _] = &arguments[..]
+            && (*test == true || *test == "stop")
         {
             arguments.pop();
         }

@@ -42,6 +42,15 @@ pub(super) struct Spec {
     pub(super) default_value: Value,
     pub(super) rules: Vec<Rule>,
     entity: Option<String>,
+    #[serde(rename = "meridianStop")]
+    stop_record: Option<serde::de::IgnoredAny>,
+}
+
+impl Spec {
+    /// Nodes serve such a spec without its holdouts and overrides.
+    pub(super) fn is_forced(&self) -> bool {
+        !self.enabled && self.stop_record.is_some()
+    }
 }
 
 #[derive(Deserialize)]
@@ -126,7 +135,7 @@ impl Project {
                 }
             }
             let name = object.name();
-            let unclear = if overrides.contains_key(name) {
+            let unclear = if overrides.contains_key(name) && !spec.is_forced() {
                 Some("an override")
             } else {
                 index.get(&Type::Bandit.id(name)).filter(|_| !is_gate).map(|_| "a bandit")

@@ -90,7 +90,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
-        Conflict::PinsOff => reason::UPGRADE_NEEDED,
+        Conflict::PinsOff | Conflict::StopValueOff => reason::UPGRADE_NEEDED,
         Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
     };
     because(Code::FailedPrecondition, reason, text)
@@ -104,7 +104,9 @@ fn error_at(id: &str, rule: &'static str, message: String) -> Finding {
 fn object(error: ObjectError, document: &str) -> Status {
     let text = format!("{document}{error}");
     let (code, reason, findings) = match error {
-        ObjectError::Unknown(_) => (Code::NotFound, reason::UNKNOWN_OBJECT, Vec::new()),
+        ObjectError::Unknown(_) | ObjectError::UnknownFlag { .. } => {
+            (Code::NotFound, reason::UNKNOWN_OBJECT, Vec::new())
+        }
         ObjectError::Ambiguous(_) => (Code::InvalidArgument, reason::AMBIGUOUS_OBJECT, Vec::new()),
         ObjectError::NoSwitch(_) => (Code::FailedPrecondition, reason::NO_SWITCH, Vec::new()),
         ObjectError::TooMany(_) => (Code::FailedPrecondition, reason::TOO_MANY_OBJECTS, Vec::new()),

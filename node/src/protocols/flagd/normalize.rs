@@ -7,6 +7,7 @@
 
 use serde::Deserialize;
 use serde::de::{Error as _, IgnoredAny};
+use serde_json::value::RawValue;
 
 use crate::render::object::Object;
 
@@ -42,6 +43,9 @@ pub(super) fn flag_map(set: &Object<'_>) -> serde_json::Result<Object<'static>> 
     let mut insert = |key: &str, mut flag: Object<'_>| {
         let strings = STRING_MEMBERS.map(|member| flag.get::<String>(member).map(|_| member));
         flag.retain(|member| FLAG_MEMBERS.contains(&member) || strings.contains(&Some(member)));
+        if let Some(stop) = flag.json("targeting").and_then(without_stopped_rules) {
+            flag.set_json("targeting", stop);
+        }
         flags.set_json(key, flag.to_string());
     };
     if set.json("flags").is_some_and(|flags| flags.starts_with('[')) {
@@ -54,6 +58,18 @@ pub(super) fn flag_map(set: &Object<'_>) -> serde_json::Result<Object<'static>> 
         }
     }
     Ok(flags)
+}
+
+/// The targeting of a stopped flag without its former rules, because a provider that cannot compile those gives an error.
+fn without_stopped_rules(targeting: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Stop<'a> {
+        #[serde(borrow, rename = "if")]
+        arguments: (&'a RawValue, &'a RawValue, IgnoredAny),
+    }
+    let (test, variant, _) = serde_json::from_str::<Stop<'_>>(targeting).ok()?.arguments;
+    ["true", r#""stop""#].contains(&test.get()).then(|| format!(r#"{{"if":[{test},{variant}]}}"#))
 }
 
 #[derive(Deserialize)]

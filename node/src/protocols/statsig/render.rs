@@ -1,12 +1,13 @@
 //! Renders a Statsig project as "download config specs" version 2.
 //!
-//! The output is the published JSON, byte for byte and in order, with four exceptions:
+//! The output is the published JSON, byte for byte and in order, with these exceptions:
 //!
 //! - `has_updates`, `time` and `checksum` come first and replace the published values. An SDK applies a
 //!   document only if `time` is not older and `checksum` differs. `time` is that of the release and the
 //!   checksum covers it, so that a rollback is applied too.
 //! - A disabled spec keeps only the rules that ask a holdout, because SDKs evaluate the rules of disabled
 //!   specs. Validation warns about the others at publish.
+//! - A disabled spec with the record of a stop has no rules and no entry in `overrides`.
 //! - `hashed_sdk_key_used` is dropped, because legacy SDKs refuse a project that has the hash of another key.
 //! - Whitespace between top-level members is dropped.
 //!
@@ -17,9 +18,10 @@ use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
 use meridian_model::formats::STATSIG_ENVELOPE_BYTES;
+use meridian_model::objects::STOP_RECORD;
 use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
+use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 
@@ -73,6 +75,7 @@ pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
             "feature_gates" | "dynamic_configs" | "layer_configs" => {
                 push_specs(&mut out, value, &mut holdouts)?
             }
+            "overrides" if text.contains(STOP_RECORD) => push_overrides(&mut out, value, text)?,
             _ => out.push_str(value),
         }
     }
@@ -93,6 +96,8 @@ fn push_specs(out: &mut String, specs: &str, holdouts: &mut Holdouts<'_>) -> Res
         enabled: bool,
         #[serde(borrow)]
         rules: &'a RawValue,
+        #[serde(rename = "meridianStop")]
+        stop_record: Option<IgnoredAny>,
     }
 
     let mut copied = 0;
@@ -102,11 +107,33 @@ fn push_specs(out: &mut String, specs: &str, holdouts: &mut Holdouts<'_>) -> Res
         if !spec.enabled && rules.starts_with('[') {
             // A raw value borrows from the input, so its address gives its offset.
             let start = rules.as_ptr().addr() - specs.as_ptr().addr();
-            out.extend([&specs[copied..start], "[", &holdouts.filter(rules)?.join(","), "]"]);
+            let kept = if spec.stop_record.is_some() { Vec::new() } else { holdouts.filter(rules)? };
+            out.extend([&specs[copied..start], "[", &kept.join(","), "]"]);
             copied = start + rules.len();
         }
     }
     out.push_str(&specs[copied..]);
+    Ok(())
+}
+
+/// Copies the overrides without those of stopped specs, because SDKs apply an override before they look at the switch.
+fn push_overrides(out: &mut String, overrides: &str, project: &str) -> Result<(), serde_json::Error> {
+    let project = Object::parse(project)?;
+    let is_stopped =
+        |spec: Object<'_>| spec.json(STOP_RECORD).is_some() && spec.get("enabled") == Some(false);
+    let mut stopped = BTreeSet::new();
+    for map in ["feature_gates", "dynamic_configs", "layer_configs"] {
+        let specs = project.object(map)?;
+        let specs = specs.members().filter(|(_, json)| Object::parse(json).is_ok_and(is_stopped));
+        stopped.extend(specs.map(|(name, _)| name.to_owned()));
+    }
+    let Ok(mut kept) = members(overrides) else {
+        out.push_str(overrides);
+        return Ok(());
+    };
+    kept.retain(|(key, _)| !serde_json::from_str::<String>(key).is_ok_and(|name| stopped.contains(&name)));
+    let kept = Vec::from_iter(kept.into_iter().map(|(key, value)| format!("{key}:{value}")));
+    out.extend(["{", &kept.join(","), "}"]);
     Ok(())
 }
 

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use meridian_model::facts::Origin;
 use meridian_model::formats::{self, rule};
 use meridian_model::mirror::Mirror;
-use meridian_model::objects::{Connection, Index, Object, Shown};
+use meridian_model::objects::{Connection, Index, Object, Shown, is_inverted};
+use meridian_model::pin::{Numbered, is_switched_here};
 use meridian_model::queue::ObjectChange;
 use meridian_model::state::Directory;
 use meridian_model::{Document, Format, Refusal};
@@ -77,7 +78,7 @@ impl Job<'_> {
             Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
         };
         let served = self.served_indexes(directory).await?;
-        let switches = switches(index, &served);
+        let switches = switches(index, &served, &self.pins(directory));
         let order = index.order();
         if order.is_some_and(|order| order < mirror.order) {
             let text = format!(
@@ -147,7 +148,7 @@ impl Job<'_> {
         }
         // An abort would need the pins that the running rollout makes needless.
         if directory.running_rollout(at).is_some() {
-            verdict.met.retain(|met| !met.effect.ends_pin());
+            verdict.leave_pins();
         }
         let mut prepared = Prepared::nothing(directory, at);
         prepared.facts = self.record(directory, verdict, &mut prepared.answer);
@@ -202,13 +203,14 @@ impl Job<'_> {
         Some(Look::new(State::Waiting, text))
     }
 
-    /// Switches objects off in all regions, as `flag disable --now` does, but without pins.
+    /// Switches objects in all regions, as `flag disable --now` does, but without pins.
     async fn prepare_switches(&self, view: &View, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
         let Write { at, id, options, .. } = self.write;
         if changes.is_empty() {
             return Ok(Prepared::nothing(&view.directory, at));
         }
-        let reason = "off at the source".to_owned();
+        let is_off = changes.iter().all(|named| named.change.switch() == Some(false));
+        let reason = if is_off { "off at the source" } else { "switched at the source" }.to_owned();
         let options = Options { pace: Pace::Now, reason, mirror: options.mirror, ..Options::default() };
         let what = What::Objects { changes: changes.clone(), format: None };
         let write = Write { at: at.clone(), id: *id, what, options };
@@ -248,13 +250,23 @@ impl Job<'_> {
     }
 }
 
-/// The objects that are off at the source, and on in a region.
-fn switches(sent: &Index, served: &[Arc<Index>]) -> Vec<NamedChange> {
-    let off = sent.objects().iter().filter(|object| object.enabled == Some(false)).filter(|object| {
+/// The objects that are off at the source, and on in a region. For an object that stops something by being on, both
+/// directions are urgent, and an operator's switch goes first.
+fn switches(sent: &Index, served: &[Arc<Index>], pins: &[Numbered]) -> Vec<NamedChange> {
+    let change = |object: &Object| {
+        let is_on = object.enabled?;
         let states = || served.iter().filter_map(|index| index.get(&object.id)).map(|here| here.enabled);
-        states().any(|state| state == Some(true)) && states().all(|state| state.is_some())
-    });
-    let change =
-        |object: &Object| if object.is_stopped { ObjectChange::Stop } else { ObjectChange::Switch(false) };
-    off.map(|object| NamedChange { name: object.id.to_string(), change: change(object) }).collect()
+        if states().all(|state| state != Some(!is_on)) || states().any(|state| state.is_none()) {
+            return None;
+        }
+        let change = match is_inverted(sent, &object.id) {
+            true if is_switched_here(&object.id, pins) => return None,
+            true => ObjectChange::Switch(is_on),
+            false if is_on => return None,
+            false if object.is_stopped => ObjectChange::Stop(None),
+            false => ObjectChange::Switch(false),
+        };
+        Some(NamedChange { name: object.id.to_string(), change })
+    };
+    sent.objects().iter().filter_map(change).collect()
 }

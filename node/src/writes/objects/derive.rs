@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_model::facts::Origin;
 use meridian_model::formats::Options;
 use meridian_model::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewording, Shown};
-use meridian_model::queue::ObjectChange;
+use meridian_model::pin::{Numbered, Stops};
+use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::state::Directory;
 use meridian_model::{Format, Release, Version};
+use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
 use serde_json::Value;
 
+use super::stops;
 use crate::objects;
 use crate::objects::draft::{Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
@@ -44,8 +48,17 @@ impl Job<'_> {
         changes: &[NamedChange],
         format: Option<Format>,
         bases: Bases<'_>,
+        pins: Vec<Numbered>,
     ) -> Result<Derived, WriteError> {
         let at = &self.write.at;
+        let writer = self.writer(directory, Origin::Objects);
+        if !writer.has_stops
+            && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_))))
+        {
+            return Err(Conflict::StopValueOff.into());
+        }
+        // A mirror copies its source's switch, and chooses no value.
+        let forces = writer.has_stops && self.write.options.mirror.is_none();
         let newest = match (self.base_index(bases.newest).await?, format) {
             (Some(index), Some(format)) if format != index.format() => {
                 let text =
@@ -86,8 +99,22 @@ impl Job<'_> {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
             let known: Vec<&Index> =
                 [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
-            let changes = resolve(changes, &known, &old)
-                .map_err(|error| WriteError::Object { error, document: String::new() })?;
+            let refused = |error| WriteError::Object { error, document: String::new() };
+            let asked = Vec::from_iter(changes.iter().map(|named| named.change.clone()));
+            let mut changes = resolve(changes, &known, &old).map_err(refused)?;
+            let served = Vec::from_iter(settled.iter().chain([&newest]).map(Arc::as_ref));
+            let pinned = Stops::held_by(&newest, &pins);
+            let mut lifted = Vec::new();
+            for ((id, change), asked) in changes.iter_mut().zip(&asked) {
+                if let ObjectChange::Stop(named) = asked
+                    && forces
+                {
+                    *change = stops::force(id, named.as_deref(), &served, pinned.get(id)).map_err(refused)?;
+                }
+                if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
+                    lifted.push(id.clone());
+                }
+            }
             if let Some(version) = based_on {
                 must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later)?;
             }
@@ -103,8 +130,10 @@ impl Job<'_> {
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
-            let edit = |index, document| {
-                let edited = Edited::new(index, &changes, options);
+            let pins = if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            let edit = |index: Arc<Index>, document| {
+                let stops = stops::staying(Stops::held_by(&index, &pins), &lifted, &writer.over);
+                let edited = Edited::new(index, &changes, &stops, options);
                 let edited =
                     edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));
                 edited.map_err(|error| WriteError::Object { error, document })
@@ -136,7 +165,7 @@ pub(crate) fn resolve(
             ObjectChange::Put(json) => Change::Put(json),
             ObjectChange::Merge(json) => Change::Merge(json),
             ObjectChange::Switch(on) => Change::Switch(on),
-            ObjectChange::Stop => Change::Stop,
+            ObjectChange::Stop(_) => Change::Stop,
             ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
             ObjectChange::Delete => Change::Delete,
             ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
@@ -156,7 +185,7 @@ fn must_be_unchanged(
 ) -> Result<(), Conflict> {
     let conflicts = changes.iter().filter_map(|(id, change)| {
         let problem = match (change, then) {
-            (Change::Stop, _) => return None,
+            (Change::Stop | Change::Force(_), _) => return None,
             (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
             (_, Some(then)) if !then.differs(newest, id) => return None,
             (Change::Reword(edit), Some(then))
@@ -208,7 +237,7 @@ fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bo
             (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
             _ => false,
         },
-        Change::Switch(_) | Change::Stop | Change::Delete => false,
+        Change::Switch(_) | Change::Stop | Change::Force(_) | Change::Delete => false,
     }
 }
 

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use meridian_model::objects::Id;
+use meridian_model::pin::Stops;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
 use meridian_replication::Committed;
 
 use super::{Bases, describe};
+use crate::objects::draft::Edited;
 use crate::writes::pipeline::Job;
 use crate::writes::request::old_versions;
+use crate::writes::validation::run;
 use crate::writes::{Answer, Effect, NamedChange, WhenBusy, WriteError, pins, schedule};
 
 impl Job<'_> {
@@ -48,13 +52,18 @@ impl Job<'_> {
             return Ok(Answer { release: made.cloned(), revision, ..Answer::new(Effect::Released, version) });
         }
         let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
-        let derived = self.derive(directory, changes, format, bases).await;
-        let draft = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?.draft;
-        let digests = draft.documents().map(|edited| edited.document.digest);
-        if !digests.eq(twin.into_iter().chain([made]).map(|made| made.digest)) {
-            return Err(reused());
+        let derived = self.derive(directory, changes, format, bases, Vec::new()).await;
+        let derived = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?;
+        for (edited, made) in derived.draft.documents().zip(twin.into_iter().chain([made])) {
+            if edited.document.digest != made.digest
+                && !self.differs_by_stops(edited, made, changes, &derived.ids).await?
+            {
+                return Err(reused());
+            }
         }
-        let mut answer = Answer { revision, ..describe(&draft, version) };
+        let draft = &derived.draft;
+        let mut answer = Answer { revision, ..describe(draft, version) };
+        self.describe_stops(directory, changes, &derived, None, &mut answer);
         answer.schedule = directory.running_rollout(at).filter(|running| running.covers(version)).map(
             |running| match twin {
                 Some(_) => schedule::of_switch(running, version, directory),
@@ -71,6 +80,25 @@ impl Job<'_> {
         answer.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
         pins::warn_as_recorded(&mut answer);
         Ok(answer)
+    }
+
+    /// Whether a release has the edited document with the stops that its objects had. Their pins may have ended since.
+    async fn differs_by_stops(
+        &self,
+        edited: &Edited,
+        made: &Release,
+        changes: &[NamedChange],
+        ids: &[Id],
+    ) -> Result<bool, WriteError> {
+        let Ok(made) = self.index_of(made).await? else { return Ok(false) };
+        let kept = ids.iter().zip(changes).filter(|(_, named)| !named.change.intent().lifts());
+        let kept = Vec::from_iter(kept.map(|(id, _)| id.clone()));
+        let (old, new) = (edited.old.clone(), edited.new.clone());
+        run(self.turn().await?, move || {
+            let forced = Stops::shared(&old, &made, kept.iter()).force(&new);
+            Ok(forced.is_some_and(|forced| forced.document() == made.document()))
+        })
+        .await
     }
 
     /// The other release of a switch during a rollout. Before state version 4, only its equal message tells it.

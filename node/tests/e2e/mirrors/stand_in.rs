@@ -1,4 +1,4 @@
-//! An HTTP server in the place of a vendor. It gives the same answer on every path, except that it has no ID lists.
+//! An HTTP server in the place of a vendor. It gives the same answer on every path, except for the index of its ID lists.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -8,6 +8,7 @@ use std::time::Duration;
 #[derive(Clone, Default)]
 pub(crate) struct StandIn {
     response: Arc<Mutex<String>>,
+    lists: Arc<Mutex<Option<String>>>,
     /// The heads of all requests, in lower case.
     pub(super) requests: Arc<Mutex<Vec<String>>>,
 }
@@ -16,6 +17,10 @@ impl StandIn {
     pub(crate) fn serve(&self, body: impl ToString) {
         let body = body.to_string();
         self.respond(&format!("200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()));
+    }
+
+    pub(super) fn serve_lists(&self, index: impl ToString) {
+        *self.lists.lock().unwrap() = Some(index.to_string());
     }
 
     /// `response` begins with the status.
@@ -28,7 +33,7 @@ impl StandIn {
     pub(crate) fn listen(&self, delay: Duration) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let Self { response, requests } = self.clone();
+        let Self { response, lists, requests } = self.clone();
         std::thread::spawn(move || {
             for mut socket in listener.incoming().flatten() {
                 let mut reader = BufReader::new(&socket);
@@ -36,7 +41,13 @@ impl StandIn {
                 while reader.read_line(&mut head).is_ok_and(|bytes| bytes > 2) {}
                 let response = match head.contains("get_id_lists") {
                     true => {
-                        "HTTP/1.1 404 Not Found\r\nconnection: close\r\ncontent-length: 0\r\n\r\n".to_owned()
+                        let index = lists.lock().unwrap().clone();
+                        let status = if index.is_some() { "200 OK" } else { "404 Not Found" };
+                        let index = index.unwrap_or_default();
+                        format!(
+                            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{index}",
+                            index.len()
+                        )
                     }
                     false => response.lock().unwrap().clone(),
                 };

@@ -4,6 +4,8 @@ use super::Findings;
 use super::json::{Members, Node};
 use crate::objects::payload::Selection;
 use crate::objects::scan::Scan;
+use crate::objects::stop::{Forcing, SafeValue};
+use crate::objects::switch::Position;
 use crate::objects::{Index, Object, Reference, TooManyObjects, Type};
 use crate::rules::grammar::Grammar;
 
@@ -32,8 +34,7 @@ pub(crate) struct Dialect {
     pub(crate) leftovers: fn(&Index, &[&str]) -> Vec<Reference>,
     /// What users get after an object was switched on (`true`) or off.
     pub(crate) effect: fn(&Index, &Object, bool) -> String,
-    /// `None` if the switch alone decides what users get.
-    pub(crate) stop: Option<Stopping>,
+    pub(crate) stop: &'static Stopping,
     /// Whether an object that is off fails for all users, so that "not in this gate" passes them.
     pub(crate) fails_while_off: fn(&Index, &Object) -> bool,
     /// Whether SDKs report the names that they miss, and the version in which they do.
@@ -66,17 +67,36 @@ pub(crate) struct SharedConditions {
     pub(crate) places: for<'a> fn(Type, Node<'a>) -> Vec<Node<'a>>,
 }
 
-/// The stop of a type whose switch would leave the value to each application.
+/// How an object with a switch gives one value to all users.
 pub(crate) struct Stopping {
-    pub(crate) of_type: Type,
-    /// The member that holds it.
-    pub(crate) member: &'static str,
-    /// The variant that all users get, if an object with these members has a stop.
-    pub(crate) gives: fn(&Members<'_>) -> Option<String>,
-    /// The text of an object that has no stop, with one. `None` if it has no value to give.
-    pub(crate) add: fn(Node<'_>) -> Option<String>,
-    /// The text that an object had before its stop.
-    pub(crate) remove: fn(Node<'_>) -> String,
+    /// Takes the members of an object, and the value of its switch.
+    pub(crate) position: fn(&Members<'_>, bool) -> Position,
+    /// The value that an object gives whatever its rules say.
+    pub(crate) gives: fn(Node<'_>) -> Option<SafeValue>,
+    /// `None` if the operator has to name one.
+    pub(crate) safe_value: fn(Type, Node<'_>) -> Option<SafeValue>,
+    /// The value for an operator's word. The error continues "name" with the choices.
+    pub(crate) named_value: fn(Node<'_>, &str) -> Result<SafeValue, String>,
+    /// `None` if the object cannot give this value.
+    pub(crate) force: fn(&mut Forcing<'_>, &SafeValue) -> Option<()>,
+    /// Takes back what `force` does without a record.
+    pub(crate) unwrap: fn(Node<'_>) -> String,
+    /// The member that holds a stop, if the switch alone would leave the value to each application.
+    pub(crate) rules_member: Option<&'static str>,
+    /// The object without rules and references. A stub of a stub is the same.
+    pub(crate) stub: fn(Node<'_>, &SafeValue) -> String,
+    pub(crate) targets: Targets,
+    /// Whether other parts of the document give some users another value than `gives` says.
+    pub(crate) has_exceptions: fn(&Index, &Object) -> bool,
+    /// Whether the object stops something by being on.
+    pub(crate) is_inverted: fn(Node<'_>) -> bool,
+}
+
+/// The path at which an object names the applications that it is for.
+pub(crate) enum Targets {
+    None,
+    One(&'static str),
+    Several(&'static str),
 }
 
 impl Dialect {

@@ -22,6 +22,7 @@ use super::path::{Path, Quoted};
 use super::shape::{ANY, Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
 use super::{Findings, MAX_PORTABLE_LEVELS, rule, slips};
 use crate::document::Format;
+use crate::objects::STOP_RECORD;
 use evaluators::Evaluators;
 use expression::Expression;
 
@@ -46,7 +47,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     effect: |_, _, is_on| {
         if is_on { "its rules apply" } else { "each application gets its own default" }.to_owned()
     },
-    stop: Some(stop::STOPPING),
+    stop: &stop::STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     may_name_targets: |document| document.contains("flagSetId"),
@@ -77,7 +78,7 @@ const LEVELS_AROUND_FLAG: usize = 2;
 
 const STATES: [&str; 2] = ["ENABLED", "DISABLED"];
 
-static FLAG: [Field; 9] = [
+static FLAG: [Field; 10] = [
     required("state", Shape::OneOf(&STATES)),
     required("variants", Shape::Map(&VARIANT)),
     optional("defaultVariant", STRING),
@@ -87,6 +88,7 @@ static FLAG: [Field; 9] = [
     optional("key", ANY),
     optional("selector", ANY),
     optional("source", ANY),
+    optional(STOP_RECORD, OBJECT),
 ];
 
 /// What a flag has besides when `flags` is a list.

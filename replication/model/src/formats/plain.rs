@@ -1,6 +1,6 @@
-//! Plain JSON. Each top-level member is an object, and `enabled` in it is its switch.
+//! Plain JSON. Each top-level member is an object. Its switch is `enabled` in it, or its own `true` or `false`.
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, Stopping, Targets};
 use super::graph::Type;
 use super::json::{Kind, Members, Node};
 use super::path::{Path, Quoted};
@@ -8,6 +8,8 @@ use super::slips::resembles;
 use super::{Findings, rule};
 use crate::objects::TooManyObjects;
 use crate::objects::scan::Scan;
+use crate::objects::stop::{Forcing, SafeValue};
+use crate::objects::switch::{self, Position};
 
 pub(super) static DIALECT: Dialect = Dialect {
     title: "plain JSON",
@@ -21,8 +23,11 @@ pub(super) static DIALECT: Dialect = Dialect {
     order: None,
     conditions: None,
     leftovers: |_, _| Vec::new(),
-    effect: |_, _, is_on| format!("applications read \"enabled\": {is_on}"),
-    stop: None,
+    effect: |index, entry, is_on| match Node::of(index.source(entry)).kind() {
+        Kind::Bool => format!("applications read {is_on}"),
+        _ => format!("applications read \"{SWITCH}\": {is_on}"),
+    },
+    stop: &STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     may_name_targets: |_| false,
@@ -32,13 +37,36 @@ pub(super) static DIALECT: Dialect = Dialect {
     rules: None,
 };
 
+const SWITCH: &str = "enabled";
+
+static STOPPING: Stopping = Stopping {
+    position: |_, is_on| if is_on { Position::On } else { Position::Stopped },
+    gives: |entry| is_on(entry).map(|is_on| SafeValue::unnamed(&is_on.to_string())),
+    safe_value: |_, _| Some(SafeValue::unnamed("false")),
+    named_value: |_, word| SafeValue::of_switch(word),
+    force,
+    unwrap: |entry| entry.text().to_owned(),
+    rules_member: None,
+    stub: |entry, _| if entry.kind() == Kind::Bool { "false" } else { r#"{"enabled":false}"# }.to_owned(),
+    targets: Targets::None,
+    has_exceptions: |_, _| false,
+    is_inverted: |_| false,
+};
+
+fn is_on(entry: Node<'_>) -> Option<bool> {
+    switch::is_on(Type::Entry, entry, &entry.members())
+}
+
+fn force(forcing: &mut Forcing<'_>, value: &SafeValue) -> Option<()> {
+    matches!(forcing.object().kind(), Kind::Bool | Kind::Object).then(|| forcing.switch(value.json == "true"))
+}
+
 fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
     parts.iter().try_for_each(|(name, entry)| scan.add(Type::Entry, name, *entry, &entry.members()))
 }
 
 /// Warns about an entry of plain JSON that only seems to be switched. Most languages take `"false"` for true.
 fn check_switches(root: Node<'_>, findings: &mut Findings) {
-    const SWITCH: &str = "enabled";
     // Spares most documents a second reading.
     if !root.text().contains("\"enabled\"") {
         return;

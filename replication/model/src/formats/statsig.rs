@@ -11,6 +11,7 @@ mod portability;
 mod project;
 mod references;
 mod rules;
+mod stop;
 
 use super::dialect::{Dialect, SharedConditions, TopLevel};
 use super::json::{Kind, Members, Node, find};
@@ -20,6 +21,7 @@ use super::shape::{
 };
 use super::{Findings, rule, slips};
 use crate::document::Format;
+use crate::objects::STOP_RECORD;
 
 /// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
 /// for one more member, because raising it would make published documents too large to serve.
@@ -44,7 +46,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
     leftovers: objects::left_overrides,
     effect: objects::effect,
-    stop: None,
+    stop: &stop::STOPPING,
     fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
     reports_missing_names: true,
     may_name_targets: payload::may_name_targets,
@@ -94,11 +96,11 @@ static PROJECT: [Field; 23] = [
     optional("session_replay_info", Shape::Record(&SESSION_REPLAY)),
 ];
 
-static GATE: [Field; 20] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
-static CONFIG: [Field; 20] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
+static GATE: [Field; 21] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
+static CONFIG: [Field; 21] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
 
 /// A gate, dynamic config, experiment or layer.
-const fn spec(value: Shape, rules: Shape) -> [Field; 20] {
+const fn spec(value: Shape, rules: Shape) -> [Field; 21] {
     [
         required("type", STRING),
         required("salt", STRING),
@@ -120,6 +122,7 @@ const fn spec(value: Shape, rules: Shape) -> [Field; 20] {
         optional("targetAppIDs", STRINGS),
         optional("useNewLayerEval", BOOL),
         optional("version", U32),
+        optional(STOP_RECORD, OBJECT),
     ]
 }
 
@@ -262,7 +265,7 @@ static OVERRIDE: [Field; 2] = [
     ),
 ];
 
-static BANDIT: [Field; 11] = [
+static BANDIT: [Field; 12] = [
     required("salt", STRING),
     required("defaultValue", RETURNABLE),
     required("idType", STRING),
@@ -290,6 +293,7 @@ static BANDIT: [Field; 11] = [
     ),
     optional("targetAppIDs", STRINGS),
     optional("targetingGateName", STRING),
+    optional(STOP_RECORD, OBJECT),
 ];
 
 static SESSION_REPLAY: [Field; 6] = [

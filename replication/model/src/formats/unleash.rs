@@ -5,6 +5,7 @@
 
 mod objects;
 mod rules;
+mod stop;
 mod strategies;
 
 use std::borrow::Cow;
@@ -14,9 +15,10 @@ use super::dialect::{Dialect, TopLevel};
 use super::graph::Type;
 use super::json::{Members, Node, find};
 use super::path::{Path, Quoted};
-use super::shape::{ANY, BOOL, Field, Rules, STRING, STRINGS, Shape, U32, U64, optional, required};
+use super::shape::{ANY, BOOL, Field, OBJECT, Rules, STRING, STRINGS, Shape, U32, U64, optional, required};
 use super::{Findings, rule, slips};
 use crate::document::Format;
+use crate::objects::STOP_RECORD;
 use crate::objects::text::name_of;
 
 pub(super) static DIALECT: Dialect = Dialect {
@@ -37,7 +39,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| if is_on { "its strategies apply" } else { "all users get false" }.to_owned(),
-    stop: None,
+    stop: &stop::STOPPING,
     fails_while_off: |_, _| true,
     reports_missing_names: false,
     may_name_targets: |document| document.contains("\"project\""),
@@ -84,7 +86,7 @@ static QUERY: [Field; 5] = [
     optional("tags", Shape::List(&STRINGS)),
 ];
 
-static FEATURE: [Field; 13] = [
+static FEATURE: [Field; 14] = [
     required("name", STRING),
     required("enabled", BOOL),
     required("strategies", Shape::List(&Shape::Record(&STRATEGY))),
@@ -98,6 +100,7 @@ static FEATURE: [Field; 13] = [
     optional("tags", ANY),
     optional("type", STRING),
     optional("variants", VARIANTS),
+    optional(STOP_RECORD, OBJECT),
 ];
 
 static DEPENDENCY: [Field; 3] =

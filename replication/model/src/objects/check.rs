@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 
 use super::scan::is_rest;
-use super::switch::stopping;
+use super::stop::{SafeValue, has_record};
 use super::text::entries;
 use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Shown, Type};
 use crate::formats::json::Node;
@@ -39,9 +39,13 @@ pub fn check(
         validate(&|_| false)?;
     }
     let new = Index::new(format, edited.clone())?;
-    let written = changes
-        .iter()
-        .filter(|(id, change)| !matches!(change, Change::Switch(_) | Change::Stop) && old.differs(&new, id));
+    let is_written = |id: &Id, change: &Change| match change {
+        // This brings back what a record holds, which no validation has read.
+        Change::Switch(true) => old.get(id).is_some_and(|object| has_record(Node::of(old.source(object)))),
+        Change::Switch(false) | Change::Stop | Change::Force(_) => false,
+        Change::Put(_) | Change::Merge(_) | Change::Reword(_) | Change::Delete | Change::AsIn(_) => true,
+    };
+    let written = changes.iter().filter(|(id, change)| is_written(id, change) && old.differs(&new, id));
     let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
     let mut warnings = Vec::new();
     if !written.is_empty() {
@@ -68,13 +72,16 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
         (None, _) => return "added".to_owned(),
         (_, None) => return "deleted".to_owned(),
     };
-    let stop = stopping(after.of_type).filter(|_| after.is_stopped);
-    let variant = stop.and_then(|stop| (stop.gives)(&Node::of(new.source(after)).members()));
-    let is_switched = (after.enabled, after.is_stopped) != (before.enabled, before.is_stopped);
-    match (after.enabled.filter(|_| is_switched), variant) {
+    let value = SafeValue::of(new, id).filter(|_| after.is_stopped);
+    let is_switched = (after.enabled, after.is_stopped) != (before.enabled, before.is_stopped)
+        || value.is_some() && value != SafeValue::of(old, id);
+    match (after.enabled.filter(|_| is_switched), value) {
         (None, _) => "changed".to_owned(),
-        (Some(_), Some(variant)) => format!("all users get {}", Shown(&variant)),
-        (Some(is_on), None) => (dialect(new.format()).effect)(new, after, is_on),
+        (Some(_), Some(SafeValue { variant: Some(name), .. })) => format!("all users get {}", Shown(&name)),
+        (Some(_), Some(value)) if has_record(Node::of(new.source(after))) => {
+            format!("all users get {}", Shown(&value.json))
+        }
+        (Some(is_on), _) => (dialect(new.format()).effect)(new, after, is_on),
     }
 }
 
@@ -117,7 +124,7 @@ fn lookalikes(old: &Index, new: &Index, written: &[&str]) -> Option<Finding> {
     Some(Finding::at_root(Severity::Warning, rule::OBJECTS_LOOKALIKE, text))
 }
 
-/// Warns of each object that has the condition "not in this gate" on a gate that now fails for all users.
+/// Warns of each object that a gate has kept users out of, if that gate now fails for all users.
 fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
     let closed =
         changes.iter().filter_map(|(id, _)| Some((old.get(id)?, new.get(id)?))).filter(|(before, after)| {
@@ -125,7 +132,10 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
                 && (dialect(new.format()).fails_while_off)(new, after)
         });
     let mut opened: Vec<_> = closed.flat_map(|(_, gate)| new.references_to(&gate.id)).collect();
-    opened.retain(|reference| reference.connection == Connection::Fails);
+    let is_holdout = |id: &Id| new.get(id).is_some_and(|gate| &*gate.kind == "holdout");
+    opened.retain(|it| {
+        it.connection == Connection::Fails || it.connection == Connection::Passes && is_holdout(&it.to)
+    });
     opened.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
     let warning = |path: &str, rule, message| Finding {
         path: path.to_owned(),
@@ -133,9 +143,13 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
         message,
         severity: Severity::Warning,
     };
-    let shown = opened.iter().take(MAX_OPENS).map(|Reference { from, to, path, .. }| {
-        let text =
-            format!("{} is off, so this condition of {} is true for all users", Shown(to), Shown(from));
+    let shown = opened.iter().take(MAX_OPENS).map(|Reference { from, connection, to, path }| {
+        let text = match connection {
+            Connection::Fails => {
+                format!("{} is off, so this condition of {} is true for all users", Shown(to), Shown(from))
+            }
+            _ => format!("{} is off, so it holds no user out of {}", Shown(to), Shown(from)),
+        };
         warning(path, rule::OBJECTS_OPENS, text)
     });
     let more = opened.len().saturating_sub(MAX_OPENS);

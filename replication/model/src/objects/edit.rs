@@ -2,6 +2,7 @@
 //! conditions that only they use. The same changes of the same document always give the same bytes.
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -10,12 +11,13 @@ use meridian_proto::documents::ItemKey;
 
 use super::conditions::Conditions;
 use super::scan::is_rest;
-use super::switch::Position;
+use super::stop::{self, Stop};
+use super::switch::{self, Position};
 use super::text::{Layout, name_of, quoted, splice};
 use super::{Content, Id, Index, ObjectError, REST, Rewording, Shown, Type, rewording};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
-use crate::formats::{self, Finding, dialect};
+use crate::formats::{self, Finding, dialect, slips};
 
 #[derive(Clone, Debug)]
 pub enum Change {
@@ -23,10 +25,12 @@ pub enum Change {
     Put(Bytes),
     /// A JSON merge patch. `null` is as in `Put`.
     Merge(Bytes),
-    /// Switching on also ends a stop.
+    /// Switching on also lifts a stop, and so deletes a stub.
     Switch(bool),
-    /// Switches the object off so that the defaults of applications play no part.
+    /// Stops the object as far as that needs no record, which nodes below state version 5 would not take back.
     Stop,
+    /// Has no effect on a document that cannot hold the stop.
+    Force(Arc<Stop>),
     Reword(Rewording),
     Delete,
     /// The object as another document has it. Deletes an object that the other document lacks.
@@ -50,18 +54,37 @@ pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectEr
 impl Change {
     /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
     pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
-        resolve(name, |id| {
+        let resolved = resolve(name, |id| {
             let adds = match self {
                 Self::Put(json) => id == name && json.trim_ascii() != b"null" && Type::split(id).is_some(),
                 Self::Reword(Rewording { content: Content::Text(_), .. }) => {
                     id == name && Type::split(id).is_some()
                 }
                 Self::AsIn(then) => then.get(id).is_some(),
-                Self::Merge(_) | Self::Switch(_) | Self::Stop | Self::Reword(_) | Self::Delete => false,
+                Self::Merge(_) | Self::Switch(_) | Self::Stop | Self::Force(_) => false,
+                Self::Reword(_) | Self::Delete => false,
             };
             adds || documents.iter().any(|index| index.get(id).is_some())
-        })
+        });
+        match (resolved, self, documents.first()) {
+            (Err(ObjectError::Unknown(name)), Self::Stop, Some(newest)) => {
+                Err(ObjectError::UnknownFlag { choices: choices(&name, newest), name })
+            }
+            (resolved, ..) => resolved,
+        }
     }
+}
+
+/// The objects with a switch. Those whose names begin most like `name` come first.
+fn choices(name: &str, document: &Index) -> Vec<Id> {
+    let wanted = slips::letters(name);
+    let mut flags = Vec::from_iter(document.objects().iter().filter(|object| object.enabled.is_some()));
+    flags.sort_by_cached_key(|flag| {
+        Reverse(
+            slips::letters(flag.name()).iter().zip(&wanted).take_while(|(own, wanted)| own == wanted).count(),
+        )
+    });
+    flags.into_iter().map(|flag| flag.id.clone()).collect()
 }
 
 /// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
@@ -186,16 +209,19 @@ fn changed_text(
         Change::Merge(json) => {
             Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
         }
+        Change::Force(stop) => stop.force(index, id, layout),
         Change::Switch(_) | Change::Stop => {
             let Some(old) = old else { return Ok(None) };
-            let was =
-                Position::of(of_type, &old.members()).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
-            let position = match change {
-                Change::Switch(true) => Position::ON,
-                Change::Switch(false) => Position { is_on: false, ..was },
-                _ => Position::STOPPED,
-            };
-            Some(position.set(of_type, old, layout))
+            Position::of(of_type, old).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            let off = || switch::set(of_type, old, false, layout);
+            match change {
+                Change::Switch(true) if stop::is_stub(old) => None,
+                Change::Switch(true) => Some(switch::enabled(of_type, old, layout)),
+                Change::Switch(false) => Some(off()),
+                _ => stop::force(of_type, old, None, layout)
+                    .filter(|forced| !stop::has_record(Node::of(forced)) || stop::has_record(old))
+                    .or_else(|| Some(off())),
+            }
         }
     })
 }

@@ -15,6 +15,9 @@ pub struct TooManyObjects;
 pub enum ObjectError {
     #[error("there is no object {}", Shown(.0))]
     Unknown(String),
+    /// An operator who stops a flag has no time to look its name up.
+    #[error("there is no flag {}: {}", Shown(.name), one_of(.choices))]
+    UnknownFlag { name: String, choices: Vec<Id> },
     #[error("several objects have this name: use one of {}", list(.0))]
     Ambiguous(Vec<Id>),
     #[error("{} has no switch: change it with `meridian object set`", Shown(.0))]
@@ -31,6 +34,15 @@ pub enum ObjectError {
     TooMany(#[from] TooManyObjects),
     #[error("checking the document was interrupted")]
     Cancelled,
+}
+
+fn one_of(choices: &[Id]) -> String {
+    const SHOWN: usize = 10;
+    match choices.len() {
+        0 => "this environment has none".to_owned(),
+        1..=SHOWN => format!("name one of {}", list(choices)),
+        count => format!("name one of {} and {} more", list(&choices[..SHOWN]), count - SHOWN),
+    }
 }
 
 fn list(ids: &[Id]) -> String {

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::switch::Position;
+use super::stop;
+use super::switch::{self, Position};
 use super::text::Layout;
 use super::{Change, Id, Index, ObjectError, Shown, Type, edit};
 use crate::formats::json::Node;
@@ -73,22 +74,26 @@ impl Rewording {
         new: String,
         layout: Layout<'_>,
     ) -> Result<String, ObjectError> {
-        let position = |text| Position::of(of_type, &Node::of(text).members());
-        let wanted = match self.active {
-            Some(_) if position(&new).is_none() => return Err(ObjectError::NoSwitch(id.clone())),
-            Some(is_on) => Some(if is_on { Position::ON } else { Position::STOPPED }),
-            // The writers of rules keep it, and only a JSON object has room for it.
-            None if matches!(self.content, Content::Rules(_)) || !new.starts_with('{') => None,
-            None => old.and_then(position),
-        };
-        Ok(wanted.map(|wanted| wanted.set(of_type, Node::of(&new), layout)).unwrap_or(new))
+        let object = Node::of(&new);
+        Ok(match (self.active, old) {
+            (Some(_), _) if Position::of(of_type, object).is_none() => {
+                return Err(ObjectError::NoSwitch(id.clone()));
+            }
+            (Some(true), _) => switch::enabled(of_type, object, layout),
+            (Some(false), _) => stop::stop_or_switch_off(of_type, object, layout),
+            // The writers of rules keep the switch, and only a JSON object has room for it.
+            (None, Some(old)) if matches!(self.content, Content::Text(_)) && new.starts_with('{') => {
+                stop::as_in(of_type, Node::of(old), object, layout)
+            }
+            (None, _) => new,
+        })
     }
 
     /// Tells the operator that the switch in a text has not counted.
     pub(super) fn warning(&self, new: &Index, id: &Id) -> Option<Finding> {
         let (Content::Text(json), None) = (&self.content, self.active) else { return None };
         let object = new.get(id)?;
-        let given = Position::of(object.of_type, &Node::checked(json).members())?.is_enabled();
+        let given = Position::of(object.of_type, Node::checked(json))? == Position::On;
         let kept = if object.enabled.filter(|kept| *kept != given)? { "on" } else { "off" };
         let text = format!("{} stays {kept}, because an edit leaves the switch alone", Shown(id));
         Some(Finding::at_root(Severity::Warning, rule::OBJECTS_SWITCH_KEPT, text))

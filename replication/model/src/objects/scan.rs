@@ -101,9 +101,9 @@ impl<'a> Scan<'a> {
             self.add_to_rest(name, digest);
             return Ok(());
         }
-        let position = Position::of(of_type, members);
-        let enabled = position.map(Position::is_enabled);
-        let is_stopped = position.is_some_and(|position| position.is_stopped(of_type));
+        let position = Position::with_members(of_type, node, members);
+        let enabled = position.map(|position| position == Position::On);
+        let is_stopped = position == Some(Position::Stopped);
         let kind = kind.as_deref().unwrap_or(of_type.as_str()).into();
         self.objects.push(Object {
             id,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::switch::Position;
+use super::switch;
 use super::text::{Layout, canonical, rewrite};
 use super::{Id, Index, Type};
 use crate::facts::ChangedId;
@@ -90,7 +90,7 @@ impl ObjectValue {
         let of_type =
             Type::split(id).map(|(of_type, _)| of_type).filter(|of_type| of_type.switch().is_some());
         let (Some(object), Some(of_type)) = (self.root(), of_type) else { return Self(None) };
-        Self(Some(canonical(&Position::ON.set(of_type, object, Layout::default()))))
+        Self(Some(canonical(&switch::enabled(of_type, object, Layout::default()))))
     }
 
     pub fn size_bytes(&self) -> usize {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::{Cause, Pin, Pinned, path_bytes};
+use super::{Cause, Pin, Pinned, StopValue, path_bytes};
 use crate::audit::truncate;
 use crate::bounds::{
     MAX_AUDIT_TEXT_BYTES, MAX_NEW_PINS, MAX_NEW_PINS_BYTES, MAX_PINNED_FIELDS, MAX_PINNED_IDS,
 };
 use crate::facts::Origin;
 use crate::id_list::{IdListChange, IdListName};
-use crate::objects::switch::stopping;
-use crate::objects::{Field, Id, Index, ObjectValue, Type};
+use crate::objects::stop::stopping;
+use crate::objects::{Field, Id, Index, ObjectValue, SafeValue, Shown, Type};
 
 /// Keeps the row of a pin small. Longer paths count as the whole object.
 const MAX_PATHS_BYTES: usize = 2 << 10;
@@ -39,30 +39,55 @@ pub struct Step<'a> {
 pub struct NewPins {
     pub pins: Vec<Pin>,
     /// The objects that a bound left without a pin.
-    pub left_out: usize,
+    pub left_out: Vec<Id>,
     size_bytes: usize,
     read_bytes: usize,
 }
 
 impl NewPins {
-    /// Pins the switch of an object that is off after these steps.
-    pub fn add_switch(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
-        if self.has_room() {
-            let was = steps.iter().map(|step| self.read(step.old, id).switched_on(id).hash_at(&[]));
-            let was = BTreeSet::from_iter(was.filter(Option::is_some)).into_iter().collect();
-            let mut objects = steps.iter().filter_map(|step| step.new.get(id));
-            let stop =
-                objects.next().filter(|first| first.is_stopped && objects.all(|other| other.is_stopped));
-            let stop = stop.and_then(|object| stopping(object.of_type));
-            let fields =
-                Vec::from_iter(stop.map(|stop| Field { path: vec![stop.member.to_owned()], was: None }));
-            self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields }));
+    /// Pins the switch of an object that is off after these steps, or its stop with this value.
+    pub fn add_switch(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
+        if !self.has_room(id) {
+            return;
+        }
+        let was = steps.iter().map(|step| self.read(step.old, id).switched_on(id).hash_at(&[]));
+        let was = BTreeSet::from_iter(was.filter(Option::is_some)).into_iter().collect();
+        let mut objects = steps.iter().filter_map(|step| step.new.get(id));
+        let stopped =
+            objects.next().filter(|first| first.is_stopped && objects.all(|other| other.is_stopped));
+        let member = stopped.and_then(|object| stopping(object.of_type)?.rules_member);
+        let fields = Vec::from_iter(member.map(|member| Field { path: vec![member.to_owned()], was: None }));
+        let stop =
+            value.map(|value| StopValue { value: value.digest(), shown: Shown(&value.json).to_string() });
+        self.push(Pin { stop, ..maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields }) });
+    }
+
+    /// Adds a reminder if these steps switch the object off.
+    pub(super) fn add_reminder(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
+        let state = |index: &Index| index.get(id).and_then(|object| object.enabled);
+        if steps.iter().any(|step| (state(step.old), state(step.new)) == (Some(true), Some(false))) {
+            self.remember(&maker.pin(id.clone(), Cause::Off, Pinned::WholeList));
+        }
+    }
+
+    /// Adds a reminder of this pin's change. A bound leaves it out silently, because it guards nothing.
+    pub(super) fn remember(&mut self, pin: &Pin) {
+        if self.is_within_bounds() {
+            let pinned = Pinned::Object { was: Vec::new(), fields: Vec::new() };
+            self.push(Pin {
+                cause: Cause::Off,
+                pinned,
+                ends_with: None,
+                stop: None,
+                is_reminder: true,
+                ..pin.clone()
+            });
         }
     }
 
     /// Pins the values that these steps take from an object, if they take any.
     pub fn add_fields(&mut self, maker: &Maker, cause: Cause, id: &Id, steps: &[Step<'_>]) {
-        if !self.has_room() {
+        if !self.has_room(id) {
             return;
         }
         let mut was = Vec::new();
@@ -85,12 +110,16 @@ impl NewPins {
     }
 
     /// Counts the object as left out if there is no room.
-    fn has_room(&mut self) -> bool {
-        let has_room = self.pins.len() < MAX_NEW_PINS
-            && self.size_bytes < MAX_NEW_PINS_BYTES
-            && self.read_bytes < MAX_READ_BYTES;
-        self.left_out += usize::from(!has_room);
+    fn has_room(&mut self, id: &Id) -> bool {
+        let has_room = self.is_within_bounds();
+        self.left_out.extend((!has_room).then(|| id.clone()));
         has_room
+    }
+
+    fn is_within_bounds(&self) -> bool {
+        self.pins.len() < MAX_NEW_PINS
+            && self.size_bytes < MAX_NEW_PINS_BYTES
+            && self.read_bytes < MAX_READ_BYTES
     }
 
     fn read(&mut self, index: &Index, id: &str) -> ObjectValue {
@@ -140,6 +169,8 @@ impl Maker {
             last_publisher: None,
             ends_with: None,
             was_off_at_source: false,
+            stop: None,
+            is_reminder: false,
         }
     }
 }

@@ -1,13 +1,15 @@
-//! Decides what a write does to each pin, and which pins stop it. All writes pass these rules.
+//! Decides what a write does to each kill switch, take-back and change by hand, and which of them refuse it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Cause, Pin, PinMode, Pinned, Pinning, Step, names};
+use super::{Cause, Maker, Numbered, Pin, PinMode, Pinned, Pinning, Step, names};
 use crate::facts::Origin;
 use crate::id_list::IdListChange;
 use crate::ids::Version;
-use crate::objects::{Id, Index, Object, ObjectValue};
+use crate::objects::stop::stopping;
+use crate::objects::{Id, Index, Object, ObjectValue, STOP_RECORD, is_inverted};
+use crate::project::Release;
 
 /// The objects whose switch a change of objects sets.
 #[derive(Clone, Debug, Default)]
@@ -27,8 +29,10 @@ pub struct Writer {
     pub over: Vec<String>,
     /// The write may undo take-backs.
     pub again: bool,
-    /// The operator has asked to keep pins, so a publish undoes no kill switch.
+    /// The operator has asked to keep pins, so the write undoes no kill switch.
     pub keeps: bool,
+    /// The log takes stops and reminders.
+    pub has_stops: bool,
     pub pinning: Pinning,
 }
 
@@ -42,6 +46,7 @@ pub struct Met {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
+    /// The pin refuses the write.
     Stops,
     /// The leader has put the pinned state into the document, because the pin would stop it.
     Kept,
@@ -67,8 +72,6 @@ enum Return {
     WholeObject,
 }
 
-type Numbered = (u64, Arc<Pin>);
-
 impl Writer {
     /// The pins that a whole document meets. `served` has the documents that regions serve, the newest last. It is
     /// empty if they cannot be read.
@@ -82,18 +85,21 @@ impl Writer {
         let corrected = BTreeSet::from_iter(corrected.map(|(_, pin, _)| pin.version));
         let met = returns.into_iter().filter_map(|(number, pin, found)| {
             let is_whole = match pin.cause {
-                Cause::TakenBack => !corrected.contains(&pin.version),
-                Cause::Off | Cause::ByHand => found == Return::WholeObject,
+                Cause::TakenBack if self.pinning.mode != PinMode::Strict => !corrected.contains(&pin.version),
+                Cause::TakenBack | Cause::Off | Cause::ByHand => found == Return::WholeObject,
             };
             // A deletion also takes an added field away. It passes all the same, because a vendor ends a flag by it.
             let is_deleted = self.origin == Origin::Mirror && next.get(&pin.id).is_none();
             let found = if is_deleted && found == Return::Field { Return::Nothing } else { found };
             let effect = match found {
+                Return::Nothing if pin.is_reminder => return None,
                 Return::Nothing => self.without_return(pin, served.last().copied(), next)?,
                 // A document that could not be compared has brought the value back.
                 _ if !served.is_empty() && served.iter().all(|served| has_returned(served, pin)) => {
                     Effect::Adopted
                 }
+                // A mirror's switches go ahead of its document.
+                _ if self.origin != Origin::Mirror && only_switches_off(next, pin) => Effect::Overridden,
                 Return::Field | Return::WholeObject => self.with_return(pin, is_whole),
             };
             Some(Met { number, pin: pin.clone(), effect })
@@ -141,14 +147,52 @@ impl Writer {
     }
 
     /// Whether only an operator who has seen or named the pin may undo it.
-    pub fn is_guarded(&self, pin: &Pin) -> bool {
+    pub(super) fn is_guarded(&self, pin: &Pin) -> bool {
         match self.pinning.mode {
+            _ if pin.is_reminder => false,
+            PinMode::Default if pin.stop.is_some() => true,
             PinMode::Strict => true,
             PinMode::Warn => false,
             PinMode::Default => {
                 pin.principal != self.principal && (pin.is_emergency || pin.cause == Cause::TakenBack)
             }
         }
+    }
+
+    /// Whether an operator who takes back the newest release corrects their own slip, and so pins nothing. A colleague who has
+    /// repeated its switch has made no release, but wants it to stay.
+    pub fn corrects_slip(&self, pins: &[Numbered], newest: &Release) -> bool {
+        let pins =
+            pins.iter().map(|(_, pin)| pin).filter(|pin| pin.version == newest.version && !pin.is_reminder);
+        let is_own = |pin: &Arc<Pin>| pin.principal == self.principal;
+        pins.clone().any(|pin| is_own(pin) && pin.by == newest.author)
+            && pins.clone().all(|pin| is_own(pin) || pin.cause != Cause::Off)
+    }
+
+    /// The stops that a write keeps. In the mode `warn` they are ordinary kill switches.
+    pub fn binding_stops(&self, pins: &[Numbered]) -> Vec<Numbered> {
+        pins.iter()
+            .filter(|(_, pin)| pin.stop.is_some() && self.pinning.mode != PinMode::Warn)
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the leader puts the pinned state into the document, instead of refusing the write.
+    pub(super) fn repairs(&self) -> bool {
+        self.origin == Origin::Rollback || self.keeps && !self.takes_rollout_back()
+    }
+
+    pub(super) fn takes_rollout_back(&self) -> bool {
+        matches!(self.origin, Origin::Abort | Origin::Revert)
+    }
+
+    pub(super) fn follows_mirror(&self) -> bool {
+        self.pinning.mirror.as_ref().is_some_and(|mirror| mirror.pause.is_none())
+    }
+
+    /// Whether an object that this write switches off without a pin gets a reminder.
+    pub(super) fn reminds(&self, maker: &Maker) -> bool {
+        self.has_stops && maker.is_emergency && !self.origin.is_source()
     }
 
     /// For a write that brings the pinned value back.
@@ -160,6 +204,7 @@ impl Writer {
         let is_seen = self.based_on.is_some_and(|version| version >= pin.version);
         let is_guarded = self.is_guarded(pin);
         let stops = match (self.origin, pin.cause) {
+            _ if pin.is_reminder => false,
             (_, Cause::TakenBack) if self.again => false,
             // Changes of objects stopped `apply` before there were pins, so the mode `warn` leaves that.
             (Origin::Apply, _) => {
@@ -168,7 +213,7 @@ impl Writer {
             }
             // In every mode, because no operator reads a mirror's warnings.
             (Origin::Mirror, _) => true,
-            (Origin::Publish, Cause::Off) if self.keeps => true,
+            (Origin::Publish | Origin::Rollback, Cause::Off) if self.keeps => true,
             (Origin::Publish, Cause::Off) => is_guarded && !is_seen && (is_whole || mode == PinMode::Strict),
             (Origin::Publish, Cause::TakenBack) => is_guarded && !is_seen && is_whole,
             (Origin::Rollback, Cause::Off) => is_guarded && !is_seen,
@@ -199,9 +244,29 @@ impl Writer {
         }
     }
 
-    fn overrides(&self, pin: &Pin) -> bool {
+    pub fn overrides(&self, pin: &Pin) -> bool {
         self.over.iter().any(|word| names(word, &pin.id))
     }
+}
+
+/// Whether all that returns of a take-back or a change by hand is that the object is off. No pin guards the unsafe state.
+fn only_switches_off(document: &Index, pin: &Pin) -> bool {
+    let Pinned::Object { fields, .. } = &pin.pinned else { return false };
+    let Some(object) = document.get(&pin.id).filter(|object| object.enabled == Some(false)) else {
+        return false;
+    };
+    let rules =
+        stopping(object.of_type).and_then(|stopping| stopping.rules_member).filter(|_| object.is_stopped);
+    let members = [object.of_type.switch().map(|switch| switch.member), Some(STOP_RECORD), rules];
+    let is_switch = |path: &[String]| match path.first() {
+        Some(first) => members.contains(&Some(first.as_str())),
+        None => document.source(object) == "false",
+    };
+    let value = ObjectValue::of(document, &pin.id);
+    let mut returning = fields.iter().filter(|field| value.hash_at(&field.path) == field.was);
+    pin.cause != Cause::Off
+        && !is_inverted(document, &pin.id)
+        && returning.all(|field| is_switch(&field.path))
 }
 
 fn has_returned(document: &Index, pin: &Pin) -> bool {
@@ -212,7 +277,7 @@ fn return_in(document: &Index, pin: &Pin) -> Return {
     let Pinned::Object { was, fields } = &pin.pinned else { return Return::Nothing };
     // An object that has lost its switch is not off any more.
     let is_off =
-        |object: &Object| if pin.is_stop() { object.is_stopped } else { object.enabled == Some(false) };
+        |object: &Object| if pin.is_in_rules() { object.is_stopped } else { object.enabled == Some(false) };
     if pin.cause == Cause::Off && document.get(&pin.id).is_none_or(is_off) {
         return Return::Nothing;
     }

@@ -41,6 +41,7 @@ fn writer(origin: Origin, principal: &str, mode: PinMode) -> Writer {
         over: Vec::new(),
         again: false,
         keeps: false,
+        has_stops: true,
         pinning,
     }
 }
@@ -65,7 +66,7 @@ fn effects(writer: &Writer, pins: &[(u64, Arc<Pin>)], served: &Index, next: &Ind
 fn kill_switch(is_emergency: bool) -> Vec<(u64, Arc<Pin>)> {
     let step = Step { old: &shop(ON, 10, 1), new: &shop(OFF, 10, 1) };
     let mut new = NewPins::default();
-    new.add_switch(&maker(Origin::Objects, is_emergency), &"entry/cart".into(), &[step]);
+    new.add_switch(&maker(Origin::Objects, is_emergency), &"entry/cart".into(), None, &[step]);
     stored(new)
 }
 
@@ -186,7 +187,7 @@ fn bounds_leave_objects_out_and_widen_fields() {
             &[Step { old: &old, new: &new }],
         );
     }
-    assert_eq!((many.pins.len(), many.left_out), (MAX_NEW_PINS, 3));
+    assert_eq!((many.pins.len(), many.left_out.len()), (MAX_NEW_PINS, 3));
     for (fields, summary) in [(16, "taken back: k0, k1, k10 and 13 more"), (17, "taken back")] {
         let [old, new] = [1, 2].map(|value| index(&format!(r#"{{"a":{}}}"#, document(fields, value))));
         assert_eq!(pins(Cause::TakenBack, Origin::Rollback, &old, &new)[0].1.summary(), summary);

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::grammar::{Grammar, OFF, ON, Pair, Writing, compact};
+use super::grammar::{Grammar, ON, Pair, Writing, compact};
 use super::{Flag, Kind, Rule, State, Takes, Test, ValueType, countries};
 use crate::document::Format;
 use crate::formats::json::{self, Node};
@@ -151,12 +151,6 @@ impl Check<'_> {
         self.is_plain_segment() || !self.grammar.abilities.sets_otherwise
     }
 
-    /// Whether this default would turn the flag on despite its switch, in a format whose switch gives the default.
-    fn opens_stopped_flag(&self, otherwise: &str) -> bool {
-        let was_off = self.old.state == State::Off && self.old.facts.while_inactive.as_deref() == Some(OFF);
-        was_off && otherwise == ON
-    }
-
     fn header(&mut self) {
         let (old, new, abilities) = (self.old, self.new, &self.grammar.abilities);
         let is_segment = old.kind == Kind::Segment;
@@ -189,12 +183,6 @@ impl Check<'_> {
         match &new.otherwise {
             otherwise if self.is_only_on() && *otherwise != old.otherwise => {
                 self.refuse("otherwise", "all other users get off here: add a rule for them instead");
-            }
-            Some(variant) if self.opens_stopped_flag(variant) => {
-                self.refuse(
-                    "otherwise",
-                    "all users get this while the flag is stopped: switch the flag on first",
-                );
             }
             Some(variant) => self.gives(variant, "otherwise".to_owned()),
             None if abilities.names_variants => {}

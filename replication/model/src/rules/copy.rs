@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 
 use super::grammar::{Grammar, is_numbered};
-use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored};
+use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored, without_record};
 use crate::bounds::max_derived_bytes;
 use crate::formats::dialect;
 use crate::formats::json::Node;
@@ -115,7 +115,9 @@ pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
         let (grammar, object) = (dialect(to.format()).rules?, to.get(id)?);
         let copy = parse(to, id, source.text(), max_derived_bytes(json.len()))?;
         let pairs = pair_rules(&copy.rules, &stored(to, id)?.rules);
-        Some((grammar.adopt)(object.of_type, source, Node::of(&to.text(object)), &pairs))
+        let present = to.text(object);
+        let [source, present] = [source.text(), &present].map(|text| without_record(id, text));
+        Some((grammar.adopt)(object.of_type, Node::of(&source), Node::of(&present), &pairs))
     };
     Ok(adopted().unwrap_or_else(|| source.text().to_owned()).into())
 }

@@ -32,6 +32,8 @@ pub(crate) struct Grammar {
     pub(crate) code: fn(&Flag) -> String,
     /// Whether SDKs read this text as a version or a time.
     pub(crate) fits: fn(Takes, &str) -> bool,
+    /// Takes the stored flag and the wanted one. Gives the same results by rules that this format should hold.
+    pub(crate) restate: fn(&Flag, Flag) -> Flag,
     /// Whether a segment cannot be stored without a condition.
     pub(crate) segment_needs_condition: bool,
 }

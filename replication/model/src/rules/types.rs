@@ -44,6 +44,8 @@ pub struct Flag {
 pub struct Facts {
     /// The variant of all users while the flag is not active. `None` for the default in the code.
     pub(crate) while_inactive: Option<String>,
+    /// The JSON that a stop with a record gives.
+    pub(crate) stop_value: Option<String>,
     /// Stands for the rules in a short summary.
     pub(crate) headline: Option<String>,
     /// Ends the summary, because it counts before the rules.
@@ -211,7 +213,9 @@ impl Reach {
 impl Flag {
     /// The JSON of a variant.
     pub fn value(&self, variant: &str) -> Option<&str> {
-        self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value)
+        let of_stop =
+            self.facts.stop_value.as_deref().filter(|_| variant == crate::objects::stop::ADDED_VARIANT);
+        of_stop.or_else(|| self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value))
     }
 
     /// Whether it has a custom rule or condition.

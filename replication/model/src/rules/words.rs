@@ -87,7 +87,8 @@ impl<'a> Words<'a> {
                 (None, None) => (self.who_gets_what(&rules, otherwise), None),
             };
         if !is_active {
-            text += if otherwise.is_some() { " (stopped)" } else { " (disabled)" };
+            let is_launched = flag.state == State::Off && self.is_on(otherwise) == Some(true);
+            text += if otherwise.is_some() && !is_launched { " (stopped)" } else { " (disabled)" };
         }
         if !facts.caveat.is_empty() {
             text += &facts.caveat;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_proto::formats::STOPS_STATE_VERSION;
+
 use super::expiry::Credential;
 use super::{Changes, State, within};
 use crate::bounds;
@@ -74,6 +76,7 @@ impl State {
             expires_at_ms: successor.expires_at_ms(),
             prefix: successor.prefix,
             created_at_ms: successor.time_ms,
+            replaces: (self.directory.state_version() >= STOPS_STATE_VERSION).then_some(id),
             ..old.as_ref().clone()
         };
         match ends_at_ms {

@@ -20,7 +20,7 @@ pub struct Excerpt {
 }
 
 impl Directory {
-    /// Describes a cluster that has only this key, and serves it `release` in every region.
+    /// Describes a cluster that has only this key and its partners in a rotation, and serves them `release` in every region.
     ///
     /// For a key with targets, `release` is that of its payload. `awaited` is the digest of what the key gets from a
     /// rollout that has not reached it.
@@ -35,8 +35,15 @@ impl Directory {
         let mut rows = BTreeMap::new();
         let mut put = |key: RowKey, body| rows.insert(key.encode(), body);
 
-        let own = SdkKey { label: String::new(), ..key.clone() };
-        put(own.row_key(), wire::key_row(&own));
+        // An application and its agent get a new key at different times.
+        let is_partner =
+            |other: &&SdkKey| other.replaces == Some(key.hash.id()) || key.replaces == Some(other.hash.id());
+        // An operator can revoke a secret, and import it again with other rights.
+        let reads_alike = |other: &&SdkKey| (&other.targets, other.kind) == (&key.targets, key.kind);
+        let keys = Vec::from_iter(self.keys.of(at).filter(is_partner).filter(reads_alike).chain([key]));
+        for key in &keys {
+            put(key.row_key(), wire::key_row(&SdkKey { label: String::new(), ..SdkKey::clone(key) }));
+        }
         if let Some(project) = self.project(&at.project) {
             put(RowKey::Project(at.project.clone()), wire::project_row(project));
         }
@@ -45,7 +52,7 @@ impl Directory {
             served.move_everywhere(release.map_or(0, |release| release.version));
             let digest = awaited.unwrap_or(Digest([0; 32]));
             let staged = environment.staged.map(|staged| Staged { digest, ..staged });
-            let environment = Environment { served, staged, key_count: 1, ..*environment };
+            let environment = Environment { served, staged, key_count: keys.len() as u32, ..*environment };
             put(RowKey::Environment(at.clone()), wire::environment_row(&environment));
         }
         if let Some(release) = release {

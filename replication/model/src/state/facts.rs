@@ -32,6 +32,10 @@ impl State {
             }
             (_, Some(facts)) => {
                 facts.seen.is_some_and(|seen| has_pin_after(seen.counter) || seen.rollout != rollout())
+                    || facts
+                        .kept_stops
+                        .iter()
+                        .any(|number| !directory.pins.contains_key(&(at.clone(), *number)))
                     || facts.takes.iter().any(|number| directory.queued(at, *number).is_none())
             }
             // A new leader has not applied the raise of the state version yet.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use super::{Changes, Directory, State};
 use crate::audit::action;
-use crate::bounds::MAX_PINS;
 use crate::ids::{EnvironmentRef, Version, beginning_of};
 use crate::outcome::Refusal;
-use crate::pin::{Cause, Pin, Pinning, names};
+use crate::pin::{Pin, Pinning, evicted, names};
 use crate::row::RowKey;
 
 impl Directory {
@@ -24,6 +23,11 @@ impl Directory {
     /// The pins of an environment with their numbers, oldest first.
     pub fn pins(&self, at: &EnvironmentRef) -> impl Iterator<Item = (u64, &Arc<Pin>)> + use<'_> {
         self.pins_after(at, 0)
+    }
+
+    /// The pins that operators see.
+    pub fn listed_pins(&self, at: &EnvironmentRef) -> impl Iterator<Item = &Arc<Pin>> + use<'_> {
+        self.pins(at).map(|(_, pin)| pin).filter(|pin| !pin.is_reminder)
     }
 
     pub(super) fn pins_after(
@@ -54,19 +58,17 @@ impl State {
                 self.add_list_pin(at, Pin { time_ms, ..pin }, changes);
             } else {
                 let number = self.next_number(at, changes);
-                self.put_pin(
-                    at,
-                    number,
-                    Pin { version, time_ms, last_publisher: last_publisher.clone(), ..pin },
-                    changes,
-                );
+                // The reminder of an adopted pin tells of that pin's change.
+                let pin = match pin.is_reminder && pin.version > 0 {
+                    true => pin,
+                    false => Pin { version, time_ms, last_publisher: last_publisher.clone(), ..pin },
+                };
+                self.put_pin(at, number, pin, changes);
             }
         }
-        let mut by_weight =
-            Vec::from_iter(self.directory.pins(at).map(|(number, pin)| (pin.cause == Cause::Off, number)));
-        by_weight.sort_unstable();
-        for (_, number) in &by_weight[..by_weight.len().saturating_sub(MAX_PINS)] {
-            self.end_pin(at, *number, "newer pins took its room", changes);
+        let evicted = evicted(self.directory.pins(at).map(|(number, pin)| (number, &**pin)));
+        for number in Vec::from_iter(evicted.into_iter().map(|(number, _)| number)) {
+            self.end_pin(at, number, "newer pins took its room", changes);
         }
     }
 

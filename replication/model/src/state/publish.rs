@@ -51,7 +51,7 @@ pub(super) struct Terms {
 }
 
 /// Where the history of a release with a new document continues.
-enum Lineage {
+pub(super) enum Lineage {
     Next,
     /// See [`Release::follows`].
     Follows(Version),
@@ -160,6 +160,7 @@ impl State {
         document: Document,
         keep_format: bool,
         pace: Pace,
+        settled: Option<Document>,
         Terms { expect_version, message, overrides }: Terms,
     ) -> Result<Outcome, Refusal> {
         let Document { digest, format, .. } = document;
@@ -192,7 +193,7 @@ impl State {
                 Pace::Policy | Pace::Named(_) => {
                     let own = std::mem::take(&mut edit.provenance);
                     edit.provenance.origin = own.origin.and(Some(Origin::Abort));
-                    self.replace_rollout(&mut edit, &running, plan.version)?;
+                    self.replace_rollout(&mut edit, &running, plan.version, settled)?;
                     // The leader has compared with the document of the rollout, which is no longer the one before.
                     edit.provenance = Provenance { changed: None, ..own };
                 }
@@ -257,7 +258,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn add_document(
+    pub(super) fn add_document(
         &mut self,
         edit: &mut Edit<'_>,
         document: Document,

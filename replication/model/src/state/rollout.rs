@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use super::audit::joined;
 use super::fleet::By;
-use super::publish::Edit;
+use super::publish::{Edit, Lineage};
 use super::{Changes, Directory, State};
 use crate::audit::{action, truncate};
 use crate::bounds::{MAX_AUDIT_TEXT_BYTES, MAX_ROLLOUT_DIGESTS, MAX_TEXT_BYTES};
+use crate::document::Document;
 use crate::facts::Origin;
 use crate::ids::{Digest, EnvironmentRef, Name, Version};
 use crate::outcome::{Outcome, Refusal};
@@ -224,6 +225,7 @@ impl State {
         edit: &mut Edit<'_>,
         running: &Rollout,
         successor: Version,
+        settled: Option<Document>,
     ) -> Result<(), Refusal> {
         let from = self.directory.find_release(&edit.at, running.from)?;
         let reason = format!("version {} was replaced by version {successor}", running.version);
@@ -233,7 +235,10 @@ impl State {
             edit.changes,
         );
         edit.changes.audit(action::ABORT_ROLLOUT, &edit.at, reason.clone());
-        self.add_copy(edit, &from, reason);
+        match settled {
+            Some(settled) => self.add_document(edit, settled, reason, Lineage::Restores(from.version)),
+            None => self.add_copy(edit, &from, reason),
+        };
         Ok(())
     }
 

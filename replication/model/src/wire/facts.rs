@@ -14,7 +14,7 @@ use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
 use crate::ids::{Digest, KeyHash, RequestId};
 use crate::mirror::{Mirror, MirrorChange, Pause, Source};
 use crate::objects::{Field, ObjectEdit, ValueHash};
-use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning};
+use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning, StopValue};
 use crate::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 
 /// The length of facts in a log entry.
@@ -36,6 +36,8 @@ pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
         drops: facts.drops.iter().cloned().map(dropped).collect(),
         order: facts.order,
         pauses_mirror: facts.pauses_mirror,
+        kept_stops: facts.kept_stops.clone(),
+        fingerprint: optional_bytes(facts.fingerprint),
     }
 }
 
@@ -51,6 +53,8 @@ pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
         takes: facts.takes,
         order: facts.order,
         pauses_mirror: facts.pauses_mirror,
+        kept_stops: facts.kept_stops,
+        fingerprint: optional_array(&facts.fingerprint, "fingerprint")?,
         drops: facts
             .drops
             .into_iter()
@@ -205,6 +209,11 @@ fn pin_to_proto(pin: &Pin) -> pb::Pin {
         last_publisher: pin.last_publisher.clone(),
         ends_with: pin.ends_with,
         was_off_at_source: pin.was_off_at_source,
+        stop: pin.stop.as_ref().map(|stop| pb::pin::Stop {
+            value: Bytes::copy_from_slice(&stop.value.0),
+            shown: stop.shown.clone(),
+        }),
+        is_reminder: pin.is_reminder,
         pinned: Some(pinned),
     }
 }
@@ -223,7 +232,12 @@ fn pin_from_proto(pin: pb::Pin) -> Result<Pin, DecodeError> {
         pb::pin::Pinned::Ids(ids) => Pinned::Ids { added: hashes(ids.added)?, removed: hashes(ids.removed)? },
         pb::pin::Pinned::WholeList(_) => Pinned::WholeList,
     };
+    let stop = |pb::pin::Stop { value, shown }| {
+        array(&value, "value").map(|value| StopValue { value: Digest(value), shown })
+    };
     Ok(Pin {
+        stop: pin.stop.map(stop).transpose()?,
+        is_reminder: pin.is_reminder,
         id: pin.id.into(),
         cause: nth(&Cause::ALL, pin.cause, "cause")?,
         pinned,
@@ -259,7 +273,8 @@ fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
             ObjectChange::Switch(on) => To::Enabled(on),
             ObjectChange::Delete => To::Delete(true),
             ObjectChange::AsInVersion(version) => To::AsInVersion(version),
-            ObjectChange::Stop => To::Stop(true),
+            ObjectChange::Stop(None) => To::Stop(true),
+            ObjectChange::Stop(Some(value)) => To::StopWith(value),
             ObjectChange::Edit(Edit { kind, json, active }) => {
                 To::Edit(pb::queued_change::Edit { kind: kind as u32, json, active })
             }
@@ -290,7 +305,8 @@ fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeErr
                 From::Enabled(on) => ObjectChange::Switch(on),
                 From::Delete(_) => ObjectChange::Delete,
                 From::AsInVersion(version) => ObjectChange::AsInVersion(version),
-                From::Stop(_) => ObjectChange::Stop,
+                From::Stop(_) => ObjectChange::Stop(None),
+                From::StopWith(value) => ObjectChange::Stop(Some(value)),
                 From::Edit(pb::queued_change::Edit { kind, json, active }) => {
                     ObjectChange::Edit(Edit { kind: nth(&EditKind::ALL, kind, "kind")?, json, active })
                 }

@@ -75,7 +75,8 @@ proptest! {
         wanted.rules.reverse();
         let reused = wanted.rules.pop().map(|rule| rule.id).unwrap_or_default();
         wanted.rules.extend(second.into_iter().map(|rule| Rule { id: reused.clone(), ..rule }));
-        if is_on && format != Format::Unleash {
+        // A gate gets a last rule instead of this default, and Unleash has no default.
+        if is_on && format == Format::Flagd {
             wanted.otherwise = Some("on".into());
         }
         let new = write(&old, &wanted);

@@ -114,7 +114,7 @@ fn statsig_summary_follows_default_switch_and_holdouts() {
         ),
         (
             json!({"rules": [held], "enabled": false, "defaultValue": true}),
-            "nobody with holdout on; else everybody (stopped)",
+            "nobody with holdout on; else everybody (disabled)",
         ),
     ] {
         assert_eq!(summary(&statsig(members.clone()), "gate/f"), expected, "{members}");

@@ -163,8 +163,8 @@ fn stored_mistake_does_not_block_another_change() {
 #[test]
 fn default_of_a_stopped_gate_cannot_turn_it_on() {
     let old = statsig(json!({"enabled": false}));
-    let flag = Flag { otherwise: Some("on".into()), ..rules::read(&old, "gate/f").unwrap() };
-    assert_eq!(rules::write(&old, &flag, "").unwrap_err().problems[0].path, "otherwise");
+    let new = edit(&old, "gate/f", |flag| flag.otherwise = Some("on".into()));
+    assert_eq!(summary(&new, "gate/f"), "nobody (stopped)");
 }
 
 #[test]

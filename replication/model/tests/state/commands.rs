@@ -98,7 +98,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         2 => (target, quota).prop_map(|(target, quota)| Mutation::SetQuota { target, quota }),
         6 => (environment(), document(), expected.clone(), any::<bool>()).prop_map(
             |(environment, document, expect_version, keep_format)| {
-                Mutation::Publish { environment, document, expect_version, message: "m".into(), keep_format, pace: Default::default(), overrides: Default::default() }
+                Mutation::Publish { environment, document, expect_version, message: "m".into(), keep_format, settled: None, pace: Default::default(), overrides: Default::default() }
             }
         ),
         2 => (environment(), 0..6u64, expected).prop_map(|(environment, to_version, expect_version)| {

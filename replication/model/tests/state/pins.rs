@@ -70,6 +70,7 @@ fn document(n: u32, pace: Pace) -> Mutation {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        settled: None,
         pace,
         overrides: Overrides::default(),
     }
@@ -98,6 +99,8 @@ fn pin(id: &str, cause: Cause) -> Pin {
         last_publisher: None,
         ends_with: None,
         was_off_at_source: false,
+        stop: None,
+        is_reminder: false,
     }
 }
 

@@ -25,6 +25,8 @@ type Feature = (u32, &'static str, fn(&Directory) -> bool);
 /// A random log may miss a feature, and would then hold none of its rules.
 const FEATURES: &[Feature] = &[
     (4, "a pin", |it| it.environments().any(|(at, _)| it.pins(at).next().is_some())),
+    (5, "a stop", |it| it.environments().any(|(at, _)| it.pins(at).any(|(_, pin)| pin.stop.is_some()))),
+    (5, "a key with a partner", |it| it.keys().any(|key| key.replaces.is_some())),
     (4, "a queued change", |it| !it.queues().is_empty()),
     (4, "a mirror", |it| it.mirrors().next().is_some()),
     (4, "a public key", |it| it.keys().any(|key| key.kind == KeyKind::Public)),

@@ -16,6 +16,7 @@ impl Cluster {
             expect_version,
             message,
             keep_format,
+            settled: None,
             pace: Default::default(),
             overrides: Default::default(),
         })

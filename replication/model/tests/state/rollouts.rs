@@ -46,6 +46,7 @@ fn publish(environment: EnvironmentRef, word: &str) -> Mutation {
         expect_version: None,
         message,
         keep_format: true,
+        settled: None,
         pace,
         overrides,
     }

@@ -134,6 +134,8 @@ impl Drifted {
                 Err(error) => return Err(error.into()),
             }
         }
+        let kept = std::mem::take(&mut dry_run.kept);
+        dry_run.stops.extend(kept);
         let mut undoes = Undoes::of(client, state, &candidate, &history, &dry_run).await?;
         undoes.changed_by_hand.take_if(|objects| objects.is_empty());
         Ok(Some(Self { undoes, ..Self::new(at, &digest, *format, history) }))
@@ -182,7 +184,7 @@ impl View for Drift {
         }
         self.rollouts.text(to)?;
         self.without_file.iter().try_for_each(|it| writeln!(to, "{}", it.text()))?;
-        OtherPin::write_all(&self.other_pins, to)?;
+        OtherPin::write_all(&self.other_pins, now_ms, to)?;
         writeln!(to, "{} changed, {} as they should be", self.count(), self.unchanged)
     }
 }

@@ -50,6 +50,16 @@ impl Stop {
         stopping.filter_map(|met| met.pin.clone()).map(Self::from).collect()
     }
 
+    /// The stops that a dry run keeps.
+    pub(super) fn kept_by(response: &WriteResponse) -> Vec<Self> {
+        let kept = response
+            .pins
+            .iter()
+            .filter(|met| met.effect() == PinEffect::Kept)
+            .filter_map(|met| met.pin.clone());
+        kept.filter(|pin| !pin.gives.is_empty()).map(Self::from).collect()
+    }
+
     pub(super) fn line(&self, now_ms: u64) -> String {
         format!("pinned {}: {}", age(now_ms, self.time_ms), clean(&self.text))
     }
@@ -65,12 +75,15 @@ impl From<admin_v2::Pin> for Stop {
 
 impl OtherPin {
     /// One line for each environment.
-    pub(super) fn write_all(pins: &[Self], to: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn write_all(pins: &[Self], now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         /// `pin list` has the rest.
         const MAX_NAMED: usize = 5;
         for pins in pins.chunk_by(|a, b| (&a.project, &a.environment) == (&b.project, &b.environment)) {
             let name = format!("{}/{}", pins[0].project, pins[0].environment);
-            let named = pins.iter().take(MAX_NAMED).map(|it| format!("{} ({})", it.pin.id, it.pin.summary));
+            let named = pins.iter().take(MAX_NAMED).map(|Self { pin, .. }| match pin.gives {
+                Some(_) => format!("{} ({} {} by {})", pin.id, pin.summary, age(now_ms, pin.time_ms), pin.by),
+                None => format!("{} ({})", pin.id, pin.summary),
+            });
             write!(to, "{name} has other pins: {}", clean(&Vec::from_iter(named).join(", ")))?;
             match pins.len().saturating_sub(MAX_NAMED) {
                 0 => writeln!(to)?,

@@ -101,6 +101,8 @@ pub(super) struct Candidate<'a> {
 pub(super) struct DryRun {
     response: WriteResponse,
     pub(super) stops: Vec<Stop>,
+    /// The stopped flags that the file has otherwise. They refuse nothing.
+    pub(super) kept: Vec<Stop>,
     /// The log refuses these very bytes without `--again`.
     is_reverted: bool,
 }
@@ -155,6 +157,9 @@ impl Undoes {
         } else {
             undoes.reverted = state.reverted(&name, &digest, history);
             undoes.changed_by_hand = by_hand::undone_by(client, at, history, *format, document).await?;
+            if let Some(objects) = &mut undoes.changed_by_hand {
+                objects.retain(|object| dry_run.kept.iter().all(|stop| stop.id != object.id));
+            }
         }
         if dry_run.is_reverted && undoes.reverted.is_none() {
             undoes.reverted = state.reverted(&name, &digest, &[]).or(Some("reverted".to_owned()));
@@ -287,7 +292,7 @@ pub(super) async fn dry_run(
             undone.filter_map(|met| met.pin.clone()).filter(|pin| pin.cause() == Cause::TakenBack);
         stops.extend(taken_back.map(Stop::from));
     }
-    Ok(DryRun { response, stops, is_reverted: options.again })
+    Ok(DryRun { kept: Stop::kept_by(&response), response, stops, is_reverted: options.again })
 }
 
 pub(super) fn digest(document: &[u8]) -> String {

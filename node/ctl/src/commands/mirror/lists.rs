@@ -1,15 +1,42 @@
-//! Copies a source's ID lists. The leader leaves out what is pinned, and deletes only lists that no rule names.
+//! Copies a source's ID lists beside the looks, so that a slow download delays no kill switch.
+//!
+//! The leader leaves out what is pinned, and deletes only lists that no rule names.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_client::proto::admin::{GetIdListRequest, ListIdListsRequest};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Effect, ListChange, MirrorState};
 use meridian_client::{Error, IdSet};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use super::formats::Vendor;
-use super::look::Target;
-use super::source::{Failure, Visit};
+use super::look::{Outcome, Target};
+use super::source::{Failure, Source, Visit};
+use crate::error::CommandError;
+
+/// The interval of the source's own SDKs.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Most copies end within this time, so that a document need not wait an interval for its lists.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// The digest of a source's document.
+type DocumentId = [u8; 32];
+
+#[derive(Default)]
+pub(super) struct Lists {
+    /// The running copy has them.
+    files: Files,
+    /// Has at most one copy, and ends it on drop.
+    running: JoinSet<(Files, Result<Copied, CommandError>)>,
+    /// When the last copy has ended, and for which document it had begun.
+    last: Option<(Instant, DocumentId)>,
+    pub(super) failure: Option<Failure>,
+}
 
 /// The source's lists by name.
 pub(super) type Files = BTreeMap<String, File>;
@@ -30,14 +57,63 @@ pub(super) struct File {
 
 #[derive(Default)]
 pub(super) struct Copied {
-    pub(super) changed: Vec<String>,
+    /// The newest document when the copy began. A later one may name other lists.
+    pub(super) document: DocumentId,
+    changed: Vec<String>,
     /// The environment has each list of the source.
     pub(super) is_complete: bool,
     /// The first one.
-    pub(super) failure: Option<Failure>,
+    failure: Option<Failure>,
 }
 
-pub(super) async fn copy(
+impl Lists {
+    pub(super) fn begin_if_due(
+        &mut self,
+        target: &Target<'_>,
+        source: &Arc<Source>,
+        document: DocumentId,
+        is_awaited: bool,
+    ) {
+        let is_current =
+            self.last.is_some_and(|(at, copied_for)| copied_for == document && at.elapsed() < INTERVAL);
+        if !self.running.is_empty() || is_current && !is_awaited {
+            return;
+        }
+        let (client, at, identity) = (target.client.clone(), target.at.clone(), target.source.clone());
+        let source = source.clone();
+        let mut files = std::mem::take(&mut self.files);
+        self.running.spawn(async move {
+            let copied = async {
+                let key = source.args.key(source.format)?;
+                let target = Target { client: &client, at: &at, source: identity };
+                let copied = copy(&target, source.vendor, &source.visit(&key)?, &mut files).await?;
+                Ok(Copied { document, ..copied })
+            };
+            let copied = copied.await;
+            (files, copied)
+        });
+    }
+
+    /// `None` if no copy has ended.
+    pub(super) async fn finish(
+        &mut self,
+        waits: bool,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Copied>, CommandError> {
+        let patience = if waits { Duration::MAX } else { PATIENCE };
+        let Ok(Some(ended)) = timeout(patience, self.running.join_next()).await else { return Ok(None) };
+        let (files, copied) =
+            ended.map_err(|error| CommandError::local(format!("copying the lists failed: {error}")))?;
+        self.files = files;
+        let mut copied = copied?;
+        self.last = Some((Instant::now(), copied.document));
+        self.failure = copied.failure.take();
+        outcome.changed_lists = std::mem::take(&mut copied.changed);
+        Ok(Some(copied))
+    }
+}
+
+async fn copy(
     target: &Target<'_>,
     vendor: &Vendor,
     visit: &Visit<'_>,

@@ -3,6 +3,7 @@
 //! The mirror reads the newest version, then asks the source, and then writes with that version as `expect_version`.
 //! Two mirrors therefore need no lease: the slow one gets a conflict, and looks again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,8 +16,8 @@ use meridian_client::{Client, Error};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use super::lists::{self, Files};
-use super::source::{Download, Failure, Source, Visit, identity};
+use super::lists::Lists;
+use super::source::{Download, Source, identity};
 use crate::error::{CommandError, FindingView};
 use crate::names::EnvironmentName;
 
@@ -25,22 +26,19 @@ use crate::names::EnvironmentName;
 const RECHECK: Duration = Duration::from_secs(300);
 const RECHECK_OF_HOLD: Duration = Duration::from_secs(30);
 
-/// The interval of the source's own SDKs.
-const LISTS_INTERVAL: Duration = Duration::from_secs(60);
-
 pub(super) struct Mirror {
     pub(super) client: Client,
     pub(super) at: EnvironmentName,
-    pub(super) source: Source,
+    pub(super) source: Arc<Source>,
     pub(super) memory: Memory,
+    /// A look waits for its lists, because no other look follows.
+    pub(super) awaits_lists: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Memory {
     sent: Option<Sent>,
-    files: Files,
-    lists_at: Option<Instant>,
-    lists_failure: Option<Failure>,
+    lists: Lists,
 }
 
 /// The last document that the leader has judged.
@@ -56,7 +54,7 @@ struct Sent {
 pub(super) struct Target<'a> {
     pub(super) client: &'a Client,
     pub(super) at: &'a EnvironmentName,
-    source: MirrorSource,
+    pub(super) source: MirrorSource,
 }
 
 #[derive(Default)]
@@ -65,8 +63,9 @@ pub(super) struct Outcome {
     /// The newest version afterwards.
     pub(super) version: u64,
     pub(super) has_released: bool,
-    /// The objects that were switched off ahead of their document.
+    /// The objects that were switched ahead of their document.
     pub(super) switched_off: Vec<String>,
+    pub(super) switched_on: Vec<String>,
     pub(super) changed_lists: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// Set if the source has given no document.
@@ -76,7 +75,7 @@ pub(super) struct Outcome {
 impl Mirror {
     /// An error is about the cluster or about a local file. A failure of the source is an outcome.
     pub(super) async fn look(&mut self) -> Result<Outcome, CommandError> {
-        let Self { client, at, source, memory } = self;
+        let Self { client, at, source, memory, awaits_lists } = self;
         let key = source.args.key(source.format)?;
         let visit = source.visit(&key)?;
         let target = Target { client, at, source: identity(source.format, &key) };
@@ -92,7 +91,9 @@ impl Mirror {
         });
         let validator = memory.sent.as_ref().and_then(|sent| sent.validator.clone());
         outcome.look = match visit.fetch(validator.as_deref()).await {
-            Ok(download) => memory.copy(&target, source, &visit, download, begun.stamp, &mut outcome).await?,
+            Ok(download) => {
+                memory.copy(&target, source, *awaits_lists, download, begun.stamp, &mut outcome).await?
+            }
             Err(failure) => {
                 outcome.retry_after = Some(failure.retry_after);
                 look(failure.state, failure.text)
@@ -113,12 +114,12 @@ impl Memory {
     async fn copy(
         &mut self,
         target: &Target<'_>,
-        source: &Source,
-        visit: &Visit<'_>,
+        source: &Arc<Source>,
+        awaits_lists: bool,
         download: Option<Download>,
         stamp: u64,
         outcome: &mut Outcome,
-    ) -> Result<Look, Error> {
+    ) -> Result<Look, CommandError> {
         let digest: [u8; 32] =
             download.as_ref().map(|new| Sha256::digest(&new.content).into()).unwrap_or_default();
         let news = download.filter(|_| self.sent.as_ref().is_none_or(|sent| sent.digest != digest));
@@ -131,16 +132,22 @@ impl Memory {
         }
         let waits =
             |hold: &Option<Look>| hold.as_ref().is_some_and(|hold| hold.state() == MirrorState::Waiting);
-        if has_lists && (news.is_some() || self.lists_at.is_none_or(|at| at.elapsed() >= LISTS_INTERVAL)) {
-            let copied = lists::copy(target, source.vendor, visit, &mut self.files).await?;
-            self.lists_at = Some(Instant::now());
-            self.lists_failure = copied.failure;
-            outcome.changed_lists = copied.changed;
-            if let Some(new) = news.as_ref().filter(|_| waits(&hold)) {
-                hold = target.offer(&new.content, !copied.is_complete, outcome).await?;
+        let mut is_judged = true;
+        if has_lists {
+            let newest = self.sent.as_ref().map_or(digest, |sent| sent.digest);
+            self.lists.begin_if_due(target, source, newest, news.is_some() && waits(&hold));
+            let copied =
+                self.lists.finish(awaits_lists, outcome).await?.filter(|copied| copied.document == newest);
+            match (news.as_ref().filter(|_| waits(&hold)), copied) {
+                (Some(new), Some(copied)) => {
+                    hold = target.offer(&new.content, !copied.is_complete, outcome).await?
+                }
+                // The next look asks for the document again, and may find its lists.
+                (Some(_), None) => is_judged = false,
+                (None, _) => {}
             }
         }
-        if let Some(new) = news {
+        if let Some(new) = news.filter(|_| is_judged) {
             self.sent = Some(Sent {
                 stamp,
                 validator: new.validator,
@@ -149,7 +156,7 @@ impl Memory {
                 hold: hold.clone(),
             });
         }
-        Ok(match self.lists_failure.clone() {
+        Ok(match self.lists.failure.clone() {
             Some(failure) if hold.is_none() || waits(&hold) => look(failure.state, failure.text),
             _ => hold.unwrap_or_else(|| look(MirrorState::Current, String::new())),
         })
@@ -192,7 +199,14 @@ impl Target<'_> {
             let has_released = answer.effect() == Effect::Released;
             outcome.version = answer.newest_version;
             outcome.has_released |= has_released;
-            outcome.switched_off.extend(answer.changed.into_iter().map(|changed| changed.id));
+            for (changed, consequence) in answer.changed.into_iter().zip(answer.consequences) {
+                let switched = if consequence.change == "on" {
+                    &mut outcome.switched_on
+                } else {
+                    &mut outcome.switched_off
+                };
+                switched.push(changed.id);
+            }
             outcome
                 .warnings
                 .extend(answer.warnings.into_iter().map(|finding| FindingView::from(finding).text()));

@@ -1,5 +1,6 @@
 //! Repeats the looks of mirrors, and tells what is new.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::Client;
@@ -20,11 +21,10 @@ use crate::view::line;
 /// Each conflict means that another writer has got on.
 const MAX_CONFLICTS: usize = 8;
 
-/// The longest delay after failures, in intervals and as a time, and the longest that a source may ask for. A kill
-/// switch at a source that is back waits this long.
+/// The longest delay after failures, in intervals and as a time, whatever the source asks for. A kill switch at a source
+/// that is back waits this long.
 const MAX_BACKOFF_INTERVALS: u32 = 6;
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Serialize)]
 struct Report {
@@ -34,6 +34,8 @@ struct Report {
     version: u64,
     released: bool,
     switched_off: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    switched_on: Vec<String>,
     changed_lists: Vec<String>,
 }
 
@@ -49,7 +51,13 @@ pub(super) async fn run(
     let mut mirrors = JoinSet::new();
     for (at, source) in sources {
         mirrors.spawn(repeat(
-            Mirror { client: client.clone(), at, source, memory: Memory::default() },
+            Mirror {
+                client: client.clone(),
+                at,
+                source: Arc::new(source),
+                memory: Memory::default(),
+                awaits_lists: once,
+            },
             once,
             output,
         ));
@@ -88,10 +96,10 @@ async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
                 if let Some(retry_after) = outcome.retry_after {
                     // Two mirrors must not meet a recovering source at the same moment.
                     let spread = backoff.mul_f64(0.75 + fastrand::f64() / 4.0);
-                    delay = spread.max(retry_after.min(MAX_RETRY_AFTER));
                     let interval = mirror.source.interval;
-                    backoff =
-                        (backoff * 2).min(interval * MAX_BACKOFF_INTERVALS).min(MAX_BACKOFF).max(interval);
+                    let longest = (interval * MAX_BACKOFF_INTERVALS).min(MAX_BACKOFF).max(interval);
+                    delay = spread.max(retry_after.min(longest));
+                    backoff = (backoff * 2).min(longest);
                 } else {
                     backoff = delay;
                 }
@@ -140,22 +148,32 @@ fn error_of(at: &EnvironmentName, Outcome { look, .. }: &Outcome) -> Option<Comm
 
 /// Prints nothing about a look that has changed nothing, unless `always`. A closed stdout does not end a mirror.
 fn show(at: &EnvironmentName, outcome: Outcome, always: bool, output: Output) {
-    let Outcome { look, version, has_released, switched_off, changed_lists, .. } = outcome;
+    let Outcome { look, version, has_released, switched_off, switched_on, changed_lists, .. } = outcome;
     if !always && !has_released && changed_lists.is_empty() {
         return;
     }
     let (project, environment) = at.parts();
     let state = state_name(look.state());
-    let report =
-        Report { project, environment, state, version, released: has_released, switched_off, changed_lists };
+    let report = Report {
+        project,
+        environment,
+        state,
+        version,
+        released: has_released,
+        switched_off,
+        switched_on,
+        changed_lists,
+    };
     let _ = output.show(&line(report, |report, _| {
         let mut text = match report.released {
             true => format!("published {at} version {version}"),
             false => format!("{at} is unchanged at version {version}"),
         };
-        for (what, names) in
-            [("switched off", &report.switched_off), ("changed lists", &report.changed_lists)]
-        {
+        for (what, names) in [
+            ("switched off", &report.switched_off),
+            ("switched on", &report.switched_on),
+            ("changed lists", &report.changed_lists),
+        ] {
             if !names.is_empty() {
                 text += &format!("; {what}: {}", names.join(", "));
             }

@@ -227,7 +227,7 @@ impl Failure {
     }
 
     pub(super) fn too_large() -> Self {
-        Self { state: MirrorState::Held, ..Self::new("the source gives more than any environment takes") }
+        Self::new("the source gives more than any environment takes")
     }
 }
 

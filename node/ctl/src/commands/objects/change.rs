@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Freshness;
+use super::arrival::Arrival;
 use crate::commands::history::Release;
 use crate::commands::pins::view::MetPin;
 use crate::commands::publish::Overrides;
@@ -25,8 +26,10 @@ use crate::error::{CommandError, FindingView};
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::{clean, counted};
+use crate::text::{clean, counted, shell_word};
 use crate::view::View;
+
+const STOPPED: &str = "stopped";
 
 /// The options of all commands that change objects.
 #[derive(Clone, Debug, Args)]
@@ -75,6 +78,10 @@ pub(super) async fn send(
     let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
     let mut answer = Answer::new(&request, response);
     Freshness::warn(answer.freshness.as_ref(), output);
+    // A staged stop has not reached most clients yet, and `--wait` follows it.
+    if answer.is_stop && !validate_only && answer.queued.is_none() && answer.blocks_for_ms == 0 {
+        answer.arrival = Arrival::of(client, at, version, wait.requested().is_some()).await;
+    }
     let (Some(queued), Some(mut wait)) = (&answer.queued, wait.requested()) else {
         return wait.show_and_wait(client, at, version, &answer, output).await;
     };
@@ -144,10 +151,22 @@ pub(crate) struct Answer {
     rollout: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pins: Vec<MetPin>,
+    #[serde(skip)]
+    is_stop: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stops: Vec<Stop>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arrival: Option<Arrival>,
     #[serde(skip_serializing_if = "Option::is_none")]
     queued: Option<Queued>,
     #[serde(skip_serializing_if = "Option::is_none")]
     freshness: Option<Freshness>,
+}
+
+#[derive(Serialize)]
+struct Stop {
+    id: String,
+    gives: String,
 }
 
 #[derive(Serialize)]
@@ -239,14 +258,24 @@ impl Answer {
             blocks_for_ms: schedule.blocks_for_ms,
             rollout: schedule.text,
             pins: response.pins.into_iter().map(MetPin::from).collect(),
+            is_stop: false,
+            stops: response.stops.into_iter().map(|pin| Stop { id: pin.id, gives: pin.gives }).collect(),
+            arrival: None,
             queued,
             freshness: response.freshness.map(Freshness::from),
         };
         let Some(What::Objects(objects)) = &request.what else { return answer };
-        answer.lines = lines(&answer, asked_switch(objects));
-        if answer.validate_only || objects.edits.iter().any(|edit| edit.content.is_some()) {
+        answer.is_stop = asked_switch(objects) == Some(STOPPED);
+        let is_unforced = answer.warnings.iter().any(|warning| warning.rule == "stop/unforced");
+        answer.lines = lines(&answer, if is_unforced { Some("off") } else { asked_switch(objects) });
+        if answer.validate_only || answer.is_stop || objects.edits.iter().any(|edit| edit.content.is_some()) {
             answer.lines.extend(answer.changed.iter().flat_map(Changed::words));
         }
+        let at = format!("{}/{}", answer.project, answer.environment);
+        let lifts = answer.stops.iter().filter(|_| !answer.validate_only && answer.queued.is_none());
+        answer.lines.extend(lifts.map(|Stop { id, gives }| {
+            format!("{id} gives {gives} until `meridian flag enable {at} {}`", shell_word(id))
+        }));
         answer
     }
 }
@@ -254,20 +283,24 @@ impl Answer {
 fn asked_switch(objects: &Objects) -> Option<&'static str> {
     match (objects.changes.first().and_then(|first| first.change.as_ref()), objects.edits.first()) {
         (Some(Change::Enabled(on)), _) => Some(if *on { "on" } else { "off" }),
-        (_, Some(Edit { content: None, active: Some(false), .. })) => Some("stopped"),
+        (_, Some(Edit { content: None, active: Some(false), .. })) => Some(STOPPED),
         _ => None,
     }
 }
 
 impl View for Answer {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let is_first =
+            |warning: &&FindingView| warning.is_urgent() || self.is_stop && warning.rule == "objects/opens";
+        FindingView::write_all(self.warnings.iter().filter(is_first), to)?;
         let diff = self.diff.lines().filter(|_| self.validate_only);
         self.lines
             .iter()
             .map(String::as_str)
             .chain(diff)
             .try_for_each(|line| writeln!(to, "{}", clean(line)))?;
-        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+        self.arrival.iter().try_for_each(|arrival| arrival.text(now_ms, to))?;
+        FindingView::write_all(self.warnings.iter().filter(|it| !is_first(it)), to)
     }
 }
 

@@ -17,6 +17,9 @@ pub(crate) struct Pin {
     pub(crate) ends_with: Option<u64>,
     pub(crate) summary: String,
     pub(crate) text: String,
+    /// What all users get, for a stop that outlasts later writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gives: Option<String>,
 }
 
 impl From<admin_v2::Pin> for Pin {
@@ -37,6 +40,7 @@ impl From<admin_v2::Pin> for Pin {
             ends_with: Some(pin.ends_with).filter(|version| *version > 0),
             summary: pin.summary,
             text: pin.text,
+            gives: Some(pin.gives).filter(|gives| !gives.is_empty()),
         }
     }
 }

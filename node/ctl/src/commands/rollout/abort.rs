@@ -74,7 +74,8 @@ struct Aborted {
 
 impl View for Aborted {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        FindingView::write_all(self.warnings.iter().filter(|warning| warning.is_urgent()), to)?;
         writeln!(to, "{}", clean(&self.headline))?;
-        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+        FindingView::write_all(self.warnings.iter().filter(|warning| !warning.is_urgent()), to)
     }
 }

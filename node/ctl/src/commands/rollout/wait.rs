@@ -184,15 +184,16 @@ impl Wait {
 
 /// One look at a version.
 #[derive(Default)]
-pub(super) struct Seen {
-    progress: RolloutProgress,
+pub(crate) struct Seen {
+    pub(crate) progress: RolloutProgress,
+    pub(crate) is_rollout_rejected: bool,
     /// The rollout of the version, unless a later one has begun.
     pub(super) rollout: Option<admin::Rollout>,
     pub(super) additions: Option<RolloutAdditions>,
     results: Results,
 }
 
-pub(super) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
+pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
     let (project, environment) = at.parts();
     let mut described = client
         .describe_rollouts(ListRolloutsRequest { project, environment, running: false, version })
@@ -203,7 +204,7 @@ pub(super) async fn poll(client: &Client, at: &EnvironmentName, version: u64) ->
     let rollout = rollout.filter(|it| (it.version..=it.newest_version).contains(&version));
     let additions = described.rollouts.remove(&at.to_string()).filter(|_| rollout.is_some());
     let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
-    Ok(Seen { progress, rollout, additions, results })
+    Ok(Seen { progress, is_rollout_rejected: described.is_rollout_rejected, rollout, additions, results })
 }
 
 fn position(rollout: admin::Rollout) -> String {
@@ -232,7 +233,7 @@ pub(crate) struct Waited {
 }
 
 #[derive(Serialize)]
-struct Laggard {
+pub(crate) struct Laggard {
     name: String,
     region: String,
     key: String,
@@ -248,9 +249,23 @@ const LAGGARD_COLUMNS: &[Column<Laggard>] = &[
     ("WHY", |it, _| it.why.clone()),
 ];
 
+impl From<rollout_progress::Laggard> for Laggard {
+    fn from(
+        rollout_progress::Laggard { name, region, key, version, why }: rollout_progress::Laggard,
+    ) -> Self {
+        Self { name, region, key, version, why }
+    }
+}
+
+impl Laggard {
+    pub(crate) fn write_all(laggards: &[Self], now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        write_table(LAGGARD_COLUMNS, laggards, now_ms, to)
+    }
+}
+
 impl Waited {
     fn new(goal: Goal, at: &EnvironmentName, version: u64, seen: Seen) -> Self {
-        let Seen { progress, rollout, additions, results } = seen;
+        let Seen { progress, rollout, additions, results, .. } = seen;
         let (reached, state) = (goal.is_reached(&progress), progress.state());
         let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
         // Rounded down, so that 100.0 % means all.
@@ -295,13 +310,6 @@ impl Waited {
                 Ok(format!("{regions} {at} version {version}; {share}"))
             }
         };
-        let laggard = |rollout_progress::Laggard { name, region, key, version, why }| Laggard {
-            name,
-            region,
-            key,
-            version,
-            why,
-        };
         Self {
             result: result.map(|line| results.after(line)),
             results,
@@ -310,7 +318,7 @@ impl Waited {
             reason,
             clients,
             updated_clients,
-            laggards: laggards.into_iter().map(laggard).collect(),
+            laggards: laggards.into_iter().map(Laggard::from).collect(),
             rollout: rollout.map(|rollout| Rollout::new(rollout, additions.as_ref())),
         }
     }
@@ -328,7 +336,7 @@ impl View for Waited {
         match &self.result {
             Ok(line) => writeln!(to, "{line}"),
             Err(_) if self.laggards.is_empty() => Ok(()),
-            Err(_) => write_table(LAGGARD_COLUMNS, &self.laggards, now_ms, to),
+            Err(_) => Laggard::write_all(&self.laggards, now_ms, to),
         }
     }
 }

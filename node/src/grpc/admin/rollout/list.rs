@@ -116,6 +116,10 @@ impl Caller {
             let results = rollout.stages.iter().map(|stage| stage.result.clone());
             response.results = results.take_while(|result| !result.is_empty()).collect();
         }
+        response.is_rollout_rejected = awaited.as_ref().zip(survey).is_some_and(|((at, _), survey)| {
+            directory.running_rollout(at).is_some()
+                && survey.is_rejected(at, successor(directory, at, request.version))
+        });
         let progress = awaited
             .zip(survey)
             .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));

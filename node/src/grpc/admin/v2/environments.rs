@@ -139,14 +139,17 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
         PinMode::Warn => pb::PinMode::Warn,
     });
     message.large_documents = directory.environment(at).is_some_and(|found| found.takes_large_documents);
-    message.pin_count = directory.pins(at).count() as u32;
+    message.pin_count = directory.listed_pins(at).count() as u32;
+    const OLDEST_STOPS: usize = 5;
+    let stops = directory.listed_pins(at).filter(|pin| pin.stop.is_some());
+    message.oldest_stops = stops.take(OLDEST_STOPS).map(|pin| wire::pin(pin)).collect();
     message.queued_count = directory.queue(at).count() as u32;
     message
 }
 
 pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     let mut message = environment(directory, at);
-    message.pins = directory.pins(at).map(|(_, pin)| wire::pin(pin)).collect();
+    message.pins = directory.listed_pins(at).map(|pin| wire::pin(pin)).collect();
     message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
     message
 }

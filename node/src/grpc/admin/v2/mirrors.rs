@@ -95,7 +95,7 @@ impl Caller {
         message.look = last.map(|(last, _)| look(last));
         message.is_overdue = overdue.behind >= LONG_BEHIND || overdue.paused >= LONG_PAUSE;
         message.changed_at_ms = changed.map_or(0, |release| release.time_ms);
-        message.pin_count = directory.pins(at).count() as u32;
+        message.pin_count = directory.listed_pins(at).count() as u32;
         message
     }
 }

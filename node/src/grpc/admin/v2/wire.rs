@@ -38,6 +38,7 @@ pub(super) fn pin(pin: &Pin) -> pb::Pin {
     message.ends_with = pin.ends_with.unwrap_or(0);
     message.summary = pin.summary();
     message.text = pin.to_string();
+    message.gives = pin.stop.as_ref().map(|stop| stop.shown.clone()).unwrap_or_default();
     message
 }
 

@@ -62,14 +62,19 @@ pub(super) fn first_format(objects: &pb::Objects) -> Result<Option<Format>, Stat
 
 pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> {
     let mut changes = named_changes(objects.changes)?;
-    for pb::Edit { id, content, active, .. } in objects.edits {
+    for pb::Edit { id, content, active, value, .. } in objects.edits {
+        if value.is_some() && (content.is_some() || active != Some(false)) {
+            return Err(Status::invalid_argument(
+                "only a stop has a value: set active to false, and no content",
+            ));
+        }
         let edit = |kind, json| ObjectChange::Edit(Edit { kind, json, active });
         let change = match (content, active) {
             (Some(pb::edit::Content::Rules(json)), _) => edit(EditKind::Rules, json),
             (Some(pb::edit::Content::Create(json)), _) => edit(EditKind::Create, json),
             (Some(pb::edit::Content::Text(json)), _) => edit(EditKind::Text, json),
             (None, Some(true)) => ObjectChange::Switch(true),
-            (None, Some(false)) => ObjectChange::Stop,
+            (None, Some(false)) => ObjectChange::Stop(value),
             _ => return Err(Status::invalid_argument("an edit is empty: set rules, create, text or active")),
         };
         changes.push(NamedChange { name: id, change });
@@ -174,6 +179,7 @@ fn response(answer: Answer) -> WriteResponse {
     response.revision = answer.revision;
     response.warnings = answer.warnings.iter().map(crate::grpc::wire::finding).collect();
     response.pins = answer.pins.iter().map(wire::met).collect();
+    response.stops = answer.stops.iter().map(wire::pin).collect();
     if let Some(schedule) = answer.schedule {
         let message = response.schedule.insert(pb::Schedule::default());
         message.version = schedule.version;

@@ -366,6 +366,7 @@ class Review {
     const stopped =
       changes.every(isStop) &&
       blocks_for_ms === 0 &&
+      !outcome.warnings.some(({ rule }) => rule === "stop/unforced") &&
       `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped in all regions.`;
     const published = `Version ${release.version} is published to ${environment.name}.`;
     this.conclude(`${published} ${stopped || timing(outcome)}`);

@@ -36,6 +36,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     segment,
     code,
     fits: |_, text| is_version(text, 1..=3),
+    restate: |_, new| new,
     segment_needs_condition: true,
 };
 
@@ -50,7 +51,7 @@ fn unstopped(flag: Node<'_>) -> Option<Node<'_>> {
 /// The targeting behind the stop of the stored flag, if that has one.
 fn stopped_as(stored: Node<'_>, targeting: Option<String>) -> Option<String> {
     let Some(stop) = stop::read(&stored.members()) else { return targeting };
-    Some(stop::write(&stop.variant, targeting.as_deref()))
+    Some(stop.before(targeting.as_deref()))
 }
 
 fn segment(index: &Index, id: &str) -> Option<(Kind, String)> {

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use sha2::{Digest as _, Sha256};
 
 use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
+use super::stop::has_holdout;
 use crate::document::Format;
 use crate::formats::json::{Members, Node, find};
 use crate::formats::path::Path;
@@ -125,11 +126,7 @@ pub(super) fn effect(index: &Index, object: &Object, is_on: bool) -> String {
     }
     let references = index.references_from(&object.id);
     // A disabled spec is served with its holdouts (ADR 0006).
-    let has_holdout = references.iter().any(|reference| {
-        reference.connection == Connection::Passes
-            && index.get(&reference.to).is_some_and(|gate| &*gate.kind == "holdout")
-    });
-    let users = if has_holdout { "all users outside of its holdouts" } else { "all users" };
+    let users = if has_holdout(index, object) { "all users outside of its holdouts" } else { "all users" };
     // SDKs apply an override before they look at the switch.
     let replaced = references.iter().find(|found| found.connection == Connection::ReplacedBy);
     let exception = replaced

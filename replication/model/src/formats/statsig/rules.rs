@@ -53,6 +53,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     segment,
     code,
     fits: |_, text| is_version(text, 1..=4),
+    restate,
     segment_needs_condition: false,
 };
 
@@ -211,6 +212,31 @@ impl Reader<'_> {
             _ => Rule { custom: Some(compact(&set(node.text(), [("conditions", None)]))), ..rule },
         }
     }
+}
+
+/// Turns the default "on" into a last rule, because a gate whose default is true stays on when it is switched off.
+fn restate(old: &Flag, mut new: Flag) -> Flag {
+    let is_launched = |flag: &Flag| flag.otherwise.as_deref() == Some(ON);
+    if old.value_type != ValueType::Boolean
+        || old.kind != Kind::Flag
+        || is_launched(old)
+        || !is_launched(&new)
+    {
+        return new;
+    }
+    // Users outside of a rule's share get the default, which is no longer on.
+    let is_shared = |rule: &&mut Rule| rule.custom.is_none() && (0.0..100.0).contains(&rule.share);
+    for rule in new.rules.iter_mut().filter(is_shared) {
+        match &*rule.gives {
+            ON => rule.share = 100.0,
+            OFF => (rule.gives, rule.share) = (ON.to_owned(), (1e4 - rule.share * 100.0).round() / 100.0),
+            _ => {}
+        }
+    }
+    if new.rules.iter().all(|rule| !rule.conditions.is_empty()) {
+        new.rules.push(Rule { share: 100.0, gives: ON.to_owned(), ..Rule::default() });
+    }
+    Flag { otherwise: Some(OFF.to_owned()), ..new }
 }
 
 fn write(writing: &Writing<'_>) -> String {

@@ -39,6 +39,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     segment,
     code: |flag| format!("unleash.isEnabled({}, context)", quoted(&flag.name)),
     fits: |takes, text| if takes == Takes::Time { is_time(text) } else { is_version(text, 3..=3) },
+    restate: |_, new| new,
     segment_needs_condition: true,
 };
 

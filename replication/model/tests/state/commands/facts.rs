@@ -5,7 +5,7 @@ use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin,
 use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::objects::{Field, ObjectEdit};
-use meridian_model::pin::{Cause, Pin, PinMode, Pinned};
+use meridian_model::pin::{Cause, Pin, PinMode, Pinned, StopValue};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
@@ -44,6 +44,9 @@ fn pin() -> impl Strategy<Value = Pin> {
                 last_publisher: None,
                 ends_with: None,
                 was_off_at_source: n == 2,
+                stop: (cause == Cause::Off && n == 3)
+                    .then(|| StopValue { value: Digest::of(b"false"), shown: "false".into() }),
+                is_reminder: cause == Cause::Off && n == 0,
             }
         },
     )
@@ -64,6 +67,8 @@ fn facts() -> impl Strategy<Value = Facts> {
             drops: Vec::from_iter((n == 3).then(|| DroppedChange { number: 0, why: "it is old".into() })),
             order: (origin == Origin::Mirror).then_some(n),
             pauses_mirror: n == 4,
+            kept_stops: Vec::from_iter((n == 5).then_some(2)),
+            fingerprint: (n == 6).then_some([6; 8]),
             ..Facts::new(origin, format!("operator {}", n % 2))
         },
     )
@@ -76,7 +81,8 @@ fn queued() -> impl Strategy<Value = QueuedChange> {
         ObjectChange::Switch(true),
         ObjectChange::Delete,
         ObjectChange::AsInVersion(1),
-        ObjectChange::Stop,
+        ObjectChange::Stop(None),
+        ObjectChange::Stop(Some("true".into())),
         ObjectChange::Edit(Edit { kind: EditKind::ALL[0], json: "{}".into(), active: Some(false) }),
     ];
     (any::<u64>(), select(&IDS[..2]), select(changes.to_vec())).prop_map(|(n, id, change)| QueuedChange {

@@ -75,7 +75,7 @@ pub fn mutation() -> impl Strategy<Value = Mutation> {
         1 => prop::option::of(name()).prop_map(|policy| Mutation::UseRolloutPolicy { environment: at(), policy }),
         9 => step.prop_map(|step| Mutation::StepRollout { environment: at(), version: 0, step, reason: "why".into() }),
         7 => (document(), pace, overrides()).prop_map(|(document, pace, overrides)| Mutation::Publish {
-            environment: at(), document, expect_version: None, message: "m".into(), keep_format: false, pace, overrides,
+            environment: at(), document, expect_version: None, message: "m".into(), keep_format: false, settled: None, pace, overrides,
         }),
         1 => (0..3u64, overrides()).prop_map(|(to_version, overrides)| Mutation::Rollback {
             environment: at(), to_version, expect_version: None, message: "back".into(), overrides, kept: None }),

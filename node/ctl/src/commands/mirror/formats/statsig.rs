@@ -7,7 +7,6 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use reqwest::header::{CONTENT_TYPE, RANGE};
 use reqwest::{Method, StatusCode, Url};
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use super::Vendor;
 use crate::commands::mirror::lists::{File, Files};
@@ -31,9 +30,6 @@ const API_KEY: &str = "statsig-api-key";
 
 /// Ten times the file of the longest list that a cluster takes, because a file also has the removed ids.
 const MAX_FILE_BYTES: usize = 100 << 20;
-
-/// No further download begins after this time, because the source's kill switches wait meanwhile.
-const LISTS_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 struct Envelope {
@@ -69,7 +65,6 @@ async fn fetch(visit: &Visit<'_>, since: Option<&str>) -> Result<Option<Download
 }
 
 async fn fetch_lists(visit: &Visit<'_>, files: &mut Files) -> Result<bool, Failure> {
-    let began = Instant::now();
     // The CDN takes the key only in the path, and the forward proxy only in the header.
     let request = if visit.url().as_str().starts_with(CDN) {
         visit.request(
@@ -89,13 +84,13 @@ async fn fetch_lists(visit: &Visit<'_>, files: &mut Files) -> Result<bool, Failu
     files.retain(|name, _| index.contains_key(name));
     for (name, listed) in index {
         let file = files.entry(name).or_default();
-        file.failure = update(visit, file, listed, began).await.err();
+        file.failure = update(visit, file, listed).await.err();
     }
     Ok(true)
 }
 
 /// Changes the file only when all announced bytes have arrived.
-async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed, began: Instant) -> Result<(), Failure> {
+async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed) -> Result<(), Failure> {
     let Listed { url: Some(url), file_id: Some(id), created_ms, size } = listed else { return Ok(()) };
     let created_ms = created_ms.unwrap_or_default();
     let is_new = file.id.as_ref() != Some(&id);
@@ -106,9 +101,6 @@ async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed, began: Insta
     }
     let entries = match size - offset {
         0 => Vec::new(),
-        _ if began.elapsed() > LISTS_TIME => {
-            return Err(Failure::new("other lists have taken the time of this look"));
-        }
         _ => entries(&download(visit, &url, offset, size).await?)?,
     };
     if is_new {

@@ -1,0 +1,127 @@
+//! Words the warnings about pins.
+
+use meridian_model::EnvironmentRef;
+use meridian_model::bounds::MAX_PINS;
+use meridian_model::facts::Origin;
+use meridian_model::formats::{Finding, Severity, rule};
+use meridian_model::objects::{Id, Shown};
+use meridian_model::pin::{Cause, Effect, Met, Pin, names};
+use meridian_model::rollout::duration_text;
+use meridian_model::state::Directory;
+
+use super::MAX_RECORDED_WARNINGS;
+use crate::writes::Answer;
+use crate::writes::error::as_argument;
+
+/// Further pins are only counted, so that the answer stays small.
+pub(super) const MAX: usize = 100;
+
+pub(in crate::writes) fn of_met(
+    at: &EnvironmentRef,
+    met: &[Met],
+    principal: &str,
+    origin: Origin,
+    now_ms: u64,
+) -> Vec<Finding> {
+    let mut all = met.iter().filter_map(|Met { pin, effect, .. }| {
+        let (rule, message) = match (effect, &pin.stop) {
+            (Effect::Kept, Some(stop)) => {
+                let age = duration_text(now_ms.saturating_sub(pin.time_ms) / 1_000);
+                let lift = format!("`meridian flag enable {at} {}` lifts the stop", as_argument(&pin.id));
+                (
+                    rule::PIN_KEPT,
+                    format!("all users still get {}, because {pin} ({age} ago); {lift}", stop.shown),
+                )
+            }
+            (Effect::Kept, None) if pin.cause == Cause::Off => {
+                (rule::PIN_KEPT, format!("it stays off, because {pin}"))
+            }
+            (Effect::Kept, None) => (rule::PIN_KEPT, format!("it stays as it is, because {pin}")),
+            (Effect::Stops | Effect::Adopted, _) => return None,
+            (Effect::Overridden, _) if pin.principal == principal => return None,
+            (Effect::Undone, Some(_)) if matches!(origin, Origin::Abort | Origin::Revert) => {
+                (rule::STOP_ENDED, format!("the stop ends with its rollout: {pin}{}", way_back(at, pin)))
+            }
+            // An operator who names a flag may still not know that a colleague has switched it off, or why.
+            (Effect::Undone | Effect::Overridden, _) => {
+                (rule::PIN_ENDED, format!("this undoes a pinned change: {pin}{}", way_back(at, pin)))
+            }
+        };
+        Some(Finding { path: Shown(&pin.id).to_string(), rule, message, severity: Severity::Warning })
+    });
+    let mut shown = Vec::from_iter(all.by_ref().take(MAX));
+    if let more @ 1.. = all.count() {
+        let text = format!("{more} more pins are undone or kept: see `meridian audit tail`");
+        shown.push(warning(rule::DOCUMENT_MORE, text));
+    }
+    shown
+}
+
+/// The command that brings a pinned change back.
+fn way_back(at: &EnvironmentRef, pin: &Pin) -> String {
+    let id = as_argument(&pin.id);
+    let command = match pin.cause {
+        _ if pin.is_of_list() => return String::new(),
+        _ if pin.is_of_stop() || pin.is_reminder => format!("stop {at} {id}"),
+        Cause::Off => format!("disable {at} {id}"),
+        Cause::TakenBack | Cause::ByHand => format!("rollback {at} {id} --to {}", pin.version),
+    };
+    format!("; `meridian flag {command} --now --reason TEXT` puts it back")
+}
+
+pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {
+    let text = format!(
+        "the documents could not be compared, so this write was not held against pins and made none: look at \
+         `meridian pin list {at}`"
+    );
+    warning(rule::PIN_UNCHECKED, text)
+}
+
+/// Names each object that a bound leaves without a pin.
+pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) -> Vec<Finding> {
+    let named = |ids: &[Id]| {
+        /// Keeps the answer below 2 MB. A write names at most this many objects, and only a rollback changes more.
+        const MAX_NAMED: usize = crate::writes::MAX_OBJECT_CHANGES;
+        Vec::from_iter(ids.iter().take(MAX_NAMED).map(|id| Shown(id).to_string())).join(", ")
+    };
+    let left_out = (!left_out.is_empty()).then(|| {
+        let count = left_out.len();
+        format!(
+            "{count} changed objects get no pin, because one write makes only so many: {}",
+            named(left_out)
+        )
+    });
+    let evicted = (!evicted.is_empty()).then(|| {
+        format!(
+            "{at} keeps {MAX_PINS} pins, so its oldest end: remove those that are settled with `meridian pin remove`; \
+             these lose a pin: {}",
+            named(evicted)
+        )
+    });
+    left_out.into_iter().chain(evicted).map(|text| warning(rule::PIN_FULL, text)).collect()
+}
+
+pub(super) fn of_unused(at: &EnvironmentRef, over: &[String], directory: &Directory) -> Vec<Finding> {
+    let unused = over.iter().filter(|word| !directory.pins(at).any(|(_, pin)| names(word, &pin.id)));
+    let text =
+        |word: &String| format!("{} is not pinned: `meridian pin list {at}` lists the pins", Shown(word));
+    unused.take(MAX).map(|word| warning(rule::PIN_UNUSED, text(word))).collect()
+}
+
+/// Replaces the warnings about undone pins with those of the stored release, if they differ. They do for a retry,
+/// because its first attempt has ended the pins.
+pub(in crate::writes) fn warn_as_recorded(answer: &mut Answer) {
+    let Some(release) = &answer.release else { return };
+    let recorded = &release.provenance.undid;
+    let own =
+        answer.warnings.iter().filter(|warning| warning.rule == rule::PIN_ENDED).take(MAX_RECORDED_WARNINGS);
+    if !own.map(|warning| &warning.message).eq(recorded) {
+        answer.pins.clear();
+        answer.warnings.retain(|warning| warning.rule != rule::PIN_ENDED);
+        answer.warnings.splice(..0, recorded.iter().map(|text| warning(rule::PIN_ENDED, text.clone())));
+    }
+}
+
+fn warning(rule: &'static str, message: String) -> Finding {
+    Finding::at_root(Severity::Warning, rule, message)
+}

@@ -1,0 +1,271 @@
+//! A stopped flag gives every user its safe value, until an operator lifts the stop by name.
+
+use serde_json::{Value, json};
+
+use super::support::{ManualCluster, Staged, Team};
+
+const STOP: &str = "flag stop ENV cart --now --reason INC-812";
+const NO_PINS: [&str; 0] = [];
+
+fn flagd(variants: &Value, default: &Value) -> Value {
+    let other = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
+    let targeting = json!({"if": [{"==": [{"var": "country"}, "DE"]}, "off", null]});
+    let cart =
+        json!({"state": "ENABLED", "variants": variants, "defaultVariant": default, "targeting": targeting});
+    json!({"flags": {"cart": cart, "other": other}})
+}
+
+fn unleash(kind: &str) -> Value {
+    let constraint = json!({"contextName": "country", "operator": "IN", "values": ["DE"]});
+    let strategies = json!([{"name": "default", "constraints": [constraint]}]);
+    let feature = |name| json!({"name": name, "type": kind, "enabled": true, "project": "web", "strategies": strategies});
+    json!({"version": 2, "features": [feature("cart"), feature("other")]})
+}
+
+/// Each gate is on for all users by its default.
+fn launched(names: &[&str]) -> Value {
+    let gate = json!({"type": "feature_gate", "entity": "feature_gate", "salt": "s", "enabled": true, "defaultValue": true,
+        "rules": [], "idType": "userID", "targetAppIDs": ["web"]});
+    let gates = Value::from_iter(names.iter().map(|name| (*name, gate.clone())));
+    json!({"feature_gates": gates, "dynamic_configs": {}, "layer_configs": {}, "condition_map": {}, "experiment_to_layer": {}})
+}
+
+fn gets(staged: &Staged, country: &str) -> Value {
+    staged.run(&format!("flag try ENV cart id=u1 country={country} --output json")).json()["published"]["value"]
+        .take()
+}
+
+fn publish(staged: &Staged, format: &str, document: &Value) -> String {
+    staged.write("document", document);
+    staged
+        .run(&format!("publish ENV DIR/document --format {format} --now --reason test --accept removed"))
+        .ok()
+}
+
+#[test]
+fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
+    for (project, format, document, option, value) in [
+        ("stop-gate", "statsig", launched(&["cart", "other"]), "", json!(false)),
+        ("stop-number", "flagd", flagd(&json!({"on": 100, "off": 0}), &json!("on")), "", json!(0)),
+        (
+            "stop-true",
+            "flagd",
+            flagd(&json!({"on": true, "off": false}), &json!("off")),
+            " --value on",
+            json!(true),
+        ),
+        ("stop-feature", "unleash", unleash("release"), "", json!(false)),
+        ("stop-brake", "unleash", unleash("kill-switch"), " --value true", json!(true)),
+    ] {
+        let staged = Staged::new(project, format, &document.to_string());
+        let gives = format!("cart gives {value} until `meridian flag enable");
+        staged.run(&format!("{STOP}{option}")).says(&[&gives, "before:", "no client"]);
+        staged.run(STOP).says(&["unchanged", &gives]);
+        assert!(publish(&staged, format, &document).contains("INC-812"), "{project}");
+        publish(&staged, format, &staged.served());
+        assert_eq!([gets(&staged, "DE"), gets(&staged, "FR")], [value.clone(), value], "{project}");
+        staged.run("flag enable ENV cart --now --reason over").ok();
+        assert_eq!(staged.served(), document, "{project}");
+    }
+}
+
+#[test]
+fn stub_stands_in_for_a_flag_that_a_document_lacks() {
+    let staged = Staged::new("stop-stub", "statsig", &launched(&["cart", "other"]).to_string());
+    staged.run(STOP).ok();
+    let mut moved = launched(&["cart", "other"]);
+    moved["feature_gates"]["cart"]["targetAppIDs"] = json!(["api"]);
+    publish(&staged, "statsig", &moved);
+    assert_eq!(staged.served()["feature_gates"]["cart"]["targetAppIDs"], json!(["api", "web"]));
+
+    let without = launched(&["other"]);
+    publish(&staged, "statsig", &without);
+    assert_eq!(gets(&staged, "DE"), false);
+    assert!(publish(&staged, "statsig", &without).contains("unchanged"));
+    staged.write("plain", json!({"cart": true}));
+    let other_format = "publish ENV DIR/plain --format json --now --reason test --accept format";
+    staged.run(other_format).fails(4, &["--over gate/cart"]);
+    staged.run("flag enable ENV cart --now --reason over").ok();
+    assert_eq!(staged.served(), without);
+}
+
+#[test]
+fn stop_refuses_with_the_choices_and_says_what_it_cannot_force() {
+    let document =
+        flagd(&json!({"small": 1, "off": 0, "large": 9}), &Value::Null).to_string().replace("off", "none");
+    let staged = Staged::new("stop-choices", "flagd", &document);
+    staged.run("flag stop ENV crat --now --reason test").fails(3, &["flag/cart, flag/other"]);
+    staged.run(&format!("{STOP} --value tiny")).fails(1, &["large", "none", "small"]);
+    let said = staged.run(STOP).ok();
+    assert!(said.lines().next().unwrap().contains("NOT STOPPED") && !said.contains("is stopped"), "{said}");
+    staged.run(&format!("{STOP} --value 1")).says(&["cart gives 1"]);
+
+    let staged = Staged::new("stop-inverted", "unleash", &unleash("kill-switch").to_string());
+    staged.run(STOP).says(&["stop/inverted", "--value true"]);
+}
+
+#[test]
+fn no_write_of_its_author_undoes_a_stop() {
+    let team = Team::new("stop-stays");
+    team.ann.publish(0, 1, "").ok();
+    team.ann.run("flag stop ENV cart").ok();
+    team.ann.run("rollback ENV").says(&["pin/kept", "stop-stays-ann", "meridian flag enable"]);
+    assert_eq!(team.cart_and_price(), (false, 10), "the rollback takes back the release before the stop");
+    let version = team.ann.json("history ENV --limit 1")["releases"][0]["version"].take();
+    team.ann.publish(11, 1, &format!("--expect-version {version}")).says(&["pin/kept"]);
+    team.ann
+        .with_file("flag set ENV FILE", &json!({"entry/cart": {"enabled": true, "max": 3}}))
+        .says(&["pin/kept"]);
+    assert_eq!(team.served()["cart"], json!({"enabled": false, "max": 3}));
+    team.ann.run("flag rollback ENV cart --to 1").ok();
+    assert_eq!(team.cart_and_price(), (false, 11));
+    team.ann.run("status").says(&["note: stop-stays/live has a stop ("]);
+
+    team.bob.publish(12, 1, "--over cart").says(&["pin/ended"]);
+    assert_eq!(team.cart_and_price(), (true, 12));
+}
+
+#[test]
+fn retry_is_judged_by_the_document_as_it_was_sent() {
+    let team = Team::new("stop-retry");
+    team.bob.run(STOP).ok();
+    let publish = "--request-id 0b6f1c52-7f0e-4c55-9d52-000000000001 --output json";
+    let edit = "flag set ENV FILE --request-id 0b6f1c52-7f0e-4c55-9d52-000000000002 --output json";
+    let cart = json!({"entry/cart": {"enabled": true, "max": 3}});
+    let versions = || {
+        [team.ann.publish(11, 1, publish), team.ann.with_file(edit, &cart)]
+            .map(|it| it.json()["version"].take())
+    };
+    let first = versions();
+    team.bob.run("flag enable ENV cart").ok();
+    assert_eq!(versions(), first);
+    team.ann.publish(12, 1, publish).fails(1, &["request id"]);
+}
+
+#[test]
+fn modes_keep_their_released_rules() {
+    let team = Team::new("stop-modes");
+    team.bob.run(STOP).ok();
+    team.admin.run("pin mode strict ENV").ok();
+    team.ann.publish(11, 1, "").fails(4, &["--over entry/cart"]);
+    team.admin.run("pin mode warn ENV").ok();
+    team.ann.publish(11, 1, "").says(&["pin/ended"]);
+    assert_eq!((team.cart_and_price(), team.pins().len()), ((true, 11), 0));
+    team.bob.run(STOP).says(&["stop/unguarded"]);
+}
+
+#[test]
+fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
+    let team = Team::staged("stop-staged");
+    let job = team.operator("stop-staged-job --role publisher --policy-only");
+    job.run("flag stop ENV cart").ok();
+    let said = team.ann.run("rollout abort ENV --reason wrong").ok();
+    assert!(said.starts_with("warning") && said.contains("stop/ended"), "{said}");
+    assert_eq!(team.cart_and_price(), (true, 10));
+
+    team.bob.run("flag stop ENV cart").ok();
+    team.ann.publish(11, 1, "--replace").says(&["pin/kept"]);
+    team.ann.run("rollout abort ENV --reason wrong").ok();
+    assert_eq!(team.cart_and_price(), (false, 10));
+    job.run("flag enable ENV cart").fails(6, &["stop-staged-bob"]);
+
+    team.ann.run("flag enable ENV cart").ok();
+    team.ann.run("rollout abort ENV --reason early").ok();
+    team.ann.publish(12, 1, "--now --reason test").says(&["pin/kept"]);
+}
+
+#[test]
+fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
+    let file = "stop-git/live.json";
+    let staged = Staged::new("stop-git", "json", &Team::document(10, 1).to_string());
+    staged.run("rollout use ENV now").ok();
+    staged.run(STOP).ok();
+    staged.write(file, Team::document(11, 1));
+    let plan = staged.run("plan DIR");
+    assert!(plan.code == 2 && plan.stdout.contains("INC-812"), "{plan:#?}");
+    staged.run("apply DIR").ok();
+    let version = staged.cluster.version(&staged.environment);
+    staged.run("apply DIR").ok();
+    assert_eq!(staged.cluster.version(&staged.environment), version);
+    assert!(staged.run("drift DIR").stdout.contains("stopped entry/cart"));
+
+    staged.write(file, staged.served());
+    staged.run("apply DIR").ok();
+    staged.run("drift DIR").ok();
+    staged.write(file, Team::document(10, 1));
+    staged.run("apply DIR").ok();
+    assert_eq!(staged.served()["cart"]["enabled"], false, "an older job has run again");
+}
+
+#[test]
+fn write_that_switches_on_an_emergency_switch_says_so() {
+    let team = Team::new("stop-reminder");
+    team.bob
+        .with_file(
+            "flag set ENV FILE --merge --now --reason INC-7",
+            &json!({"entry/cart": {"enabled": false}}),
+        )
+        .ok();
+    assert_eq!(team.pins(), NO_PINS);
+    team.ann.publish(11, 1, "").says(&["pin/ended", "INC-7"]);
+
+    team.bob.run("flag disable ENV cart --now --reason INC-8").ok();
+    team.ann.with_file("publish ENV FILE --format json", &team.served()).ok();
+    assert_eq!(team.pins(), NO_PINS, "the last publisher has adopted the switch");
+    team.ann.publish(12, 1, "").says(&["pin/ended", "INC-8"]);
+    assert!(!team.ann.publish(13, 1, "").ok().contains("pin/ended"));
+}
+
+#[test]
+fn corrections_hold_for_all_pins() {
+    let team = Team::staged("stop-corrections");
+    team.admin.run("pin mode strict ENV").ok();
+    team.ann.run("flag disable ENV cart").ok();
+    team.bob.run("rollout abort ENV --reason early").ok();
+    let mut off = Team::document(10, 1);
+    off["cart"]["enabled"] = false.into();
+    team.ann.with_file("publish ENV FILE --format json --now --reason test", &off).ok();
+
+    off["shop"]["price"] = 0.into();
+    off["build"] = "a2".into();
+    team.ann.with_file("publish ENV FILE --format json", &off).ok();
+    team.bob.run("rollout abort ENV --reason free").ok();
+    off["build"] = "a3".into();
+    team.ann.with_file("publish ENV FILE --format json", &off).fails(5, &["entry/shop"]);
+
+    let team = Team::new("stop-keep-own");
+    team.ann.publish(11, 1, "").ok();
+    team.ann.run("flag disable ENV cart --now --reason INC-812").ok();
+    team.ann.run("rollback ENV --to 1 --keep-pins").ok();
+    assert_eq!(team.cart_and_price(), (false, 10));
+}
+
+#[test]
+fn agent_takes_both_keys_of_a_rotation_and_no_other() {
+    const CONFIG: &str = "/v1/projects/shop/environments/live/config";
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let run = |line: &[&str]| cluster.meridian(line).ok().trim().to_owned();
+    let [old, other] = [(); 2].map(|()| run(&["key", "create", "shop/live"]));
+    let rotate = |key: &str| {
+        run(&["key", "rotate", &meridian_model::KeyHash::of(key).id().to_string(), "--overlap", "1h"])
+    };
+    let own = rotate(&old);
+    let mut agent = cluster.agent(0, &cluster.endpoints(), &own);
+    agent.start_ready();
+    let new = rotate(&own);
+    let status = |key: &String| {
+        let header = format!("authorization: Bearer {key}");
+        super::support::http_get_with(&agent.listen.http.to_string(), CONFIG, &[&header]).unwrap().0
+    };
+    for (key, expected) in [(&new, 200), (&old, 200), (&other, 403)] {
+        // A busy node may answer too late for the agent, which then gives 503.
+        let mut given = 503;
+        super::support::until("the agent knows", || {
+            given = status(key);
+            given != 503
+        });
+        assert_eq!(given, expected);
+    }
+    cluster.nodes[0].kill();
+    assert_eq!([&old, &other].map(status), [200, 503]);
+}

@@ -1,0 +1,79 @@
+//! Stops a gate, a config, a layer or a bandit: it is disabled, and its `defaultValue` is the stop's value.
+//!
+//! A disabled spec keeps its holdouts and overrides (ADR 0006). Nodes serve one with a stop's record without them.
+
+use crate::formats::dialect::{Stopping, Targets};
+use crate::formats::json::{Kind, Members, Node, find};
+use crate::objects::stop::{Forcing, STOP_RECORD, SafeValue};
+use crate::objects::switch::Position;
+use crate::objects::{Connection, Index, Object, Type};
+use crate::rules::grammar::set;
+
+const DEFAULT: &str = "defaultValue";
+
+pub(super) static STOPPING: Stopping = Stopping {
+    position,
+    gives: |spec| spec.member("enabled").filter(|it| it.is_false()).and(default_value(spec)),
+    safe_value: |of_type, spec| match of_type {
+        Type::Gate => Some(SafeValue::unnamed("false")),
+        _ => default_value(spec),
+    },
+    named_value,
+    force,
+    unwrap: |spec| spec.text().to_owned(),
+    rules_member: None,
+    stub,
+    targets: Targets::Several("targetAppIDs"),
+    has_exceptions: |index, spec| {
+        has_holdout(index, spec)
+            || index.references_from(&spec.id).iter().any(|found| found.connection == Connection::ReplacedBy)
+    },
+    is_inverted: |_| false,
+};
+
+pub(super) fn has_holdout(index: &Index, spec: &Object) -> bool {
+    index.references_from(&spec.id).iter().any(|reference| {
+        reference.connection == Connection::Passes
+            && index.get(&reference.to).is_some_and(|gate| &*gate.kind == "holdout")
+    })
+}
+
+/// Statsig sends a launched gate as disabled, with the default `true`.
+fn position(spec: &Members<'_>, is_on: bool) -> Position {
+    let is_launched = || find(spec, DEFAULT).is_some_and(|default| default.text() == "true");
+    match is_on {
+        true => Position::On,
+        false if is_launched() && find(spec, STOP_RECORD).is_none() => Position::Off,
+        false => Position::Stopped,
+    }
+}
+
+fn default_value(spec: Node<'_>) -> Option<SafeValue> {
+    spec.member(DEFAULT).map(|default| SafeValue::unnamed(default.text()))
+}
+
+fn named_value(spec: Node<'_>, word: &str) -> Result<SafeValue, String> {
+    if spec.member(DEFAULT).is_some_and(|default| default.kind() == Kind::Bool) {
+        return SafeValue::of_switch(word);
+    }
+    let object = SafeValue::parse(word).filter(|value| value.json.starts_with('{'));
+    object.ok_or_else(|| r#"a JSON object, such as {"limit": 0}"#.to_owned())
+}
+
+fn force(forcing: &mut Forcing<'_>, value: &SafeValue) -> Option<()> {
+    forcing.object().member(DEFAULT)?;
+    forcing.switch(false);
+    forcing.replace(DEFAULT, &value.json);
+    forcing.needs_record |= value.json == "true";
+    Some(())
+}
+
+fn stub(spec: Node<'_>, value: &SafeValue) -> String {
+    let emptied = ["rules", "groups"].into_iter().filter(|key| spec.member(key).is_some());
+    let removed = ["checksum", "config", "fieldsUsed", "targetingGateName", STOP_RECORD];
+    let members = emptied.map(|key| (key, Some("[]".to_owned()))).chain(removed.map(|key| (key, None)));
+    set(
+        spec.text(),
+        members.chain([("enabled", Some("false".to_owned())), (DEFAULT, Some(value.json.clone()))]),
+    )
+}

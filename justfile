@@ -215,6 +215,7 @@ bench *ARGS: build-dist
     chaos/bench/loopback.sh python3 chaos/bench/polls.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/evaluation.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/faults.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/stop.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/large.py target/dist/meridian
@@ -327,6 +328,11 @@ chaos-sdks BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos
 chaos-agent:
     cargo build --release -p meridian -p meridian-chaos
     chaos/sdks.sh target/release/meridian target/release/meridian-chaos agent
+
+# Stops under the faults of `ci`, judged by the SDKs of three vendors. Five minutes. Needs PyPI.
+chaos-stop:
+    cargo build --release -p meridian -p meridian-chaos
+    chaos/sdks.sh target/release/meridian target/release/meridian-chaos stop
 
 # Faults that all nodes share, including ten minutes of full disks. A quarter of an hour.
 chaos-common-mode *ARGS:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the SDKs of the scenarios `sdks` and `agent`, and runs one. Usage: sdks.sh PATH_TO_MERIDIAN PATH_TO_MERIDIAN_CHAOS [SCENARIO]
+# Installs the SDKs of the scenarios `sdks`, `agent` and `stop`, and runs one. Usage: sdks.sh PATH_TO_MERIDIAN PATH_TO_MERIDIAN_CHAOS [SCENARIO]
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
 

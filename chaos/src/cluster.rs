@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
     pub(crate) files: PathBuf,
     /// `None` if the cluster runs without TLS.
     pub(crate) certificates: Option<Certificates>,
-    operator_token: String,
+    pub(crate) operator_token: String,
     /// One client per node, on the operator's host.
     clients: Vec<Client>,
 }

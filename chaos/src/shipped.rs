@@ -62,6 +62,7 @@ const ALL: &[Shipped] = &[
         "sdks/requirements.txt"
     ),
     shipped!("smoke"),
+    shipped!("stop", "sdks/precheck.sh", "sdks/requirements.txt", "sdks/stop.py", "sdks/stop_client.py"),
     shipped!("upgrade"),
     shipped!("watches"),
 ];

@@ -1,6 +1,8 @@
 //! The model test of writes: two operators and a mirror take random steps, and a reference model judges each answer and what
 //! each region serves.
 //!
+//! Every fourth seed runs the model test of stops instead, in each format in turn.
+//!
 //! To add a writer, give it a method in `operators.rs` that draws its writes. If it needs a new kind of write, add
 //! that to `words.rs`. The compiler then asks for its request in `calls.rs`, and for its rules in `model.rs`.
 
@@ -10,6 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use futures::FutureExt as _;
 use meridian::config::{self, Sources};
 use meridian::observability::telemetry::with_causes;
 use meridian_replication::offline::recovery::{self, Restore};
@@ -24,6 +27,7 @@ use crate::{Args, machine, nodes, run};
 
 mod calls;
 mod driver;
+mod flags;
 mod journal;
 mod mirror;
 mod model;
@@ -65,7 +69,10 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     let mut sim = run::network(&plan);
     let orders = Rc::new(RefCell::new(Vec::new()));
     let host = plan.host_of_applications(0);
-    let driver = driver::run(plan.clone(), orders.clone(), journal);
+    let driver = match plan.seed % 4 {
+        3 => stops::run(plan.clone(), orders.clone(), journal).boxed_local(),
+        _ => driver::run(plan.clone(), orders.clone(), journal).boxed_local(),
+    };
     let plan = Rc::new(RefCell::new(plan));
     for node in 0..plan.borrow().nodes() {
         let plan = plan.clone();

@@ -43,6 +43,7 @@ pub(super) fn of(
         ("CHAOS_HOST", host_name(&cluster.regions[region]).into()),
         ("CHAOS_REGION", cluster.regions[region].clone().into()),
         ("CHAOS_ENVIRONMENT", format!("{PROJECT}/{}", environment_name(served.environment)).into()),
+        ("CHAOS_OPERATOR_TOKEN", cluster.operator_token.clone().into()),
         ("CHAOS_END_FILE", end_file.into()),
         ("CHAOS_MERIDIAN", cluster.nodes[0].binary.clone().into()),
         // Without it, glibc returns only the first address that the hosts file has for a name.

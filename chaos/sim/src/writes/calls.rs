@@ -10,13 +10,12 @@ use meridian_client::proto::admin::{self as v1, object_change, rollout};
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{self as v2, Effect, PinEffect, write_request};
 use meridian_client::proto::config::{Demand, GetConfigRequest};
-use meridian_client::{Client, Error, Fetched, IdSet, Options, Outcome, Reporter};
+use meridian_client::{Client, Config, Error, Fetched, IdSet, Options, Outcome, Reporter};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
-use super::stops;
 use super::words::{
     Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, PRICE, Pace, SWITCH, Seen, Ticket,
     Values, What, Write,
@@ -53,8 +52,6 @@ pub(super) struct Calls {
     operators: BTreeMap<&'static str, Client>,
     /// Each knows only the node of its region. They are in the order of the stages.
     regions: Vec<Client>,
-    /// The objects are flagd flags, and a kill switch is a stop.
-    has_stops: bool,
 }
 
 impl Calls {
@@ -69,12 +66,22 @@ impl Calls {
             application: client(SECRET, 0..1)?,
             operators: OPERATORS.into_iter().chain([MIRROR]).map(operator).collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
-            has_stops: plan.seed % 4 == 3,
         })
     }
 
-    fn request(&self, write: &Write) -> v2::WriteRequest {
-        if self.has_stops { stops::translate(request(write)) } else { request(write) }
+    pub(super) async fn send(
+        &self,
+        by: &str,
+        mut request: v2::WriteRequest,
+    ) -> Result<v2::WriteResponse, Error> {
+        request.project = PROJECT.into();
+        request.environment = ENVIRONMENT.into();
+        patiently(|| self.operators[by].write(request.clone())).await
+    }
+
+    /// What each region serves, in the order of the stages.
+    pub(super) async fn served(&self) -> Result<Vec<Config>> {
+        futures::future::try_join_all(self.regions.iter().map(served)).await
     }
 
     /// Creates the environment, the operators, and a policy under which only an operator ends a stage.
@@ -122,12 +129,12 @@ impl Calls {
     }
 
     pub(super) async fn write(&self, write: &Write, request_id: &str) -> Result<Answer> {
-        let mut request = self.request(write);
+        let mut request = request(write);
         request.request_id = request_id.to_owned();
         if write.is_mirror() {
             self.as_mirror(write, &mut request);
         }
-        let response = match patiently(|| self.operators[write.by].write(request.clone())).await {
+        let response = match self.send(write.by, request).await {
             Ok(response) => response,
             Err(Error::Refused { reason, findings, .. }) => {
                 let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
@@ -161,9 +168,9 @@ impl Calls {
 
     /// The answer of a plan, unless the node refuses it.
     pub(super) async fn plan(&self, write: &Write) -> Option<v2::WriteResponse> {
-        let mut request = self.request(write);
+        let mut request = request(write);
         request.options.get_or_insert_default().set_mode(v2::Mode::Plan);
-        patiently(|| self.operators[write.by].write(request.clone())).await.ok()
+        self.send(write.by, request).await.ok()
     }
 
     /// Version 0 is the newest.
@@ -181,7 +188,7 @@ impl Calls {
     }
 
     pub(super) async fn look(&self) -> Result<Seen> {
-        let served = futures::future::try_join_all(self.regions.iter().map(served)).await?;
+        let served = self.served().await?;
         let node = &self.regions[0];
         let mut pins = v2::ListEnvironmentsRequest::default();
         pins.project = PROJECT.into();
@@ -194,8 +201,8 @@ impl Calls {
         );
         let pins = pins?.environments.into_iter().flat_map(|environment| environment.pins);
         Ok(Seen {
-            version: served[0].0,
-            served: served.into_iter().map(|(_, document)| document).collect(),
+            version: served[0].release.version,
+            served: served.iter().map(|config| values(&config.document)).collect::<Result<_>>()?,
             stage: stage?,
             list: list_with(lists?.first().map_or(0, |list| list.checksum))?,
             pins: pins
@@ -305,7 +312,7 @@ impl Calls {
 
     fn mirror_source(&self) -> v2::MirrorSource {
         let mut source = v2::MirrorSource::default();
-        source.format = if self.has_stops { "flagd" } else { "json" }.into();
+        source.format = "json".into();
         source.key_digest = vec![7; 32].into();
         source
     }
@@ -379,8 +386,8 @@ async fn patiently<'a, T>(call: impl Fn() -> meridian_client::Answer<'a, T>) -> 
     }
 }
 
-/// The version and the document of a region, after all that is committed.
-async fn served(region: &Client) -> Result<(u64, Values)> {
+/// What a region serves after all that is committed.
+async fn served(region: &Client) -> Result<Config> {
     let request = GetConfigRequest {
         project: PROJECT.into(),
         environment: ENVIRONMENT.into(),
@@ -388,7 +395,7 @@ async fn served(region: &Client) -> Result<(u64, Values)> {
         ..Default::default()
     };
     match patiently(|| Box::pin(region.get_config(request.clone()))).await? {
-        Fetched::Config(config) => Ok((config.release.version, values(&config.document)?)),
+        Fetched::Config(config) => Ok(config),
         Fetched::NotModified(_) => bail!("a region serves nothing"),
     }
 }
@@ -417,8 +424,6 @@ fn request(write: &Write) -> v2::WriteRequest {
         options.accept = vec!["removal".into()];
     }
     let mut request = v2::WriteRequest::default();
-    request.project = PROJECT.into();
-    request.environment = ENVIRONMENT.into();
     request.options = Some(options);
     request.what = Some(what);
     request
@@ -467,8 +472,7 @@ fn what(what: &What) -> write_request::What {
 
 fn values(document: &[u8]) -> Result<Values> {
     let mut values = Values::new();
-    let document = stops::plain(serde_json::from_slice(document)?);
-    for (id, fields) in serde_json::from_value::<BTreeMap<String, BTreeMap<String, Value>>>(document)? {
+    for (id, fields) in serde_json::from_slice::<BTreeMap<String, BTreeMap<String, Value>>>(document)? {
         for (name, value) in fields {
             let name =
                 [SWITCH, PRICE].into_iter().find(|known| *known == name).context("an unknown field")?;

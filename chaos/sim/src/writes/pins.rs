@@ -2,7 +2,7 @@
 //!
 //! These are the rules of the manual. They share no code with the node.
 
-use super::words::{Cause, Field, LIST, Mode, Values, What, Write, differences, part};
+use super::words::{Cause, Field, LIST, Mode, SWITCH, Values, What, Write, differences, part};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Pin {
@@ -72,6 +72,12 @@ impl Pin {
         if options.over == Some(self.object) || options.again && cause == Cause::TakenBack {
             return Duty::Pass;
         }
+        // No pin refuses a write for switching something off.
+        let mut returning = self.taken.iter().filter(|(field, was)| result.get(field) == was.as_ref());
+        let only_switches_off = returning.all(|(field, was)| (field.name, *was) == (SWITCH, Some(0)));
+        if cause != Cause::Off && only_switches_off && !write.is_mirror() && self.returns_in(result) {
+            return Duty::Pass;
+        }
         let is_guarded = match mode {
             Mode::Default => by != Some(write.by) && (is_emergency || cause == Cause::TakenBack),
             Mode::Strict => true,
@@ -86,9 +92,10 @@ impl Pin {
             _ if write.is_mirror() => true,
             (What::List { .. }, _) => mode != Mode::Warn,
             (What::Document(_), _) if write.is_source => mode != Mode::Warn || is_change_of_object,
-            (What::Document(_), Cause::Off) if options.keep_pins => true,
+            (What::Document(_) | What::Rollback(_), Cause::Off) if options.keep_pins => true,
             (What::Document(_) | What::Rollback(_), _) if !is_guarded || options.based_on >= version => false,
             (What::Document(_), Cause::Off) => is_whole(self) || mode == Mode::Strict,
+            (What::Document(_), Cause::TakenBack) if mode == Mode::Strict => is_whole(self),
             (What::Document(_), Cause::TakenBack) => take_back.all(is_whole),
             (What::Rollback(_), Cause::Off) => true,
             (What::Document(_), Cause::ByHand) | (What::Rollback(_), Cause::TakenBack | Cause::ByHand) => {

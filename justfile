@@ -215,7 +215,7 @@ bench *ARGS: build-dist
     chaos/bench/loopback.sh python3 chaos/bench/polls.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/evaluation.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/faults.py target/dist/meridian
-    chaos/bench/loopback.sh python3 chaos/bench/stop.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/hung.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/large.py target/dist/meridian

@@ -90,30 +90,42 @@ class Environment:
 
 
 @dataclass
+class Look:
+    """What a client has printed: the build of its document, and the flags that give the unsafe value."""
+
+    build: int
+    on: list[str]
+
+
+@dataclass
 class Client:
     environment: Environment
     place: str
     log: Path
 
-    def looks(self) -> list[dict[str, list[str] | int]]:
-        return [json.loads(line) for line in self.log.read_text().splitlines() if line.startswith('{"build') and line.endswith("}")]
+    def looks(self) -> list[Look]:
+        lines = self.log.read_text().splitlines()
+        return [Look(**json.loads(line)) for line in lines if line.startswith('{"build') and line.endswith("}")]
 
     def judge(self) -> dict[str, object]:
         stops = dict(self.environment.stops)
         safe, unsafe_again, on_older_node = set[str](), set[str](), set[str]()
         on = FLAGS
         for look in self.looks():
-            assert isinstance(look["on"], list) and isinstance(look[BUILD], int)
-            on, build = look["on"], look[BUILD]
+            on = look.on
             for flag in on:
-                is_later = build > stops.get(flag, build)
+                is_later = look.build > stops.get(flag, look.build)
                 if is_later or flag in safe and self.place != "node":
                     unsafe_again.add(flag)
                 elif flag in safe:
                     on_older_node.add(flag)
             safe |= set(FLAGS) - set(on)
         found = {"unsafe_again": sorted(unsafe_again), "on_older_node": sorted(on_older_node), "lacks": on}
-        return {"client": f"{self.environment.vendor} on {self.place}", "stops": len(stops), "builds": self.environment.build} | found
+        return {
+            "client": f"{self.environment.vendor} on {self.place}",
+            "stops": len(stops),
+            "builds": self.environment.build,
+        } | found
 
 
 def start(stack: ExitStack, *command: str | Path, log: Path, **variables: str) -> "subprocess.Popen[bytes]":
@@ -147,7 +159,9 @@ def start_edge(stack: ExitStack, directory: Path) -> None:
 def run(stack: ExitStack, directory: Path, clients: list[Client]) -> None:
     def start_client(environment: Environment, place: str, host: str, port: int) -> "subprocess.Popen[bytes]":
         client = Client(environment, place, directory / f"{environment.vendor}-{place}.log")
-        process = start(stack, sys.executable, CLIENT, environment.vendor, host, str(port), str(port + 2), environment.key, log=client.log)
+        process = start(
+            stack, sys.executable, CLIENT, environment.vendor, host, str(port), str(port + 2), environment.key, log=client.log
+        )
         clients.append(client)
         return process
 

@@ -37,7 +37,9 @@ def statsig(address: Address) -> Sdk:
     module = import_module("statsig_python_core")
     url = f"http://{address.host}:{address.grpc}"
     options = module.StatsigOptions(
-        spec_adapter_configs=[module.SpecAdapterConfig("network_grpc_websocket", specs_url=url, init_timeout_ms=START_TIMEOUT_MS)],
+        spec_adapter_configs=[
+            module.SpecAdapterConfig("network_grpc_websocket", specs_url=url, init_timeout_ms=START_TIMEOUT_MS)
+        ],
         init_timeout_ms=START_TIMEOUT_MS,
         # Stops its HTTP to Statsig, but not its gRPC.
         disable_network=True,

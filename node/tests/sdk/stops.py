@@ -57,7 +57,7 @@ def stop(cluster, environment, project):
         stated.update({stop["id"]: json.loads(stop["gives"]) for stop in answer["stops"]})
 
     run(project.ids)
-    run([name for name in project.ids if stated[name] is False][3::4], "--value", "true")
+    run([name for name in project.ids if stated[name] is False][::4], "--value", "true")
     check(len(stated) == len(project.ids) and True in stated.values(), f"not all flags are stopped: {stated}")
     return stated
 

@@ -80,7 +80,7 @@ def await_messages(streams: list[Stream]) -> None:
 
 @contextmanager
 def streams(node: Node, count: int) -> Iterator[list[Stream]]:
-    opened = []
+    opened: list[Stream] = []
     try:
         while len(opened) < count:
             some = [Stream(node) for _ in range(min(100, count - len(opened)))]

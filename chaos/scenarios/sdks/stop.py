@@ -150,6 +150,7 @@ def await_ready(base_port: int) -> None:
 def start_edge(stack: ExitStack, directory: Path) -> None:
     cluster_id = json.loads(meridian("status", "--output", "json"))["cluster_id"]
     settings = [f"cluster_id={cluster_id}", f"region={os.environ['CHAOS_REGION']}", f"data_dir={directory}/edge"]
+    settings += ["insecure=true"]
     settings += [f"listen.{name}=127.0.0.1:{EDGE_PORT + offset}" for name, offset in [("grpc", 0), ("http", 2), ("admin", 3)]]
     words = ["edge", "--upstream", os.environ["MERIDIAN_ENDPOINTS"], *(f"--set={setting}" for setting in settings)]
     token = meridian("operator", "create", "edge-of-stops", "--role", "edge")

@@ -100,6 +100,9 @@ proptest! {
         prop_assume!(first.is_some());
         let first = first.unwrap();
         prop_assume!(commands[first].mutation == command.mutation);
+        // Stops can turn two different requests into one mutation, and the second request is then no retry.
+        let as_sent = |n: usize| commands[n].facts.as_ref().and_then(|facts| facts.fingerprint);
+        prop_assume!(as_sent(first) == as_sent(nth));
         let before = state.clone();
         let repeated = state.apply(command.clone());
         prop_assert_eq!(&repeated.outcome, &applied[first].outcome);

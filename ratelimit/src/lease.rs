@@ -128,7 +128,7 @@ impl<K: Hash + Eq + Clone> Open<K> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
     use super::*;
     use crate::RetryAfter;
     use crate::budget::Options;

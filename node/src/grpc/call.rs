@@ -217,6 +217,12 @@ pub(crate) struct AuthError {
     status: Status,
 }
 
+impl AuthError {
+    fn not_ready(status: Status) -> Self {
+        Self { reason: Some(Reason::NotReady), may_be_new: false, status }
+    }
+}
+
 impl From<Status> for AuthError {
     fn from(status: Status) -> Self {
         Self { reason: None, may_be_new: false, status }
@@ -264,7 +270,7 @@ impl Access {
             CallKind::Stream => self.health.service().ready(),
         };
         in_service.map_err(|away| status::not_serving(&away))?;
-        self.ready().map_err(|status| AuthError { reason: Some(Reason::NotReady), may_be_new: false, status })
+        self.ready().map_err(AuthError::not_ready)
     }
 }
 
@@ -284,11 +290,7 @@ impl Caller<'_> {
                 // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
                 match Box::pin(self.access.checker.catch_up()).await {
                     Ok(()) => look_up(),
-                    Err(why) => Err(AuthError {
-                        reason: Some(Reason::NotReady),
-                        may_be_new: false,
-                        status: status::uncertain(&why),
-                    }),
+                    Err(why) => Err(AuthError::not_ready(status::uncertain(&why))),
                 }
             }
             result => result,

@@ -8,15 +8,14 @@ so that only their stubs remain. Prints a JSON line for each SDK and for each di
 import copy
 import json
 import os
-import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from cluster import Cluster, check
-from sdks import Sdk
-from words import Project, ask, random_projects
+from words import Project, ask, evaluating_sdks, random_projects, run_trials
 
 USERS_OF_STUBS = 20
 
@@ -76,11 +75,8 @@ def prepare(cluster, directory, trials, document_format):
 
 
 def main(directory, binary, trials_binary, *arguments):
-    def trials(job, members):
-        job = json.dumps({job: members}).encode()
-        return json.loads(subprocess.run([trials_binary], input=job, stdout=subprocess.PIPE, check=True).stdout)
-
-    sdks = [sdk for sdk in map(Sdk, arguments) if sdk.kind != "statsig-device" and sdk.language != "browser"]
+    trials = partial(run_trials, trials_binary)
+    sdks = evaluating_sdks(arguments)
     cluster = Cluster(os.path.abspath(binary), directory / "cluster", "none", "--regions", "solo")
     try:
         projects = {name: prepare(cluster, directory, trials, name) for name in {sdk.format for sdk in sdks}}

@@ -24,6 +24,7 @@ import sys
 import tempfile
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import random_rules
@@ -210,13 +211,19 @@ def report(project, differences):
     return counts.total()
 
 
-def main(directory, binary, trials_binary, *arguments):
-    def trials(job, members):
-        job = json.dumps({job: members}).encode()
-        return json.loads(subprocess.run([trials_binary], input=job, stdout=subprocess.PIPE, check=True).stdout)
+def run_trials(binary, job, members):
+    job = json.dumps({job: members}).encode()
+    return json.loads(subprocess.run([binary], input=job, stdout=subprocess.PIPE, check=True).stdout)
 
+
+def evaluating_sdks(arguments):
     # Statsig's on-device client has no ID lists, and a browser does not evaluate.
-    sdks = [sdk for sdk in map(Sdk, arguments) if sdk.kind != "statsig-device" and sdk.language != "browser"]
+    return [sdk for sdk in map(Sdk, arguments) if sdk.kind != "statsig-device" and sdk.language != "browser"]
+
+
+def main(directory, binary, trials_binary, *arguments):
+    trials = partial(run_trials, trials_binary)
+    sdks = evaluating_sdks(arguments)
     formats, public = sorted({sdk.format for sdk in sdks}), os.environ.get("PUBLIC_FLAGS")
     seed = int(os.environ.get("WORDS_SEED", "1"))
     projects = public_projects(public) if public else (it for name in formats for it in random_projects(trials, name, seed))

@@ -400,8 +400,19 @@ async fn served(region: &Client) -> Result<Config> {
     }
 }
 
-fn request(write: &Write) -> v2::WriteRequest {
+pub(super) fn options_with(pace: Pace) -> v2::Options {
     let mut options = v2::Options::default();
+    match pace {
+        Pace::Usual => {}
+        Pace::Now => options.pace = Some(v2::options::Pace::Now(true)),
+        Pace::Replace => options.set_when_busy(v2::WhenBusy::Replace),
+        Pace::Queue => options.set_when_busy(v2::WhenBusy::Queue),
+    }
+    options
+}
+
+fn request(write: &Write) -> v2::WriteRequest {
+    let mut options = options_with(write.pace);
     options.expect_version = write.options.expect_version;
     options.based_on = write.options.based_on;
     options.over = write.options.over.map(name).into_iter().collect();
@@ -409,12 +420,6 @@ fn request(write: &Write) -> v2::WriteRequest {
     options.keep_pins = write.options.keep_pins;
     if write.is_source {
         options.set_origin(v2::Origin::Apply);
-    }
-    match write.pace {
-        Pace::Usual => {}
-        Pace::Now => options.pace = Some(v2::options::Pace::Now(true)),
-        Pace::Replace => options.set_when_busy(v2::WhenBusy::Replace),
-        Pace::Queue => options.set_when_busy(v2::WhenBusy::Queue),
     }
     if write.pace == Pace::Now || matches!(write.what, What::Abort) {
         options.reason = REASON.into();

@@ -15,7 +15,7 @@ use meridian_model::Format;
 use tokio::time::sleep;
 
 use super::Order;
-use super::calls::{Calls, new_id};
+use super::calls::{Calls, new_id, options_with};
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
@@ -242,15 +242,9 @@ impl Run {
     }
 
     fn request(&self, Write { what, pace, .. }: &Write) -> v2::WriteRequest {
-        let mut options = v2::Options::default();
+        let mut options = options_with(*pace);
         options.reason = "simulated".into();
         options.again = true;
-        match pace {
-            Pace::Usual => {}
-            Pace::Now => options.pace = Some(v2::options::Pace::Now(true)),
-            Pace::Replace => options.set_when_busy(v2::WhenBusy::Replace),
-            Pace::Queue => options.set_when_busy(v2::WhenBusy::Queue),
-        }
         let change = |flag: &Flag, change| {
             let mut objects = v2::Objects::default();
             objects.changes =

@@ -242,7 +242,7 @@ impl View for Changed {
             let created = if self.created { "created " } else { "" };
             writeln!(to, "{created}{list}: {added} added, {removed} removed, {ids} in the list")?;
         }
-        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+        FindingView::write_all(self.warnings.iter(), to)
     }
 }
 

@@ -103,13 +103,12 @@ impl Job<'_> {
             let asked = Vec::from_iter(changes.iter().map(|named| named.change.clone()));
             let mut changes = resolve(changes, &known, &old).map_err(refused)?;
             let served = Vec::from_iter(settled.iter().chain([&newest]).map(Arc::as_ref));
-            let pinned = Stops::held_by(&newest, &pins);
             let mut lifted = Vec::new();
             for ((id, change), asked) in changes.iter_mut().zip(&asked) {
                 if let ObjectChange::Stop(named) = asked
                     && forces
                 {
-                    *change = stops::force(id, named.as_deref(), &served, pinned.get(id)).map_err(refused)?;
+                    *change = stops::force(id, named.as_deref(), &served, &pins).map_err(refused)?;
                 }
                 if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
                     lifted.push(id.clone());
@@ -130,9 +129,11 @@ impl Job<'_> {
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
-            let pins = if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            let mut staying =
+                if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            staying.retain(|(_, pin)| !lifted.contains(&pin.id) && !writer.overrides(pin));
             let edit = |index: Arc<Index>, document| {
-                let stops = stops::staying(Stops::held_by(&index, &pins), &lifted, &writer.over);
+                let stops = Stops::held_by(&index, &staying);
                 let edited = Edited::new(index, &changes, &stops, options);
                 let edited =
                     edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));

@@ -6,7 +6,7 @@ use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::objects::{Change, Id, Index, ObjectError, SafeValue, Shown, Stop, is_inverted};
-use meridian_model::pin::{PinMode, Stops};
+use meridian_model::pin::{Numbered, PinMode, Stops};
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::state::Directory;
 use meridian_proto::formats::STOPS_STATE_VERSION;
@@ -24,11 +24,14 @@ pub(super) fn force(
     id: &Id,
     named: Option<&str>,
     documents: &[&Index],
-    pinned: Option<&Arc<Stop>>,
+    pins: &[Numbered],
 ) -> Result<Change, ObjectError> {
     // An operator who repeats a stop to be sure must not change the value that a colleague has named.
-    if let (None, Some(pinned)) = (named, pinned) {
-        return Ok(Change::Force(pinned.clone()));
+    if let (None, Some(newest)) = (named, documents.last()) {
+        let own = Vec::from_iter(pins.iter().filter(|(_, pin)| pin.id == *id).cloned());
+        if let Some(pinned) = Stops::held_by(newest, &own).get(id) {
+            return Ok(Change::Force(pinned.clone()));
+        }
     }
     let mut change = Ok(Change::Stop);
     for document in documents.iter().filter(|document| document.get(id).is_some()) {
@@ -39,12 +42,6 @@ pub(super) fn force(
         }
     }
     change
-}
-
-/// The stops that a document has, without those that the change lifts or makes anew.
-pub(super) fn staying(mut stops: Stops, lifted: &[Id], over: &[String]) -> Stops {
-    stops.remove(|id| lifted.contains(id) || over.iter().any(|word| meridian_model::pin::names(word, id)));
-    stops
 }
 
 impl Job<'_> {

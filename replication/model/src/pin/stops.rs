@@ -27,10 +27,6 @@ impl Stops {
         self.0.get(id)
     }
 
-    pub fn remove(&mut self, is_lifted: impl Fn(&Id) -> bool) {
-        self.0.retain(|id, _| !is_lifted(id));
-    }
-
     /// The document with each stop that it can hold. `None` if that is the document itself.
     pub fn force(&self, document: &Index) -> Option<Index> {
         let missing = self.0.iter().filter(|(id, stop)| !stop.holds_in(document, id));

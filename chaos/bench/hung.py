@@ -37,7 +37,7 @@ class Stream:
         self.unread = bytearray()
         self.missing = 0
         head = {":method": "POST", ":scheme": "http", ":path": PATH, ":authority": "localhost"}
-        head |= {"content-type": "application/grpc", "te": "trailers"}
+        head |= {"content-type": "application/grpc", "te": "trailers", "meridian-max-message-bytes": str(32 << 20)}
         block = b"".join(bytes([0, len(k)]) + k.encode() + bytes([len(v)]) + v.encode() for k, v in head.items())
         message = bytes([0x0A, len(KEY)]) + KEY.encode() + bytes([0x18, 2])
         request = frame(HEADERS, 4, 1, block) + frame(DATA, 1, 1, b"\0" + len(message).to_bytes(4) + message)

@@ -180,7 +180,7 @@ pub(super) fn as_argument(id: &str) -> &str {
 fn way_out(at: &EnvironmentRef, Met { pin, .. }: &Met) -> String {
     let id = as_argument(&pin.id);
     let text = format!(
-        "; this write does not keep the stop: lift it with `meridian flag enable {at} {id}`, or with --over {id}"
+        "; this document cannot hold the stop, or the pin mode is strict: lift the stop with `meridian flag enable {at} {id}`, or with --over {id}"
     );
     if pin.stop.is_some() { text } else { String::new() }
 }

@@ -14,7 +14,7 @@ use meridian_replication::failpoint::planted;
 
 use super::pipeline::Job;
 use super::validation::run;
-use super::{Answer, Mode, Pace, WhenBusy, WriteError, mirror};
+use super::{Answer, Author, Mode, Pace, WhenBusy, WriteError, mirror};
 pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
@@ -152,6 +152,16 @@ impl Job<'_> {
             return Ok(());
         }
         Err(WriteError::Pinned { at: self.write.at.clone(), pins })
+    }
+
+    /// Refuses a policy-only token that would undo a colleague's kill switch.
+    pub(super) fn refuse_guarded(&self, verdict: &Verdict) -> Result<(), WriteError> {
+        match (&self.sender.author, &verdict.ruling.guarded) {
+            (Author::Operator(operator), Some(pin)) => {
+                operator.must_override(&format!("{pin}; undoing that")).map_err(WriteError::NotAllowed)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Puts a verdict into the answer and into the facts for the log.

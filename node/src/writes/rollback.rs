@@ -1,5 +1,5 @@
-//! Prepares the ways back: a rollback, the abort of a rollout, and its revert by a guard. None of them fails for a pin
-//! or for a document that cannot be compared.
+//! Prepares the ways back: a rollback, the abort of a rollout, and its revert by a guard. None of them fails for a document
+//! that cannot be compared. A pin refuses an abort only if a policy-only token would end a colleague's stop.
 
 use std::sync::Arc;
 
@@ -102,6 +102,7 @@ impl Job<'_> {
                 Ok(Err(_)) | Err(_) => verdict.is_unchecked = true,
             }
         }
+        self.refuse_guarded(&verdict)?;
         let version = directory.environment(at).map_or(0, |environment| environment.next_version());
         let mut answer = Answer::new(Effect::Aborted, version);
         if self.write.options.mode != Mode::Commit {

@@ -60,7 +60,12 @@ fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
         let staged = Staged::new(project, format, &document.to_string());
         let gives = format!("cart gives {value} until `meridian flag enable");
         staged.run(&format!("{STOP}{option}")).says(&[&gives, "before:", "no client"]);
-        staged.run(STOP).says(&["unchanged", &gives]);
+        let repeated = staged.run(STOP).ok();
+        assert!(
+            repeated.contains("unchanged") && repeated.contains(&gives) && !repeated.contains("stop/"),
+            "{repeated}"
+        );
+        staged.run("pin list ENV").says(&[&format!("stopped, gives {value}")]);
         assert!(publish(&staged, format, &document).contains("INC-812"), "{project}");
         publish(&staged, format, &staged.served());
         assert_eq!([gets(&staged, "DE"), gets(&staged, "FR")], [value.clone(), value], "{project}");
@@ -85,7 +90,9 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
     staged.write("plain", json!({"cart": true}));
     let other_format = "publish ENV DIR/plain --format json --now --reason test --accept format";
     staged.run(other_format).fails(4, &["--over gate/cart"]);
-    staged.run("flag enable ENV cart --now --reason over").ok();
+    let again = staged.run(&format!("{other_format} --keep-pins"));
+    assert!(again.code == 4 && !again.stderr.contains("--keep-pins"), "{again:#?}");
+    staged.run("flag enable ENV cart --now --reason over").says(&["gate/cart is deleted"]);
     assert_eq!(staged.served(), without);
 }
 
@@ -164,6 +171,8 @@ fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
     assert_eq!(team.cart_and_price(), (true, 10));
 
     team.bob.run("flag stop ENV cart").ok();
+    job.run("rollout abort ENV --reason red").fails(6, &["stop-staged-bob"]);
+    job.run("rollback ENV").fails(6, &["stop-staged-bob"]);
     team.ann.publish(11, 1, "--replace").says(&["pin/kept"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();
     assert_eq!(team.cart_and_price(), (false, 10));
@@ -187,7 +196,8 @@ fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
     let version = staged.cluster.version(&staged.environment);
     staged.run("apply DIR").ok();
     assert_eq!(staged.cluster.version(&staged.environment), version);
-    assert!(staged.run("drift DIR").stdout.contains("stopped entry/cart"));
+    let drift = staged.run("drift DIR").stdout;
+    assert!(drift.contains("only stops differ") && drift.contains("stopped entry/cart"), "{drift}");
 
     staged.write(file, staged.served());
     staged.run("apply DIR").ok();

@@ -163,9 +163,10 @@ struct Pins {
 const COLUMNS: &[Column<Located<Pin>>] = &[
     ("ENVIRONMENT", |row, _| format!("{}/{}", row.project, row.environment)),
     ("ID", |row, _| row.item.id.clone()),
-    ("PINNED", |row, _| match row.item.ends_with {
-        Some(version) => format!("{}, until version {version} is rolled out", row.item.summary),
-        None => row.item.summary.clone(),
+    ("PINNED", |row, _| {
+        let gives = row.item.gives.as_ref().map(|value| format!(", gives {value}"));
+        let until = row.item.ends_with.map(|version| format!(", until version {version} is rolled out"));
+        format!("{}{}{}", row.item.summary, gives.unwrap_or_default(), until.unwrap_or_default())
     }),
     ("VERSION", |row, _| if row.item.version == 0 { "-".to_owned() } else { row.item.version.to_string() }),
     ("BY", |row, _| row.item.by.clone()),

@@ -51,11 +51,13 @@ pub(super) async fn send(
     request: WriteRequest,
     keep_pins_does: &str,
 ) -> Result<WriteResponse, CommandError> {
+    let keeps_pins = request.options.as_ref().is_some_and(|options| options.keep_pins);
+    let keep = if keeps_pins { String::new() } else { format!("--keep-pins {keep_pins_does}; ") };
     match client.write(request).await {
         Err(error) if is_pinned(&error) && operators::own(client).await.is_ok_and(|own| own.policy_only) => {
-            Err(CommandError::from(error).hint(format!("--keep-pins {keep_pins_does}; {POLICY_ONLY_HINT}")))
+            Err(CommandError::from(error).hint(format!("{keep}{POLICY_ONLY_HINT}")))
         }
-        written => written.map_err(|error| with_pin_hint(error, keep_pins_does)),
+        written => written.map_err(|error| with_pin_hint(error, &keep)),
     }
 }
 
@@ -64,7 +66,7 @@ fn is_pinned(error: &Error) -> bool {
 }
 
 /// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
-fn with_pin_hint(error: Error, keep_pins_does: &str) -> CommandError {
+fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
     let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
     let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));
@@ -77,11 +79,10 @@ fn with_pin_hint(error: Error, keep_pins_does: &str) -> CommandError {
         }
         1..=MAX_IDS_IN_HINT => {
             let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
-            format!("--keep-pins {keep_pins_does}; to undo the pinned change, add:{over}")
+            format!("{keep}to undo the pinned change, add:{over}")
         }
         _ => format!(
-            "--keep-pins {keep_pins_does}; to undo the pinned changes, add --over ID for each object, or end the pins \
-             with `meridian pin remove`"
+            "{keep}to undo the pinned changes, add --over ID for each object, or end the pins with `meridian pin remove`"
         ),
     };
     CommandError::from(error).hint(hint)

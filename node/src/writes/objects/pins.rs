@@ -13,7 +13,7 @@ use meridian_replication::platform::offload;
 use super::Derived;
 use crate::writes::pins::Verdict;
 use crate::writes::pipeline::Job;
-use crate::writes::{Answer, Author, NamedChange, WriteError, queue};
+use crate::writes::{Answer, NamedChange, WriteError, queue};
 
 impl Job<'_> {
     pub(super) async fn object_facts(
@@ -61,9 +61,7 @@ impl Job<'_> {
         let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
         let verdict = Verdict { facts: Some(facts), ruling, ..Verdict::default() };
         self.refuse_pinned(&verdict)?;
-        if let (Author::Operator(operator), Some(pin)) = (&self.sender.author, &verdict.ruling.guarded) {
-            operator.must_override(&format!("{pin}; undoing that")).map_err(WriteError::NotAllowed)?;
-        }
+        self.refuse_guarded(&verdict)?;
         let facts = self.record(directory, verdict, answer);
         self.describe_stops(directory, changes, derived, facts.as_ref(), answer);
         Ok(facts)

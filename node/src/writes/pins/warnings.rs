@@ -27,7 +27,9 @@ pub(in crate::writes) fn of_met(
         let (rule, message) = match (effect, &pin.stop) {
             (Effect::Kept, Some(stop)) => {
                 let age = duration_text(now_ms.saturating_sub(pin.time_ms) / 1_000);
-                let lift = format!("`meridian flag enable {at} {}` lifts the stop", as_argument(&pin.id));
+                let id = as_argument(&pin.id);
+                let lift =
+                    format!("`meridian flag enable {at} {id}` lifts the stop, and switches the flag on");
                 (
                     rule::PIN_KEPT,
                     format!("all users still get {}, because {pin} ({age} ago); {lift}", stop.shown),

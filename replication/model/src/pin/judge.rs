@@ -60,7 +60,8 @@ pub struct Ruling {
     pub changed: Option<Vec<ChangedId>>,
     /// The objects that the write would switch on, and that a mirror keeps off.
     pub off_at_source: Vec<Id>,
-    /// A colleague's pin that the write undoes by naming its object. That needs the right of `--over`.
+    /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the
+    /// right of `--over`.
     pub guarded: Option<Arc<Pin>>,
 }
 
@@ -105,6 +106,9 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     met.retain(|met| met.effect != Effect::Adopted || in_force.get(&met.pin.id).is_none());
 
     let mut ruling = Ruling::default();
+    if writer.origin == Origin::Abort {
+        ruling.guarded = guarded(writer, met_stops.iter().filter(|met| met.effect == Effect::Undone));
+    }
     if writer.follows_mirror()
         && let Some(newest) = served.last()
     {
@@ -266,9 +270,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
         };
         ruling.met.push(Met { number, pin, effect });
     }
-    let undone = ruling.met.iter().filter(|met| met.effect.ends_pin()).map(|met| &met.pin);
-    let mut of_colleagues = undone.filter(|pin| pin.cause == Cause::Off && pin.principal != writer.principal);
-    ruling.guarded = of_colleagues.find(|pin| writer.is_guarded(pin)).cloned();
+    ruling.guarded = guarded(writer, ruling.met.iter().filter(|met| met.effect.ends_pin()));
 
     pin_objects(writer, pins, steps, named, &mut ruling);
     if writer.follows_mirror()
@@ -281,6 +283,12 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
         }
     }
     ruling
+}
+
+/// The first of the `undone` kill switches that a colleague has made, and that binds the writer.
+fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a Met>) -> Option<Arc<Pin>> {
+    let mut switches = undone.map(|met| &met.pin).filter(|pin| pin.cause == Cause::Off);
+    switches.find(|pin| pin.principal != writer.principal && writer.is_guarded(pin)).cloned()
 }
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.

@@ -84,6 +84,9 @@ struct Drifted {
     /// The digest of the file, if the environment has no version yet.
     #[serde(skip)]
     first_digest: Option<String>,
+    /// The newest release is the directory's document with the stops in force.
+    #[serde(skip)]
+    differs_by_stops: bool,
     /// The later releases, newest first.
     since: Vec<Release>,
     #[serde(flatten)]
@@ -135,10 +138,11 @@ impl Drifted {
             }
         }
         let kept = std::mem::take(&mut dry_run.kept);
+        let differs_by_stops = !kept.is_empty() && dry_run.changes_nothing();
         dry_run.stops.extend(kept);
         let mut undoes = Undoes::of(client, state, &candidate, &history, &dry_run).await?;
         undoes.changed_by_hand.take_if(|objects| objects.is_empty());
-        Ok(Some(Self { undoes, ..Self::new(at, &digest, *format, history) }))
+        Ok(Some(Self { undoes, differs_by_stops, ..Self::new(at, &digest, *format, history) }))
     }
 
     /// Finds the directory's document in a history that is sorted newest first.
@@ -154,15 +158,28 @@ impl Drifted {
         let first_digest = history.is_empty().then(|| digest.to_owned());
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let (project, environment) = named.parts();
-        Self { project, environment, directory_version, first_digest, since, undoes: Undoes::default() }
+        Self {
+            project,
+            environment,
+            directory_version,
+            first_digest,
+            differs_by_stops: false,
+            since,
+            undoes: Undoes::default(),
+        }
     }
 }
 
 impl View for Drift {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.left_out.lines().iter().try_for_each(|line| writeln!(to, "{line}"))?;
-        for Drifted { project, environment, directory_version, since, undoes, .. } in &self.environments {
+        for Drifted { project, environment, directory_version, differs_by_stops, since, undoes, .. } in
+            &self.environments
+        {
             match directory_version {
+                None if *differs_by_stops => {
+                    writeln!(to, "{project}/{environment}: only stops differ from the directory")?
+                }
                 None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
                 Some(version) => {
                     writeln!(to, "{project}/{environment}: the directory has version {version}; since then")?;

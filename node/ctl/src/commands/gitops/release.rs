@@ -118,6 +118,10 @@ impl PlannedRelease {
 }
 
 impl DryRun {
+    pub(super) fn changes_nothing(&self) -> bool {
+        self.response.effect() == Effect::Unchanged
+    }
+
     /// The values of `--accept` that the write needs.
     pub(super) fn needs(&self, has_policy: bool) -> Vec<String> {
         let needs = self.response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));

@@ -204,7 +204,8 @@ impl Changed {
     fn line(&self, asked: Option<&str>) -> String {
         let Self { id, effect, .. } = self;
         match (asked, &self.switch) {
-            (Some(state), _) => format!("{id} is {state}, {effect}"),
+            (Some(state), _) if effect != "deleted" => format!("{id} is {state}, {effect}"),
+            (Some(_), _) => format!("{id} is deleted, because it was only the stub of a stop"),
             (None, Some(state)) => format!("{id} is changed and switched {state}, {effect}"),
             (None, None) if effect.contains(' ') => format!("{id} is changed, {effect}"),
             (None, None) => format!("{id} is {effect}"),
@@ -266,6 +267,12 @@ impl Answer {
         };
         let Some(What::Objects(objects)) = &request.what else { return answer };
         answer.is_stop = asked_switch(objects) == Some(STOPPED);
+        // A node from 0.3.0 on lists each stop, or says why it does not hold.
+        let explains =
+            |warning: &FindingView| warning.rule.starts_with("stop/") || warning.rule == "pin/full";
+        if answer.is_stop && answer.stops.is_empty() && !answer.warnings.iter().any(explains) {
+            answer.warnings.insert(0, unconfirmed_stop());
+        }
         let is_unforced = answer.warnings.iter().any(|warning| warning.rule == "stop/unforced");
         answer.lines = lines(&answer, if is_unforced { Some("off") } else { asked_switch(objects) });
         if answer.validate_only || answer.is_stop || objects.edits.iter().any(|edit| edit.content.is_some()) {
@@ -278,6 +285,17 @@ impl Answer {
         }));
         answer
     }
+}
+
+fn unconfirmed_stop() -> FindingView {
+    let message = "the node does not confirm that all users get the safe value, or that the stop stays: if it is older than \
+                   0.3.0, upgrade all nodes, run `meridian upgrade finish`, and stop the flag again";
+    FindingView::from(admin::Finding {
+        severity: admin::finding::Severity::Warning.into(),
+        path: "$".to_owned(),
+        rule: "stop/unguarded".to_owned(),
+        message: message.to_owned(),
+    })
 }
 
 fn asked_switch(objects: &Objects) -> Option<&'static str> {

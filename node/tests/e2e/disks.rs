@@ -7,14 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use meridian_ctl::exit;
 
-use super::support::{ManualCluster, Node, OPERATOR_TOKEN, http_get_with, until};
-
-/// A busy machine must not cause an election. A follower campaigns after 3 s of silence at most.
-const PATIENT_TIMERS: [(&str, &str); 3] = [
-    ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
-    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
-    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
-];
+use super::support::{ManualCluster, Node, OPERATOR_TOKEN, PATIENT_TIMERS, http_get_with, until};
 
 /// Killed on drop.
 struct Tool(Child);

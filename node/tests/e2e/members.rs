@@ -4,7 +4,14 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually, until};
+use super::support::{JOIN_TOKEN, ManualCluster, Node, PATIENT_TIMERS, SOON, eventually, until};
+
+/// A busy machine stalls nodes for seconds, and each election interrupts the join that the test waits for.
+fn patient_cluster() -> ManualCluster {
+    let cluster = ManualCluster::new(3).start_with(&PATIENT_TIMERS);
+    cluster.seed_release("1");
+    cluster
+}
 
 fn role(cluster: &ManualCluster, id: usize) -> Option<String> {
     let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
@@ -72,23 +79,27 @@ fn member_joins_is_promoted_and_is_removed() {
 
 #[test]
 fn joining_voter_waits_for_odd_voter_count() {
-    let cluster = ManualCluster::seeded(3, "1");
+    let cluster = patient_cluster();
     let mut fourth = cluster.joiner(0, "r4", "voter", JOIN_TOKEN);
-    fourth.start_ready();
+    fourth.start_with(&PATIENT_TIMERS);
+    fourth.wait_ready();
     let waits = || {
         let members = cluster.meridian(&["member", "list"]).ok();
         members.contains("learner, wants a vote").then_some(())
     };
     eventually("it waits, since four voters bear no more than three", SOON, waits);
     let mut fifth = cluster.joiner(1, "r5", "voter", JOIN_TOKEN);
-    fifth.start();
+    fifth.start_with(&PATIENT_TIMERS);
     wait_for_role(&cluster, &fourth, "voter");
     wait_for_role(&cluster, &fifth, "voter");
+}
 
-    // A learner replaces a lost voter in one step.
-    let mut cluster = ManualCluster::seeded(3, "1");
+#[test]
+fn learner_replaces_lost_voter_in_one_step() {
+    let mut cluster = patient_cluster();
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
-    fourth.start_ready();
+    fourth.start_with(&PATIENT_TIMERS);
+    fourth.wait_ready();
     wait_for_role(&cluster, &fourth, "learner");
     let lost = (0..3).find(|index| *index != cluster.leader()).unwrap();
     cluster.nodes[lost].kill();

@@ -22,6 +22,13 @@ pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
 
 pub(crate) const JOIN_TOKEN: &str = "join-the-cluster-of-the-tests";
 
+/// A busy machine must not cause an election. A follower campaigns after 3 s of silence at most.
+pub(crate) const PATIENT_TIMERS: [(&str, &str); 3] = [
+    ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
+    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
+    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
+];
+
 /// Port blocks reserved for nodes and edges that a test adds.
 const SPARE: usize = 2;
 

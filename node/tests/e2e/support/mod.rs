@@ -20,7 +20,7 @@ pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
 pub(crate) use grpc::{admin, bearer, channel, statsig};
-pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
+pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN, PATIENT_TIMERS};
 pub(crate) use process::{Process, command, is_alive, signal};
 pub(crate) use staged::Staged;
 pub(crate) use team::Team;

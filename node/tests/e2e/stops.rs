@@ -133,6 +133,14 @@ fn no_write_of_its_author_undoes_a_stop() {
 }
 
 #[test]
+fn deletion_by_null_lifts_a_stop() {
+    let team = Team::new("stop-null");
+    team.bob.run(STOP).ok();
+    team.ann.with_file("flag set ENV FILE", &json!({"entry/cart": null})).says(&["pin/ended"]);
+    assert_eq!((team.served().get("cart"), team.pins().len()), (None, 0));
+}
+
+#[test]
 fn retry_is_judged_by_the_document_as_it_was_sent() {
     let team = Team::new("stop-retry");
     team.bob.run(STOP).ok();

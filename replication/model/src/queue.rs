@@ -92,6 +92,8 @@ impl ObjectChange {
             Self::Switch(false) => Intent::Off,
             Self::Stop(_) | Self::Edit(Edit { active: Some(false), .. }) => Intent::Stop,
             Self::Delete => Intent::Delete,
+            // The flags page and the HTTP API delete an object in this way.
+            Self::Put(json) | Self::Merge(json) if json.trim_ascii() == b"null" => Intent::Delete,
             Self::Put(_) | Self::Merge(_) | Self::AsInVersion(_) | Self::Edit(_) => Intent::Other,
         }
     }

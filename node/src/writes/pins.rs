@@ -5,7 +5,6 @@
 pub(super) mod warnings;
 
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::formats::rule;
 use meridian_model::pin::{Cause, Effect, Maker, Met, Numbered, Ruling, WholeWrite, Writer, judge};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, pin};
@@ -177,7 +176,7 @@ impl Job<'_> {
         let at = &self.write.at;
         let about_pins =
             warnings::of_met(at, &ruling.met, &facts.principal, facts.origin, self.handle().now_ms());
-        let undid = about_pins.iter().filter(|warning| warning.rule == rule::PIN_ENDED);
+        let undid = about_pins.iter().filter(|warning| warnings::is_of_ended(warning));
         facts.undid = undid.take(MAX_RECORDED_WARNINGS).map(|warning| warning.message.clone()).collect();
         facts.ended_pins =
             ruling.met.iter().filter(|met| met.effect.ends_pin()).map(|met| met.number).collect();

@@ -115,13 +115,17 @@ pub(super) fn of_unused(at: &EnvironmentRef, over: &[String], directory: &Direct
 pub(in crate::writes) fn warn_as_recorded(answer: &mut Answer) {
     let Some(release) = &answer.release else { return };
     let recorded = &release.provenance.undid;
-    let own =
-        answer.warnings.iter().filter(|warning| warning.rule == rule::PIN_ENDED).take(MAX_RECORDED_WARNINGS);
+    let own = answer.warnings.iter().filter(|warning| is_of_ended(warning)).take(MAX_RECORDED_WARNINGS);
     if !own.map(|warning| &warning.message).eq(recorded) {
         answer.pins.clear();
-        answer.warnings.retain(|warning| warning.rule != rule::PIN_ENDED);
+        answer.warnings.retain(|warning| !is_of_ended(warning));
         answer.warnings.splice(..0, recorded.iter().map(|text| warning(rule::PIN_ENDED, text.clone())));
     }
+}
+
+/// Whether a warning tells of a pin that the write undoes. The release records those.
+pub(super) fn is_of_ended(warning: &Finding) -> bool {
+    [rule::PIN_ENDED, rule::STOP_ENDED].contains(&warning.rule)
 }
 
 fn warning(rule: &'static str, message: String) -> Finding {

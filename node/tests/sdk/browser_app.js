@@ -28,7 +28,12 @@ async function unleash({ address, key, method, flag }) {
   });
   await new Promise((resolve) => client.once("ready", resolve).start());
   window.read = () => client.isEnabled(flag);
-  window.become = () => client.updateContext({ userId: "ann" });
+  // Pauses the polls, because a poll aborts the running fetch. The SDK has then stored the ETag without the flags, and gets 304 for ever.
+  window.become = async () => {
+    client.stop();
+    await client.updateContext({ userId: "ann" });
+    await client.start();
+  };
 }
 
 async function ofrep({ address, key, flag }) {

@@ -33,7 +33,6 @@ mod health;
 mod lookup;
 mod message_limit;
 mod methods;
-pub mod reason;
 mod response;
 pub(crate) mod status;
 #[cfg(test)]
@@ -49,6 +48,7 @@ pub use admin::Admin;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};
 pub use health::report_health;
+pub use meridian_proto::reason;
 pub(crate) use message_limit::MessageLimit;
 pub(crate) use methods::{Handler, decode};
 pub use methods::{Metrics, SdkService};

@@ -9,6 +9,7 @@
 //! | [`flagd`] | flagd's source of flags, vendored | unmodified flagd providers, flagd |
 //! | [`documents`] | document formats, and the types of their objects | nodes, the command |
 //! | [`formats`] | versions of stored formats | the disk |
+//! | [`reason`] | the reasons of refusals | operators, clients |
 //!
 //! The types of `config` and `admin` never change. Those of `admin_v2` are `#[non_exhaustive]` and gain fields: begin
 //! with `default()`, and assign fields.
@@ -21,6 +22,7 @@
 pub mod codec;
 pub mod documents;
 pub mod formats;
+pub mod reason;
 
 pub use meridian::admin::v1 as admin;
 pub use meridian::admin::v2 as admin_v2;

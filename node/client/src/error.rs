@@ -4,31 +4,9 @@ use std::time::Duration;
 
 use meridian_proto::admin::Finding;
 use meridian_proto::config::Freshness;
+use meridian_proto::reason;
 
 use crate::tls;
-
-/// Refusal reasons that a node gives before the change reaches the log.
-const REFUSED_BEFORE_LOG: &[&str] = &[
-    "ambiguous-object",
-    "configured-operator",
-    "edge",
-    "format-change",
-    "invalid-document",
-    "invalid-policy",
-    "no-rollout",
-    "no-switch",
-    "none-would-serve",
-    "nothing-published",
-    "object-conflict",
-    "object-referenced",
-    "policy-in-use",
-    "too-many-objects",
-    "unaccepted-change",
-    "unknown-node",
-    "unknown-object",
-    "unknown-region",
-    "upgrade-needed",
-];
 
 /// The failure of a call.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -170,9 +148,7 @@ impl Error {
     /// because the log deduplicates by request id. They always have a reason.
     pub(crate) fn is_decision(&self) -> bool {
         match self {
-            Self::Refused { reason, .. } | Self::NotFound { reason, .. } => {
-                !reason.is_empty() && !REFUSED_BEFORE_LOG.contains(&reason.as_str())
-            }
+            Self::Refused { reason, .. } | Self::NotFound { reason, .. } => reason::is_decided_by_log(reason),
             _ => false,
         }
     }

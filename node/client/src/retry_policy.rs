@@ -4,6 +4,7 @@ use std::error::Error as _;
 
 use meridian_proto::admin::Refusal;
 use meridian_proto::config::Stale;
+use meridian_proto::reason::STREAM_AGE;
 use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -20,9 +21,6 @@ const LEADER: &str = "meridian-leader";
 const REFUSAL: &str = "/meridian.admin.v1.Refusal";
 
 const STALE: &str = "/meridian.config.v1.Stale";
-
-/// Reason in the details of a stream that ends because of its age.
-const STREAM_AGE: &str = "STREAM_AGE";
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum AttemptError {

@@ -9,6 +9,7 @@ use meridian_proto::config::{
     WatchConfigUpdate,
 };
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
+use meridian_proto::reason;
 use tokio::time::Instant;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
@@ -312,7 +313,9 @@ fn probe(caller: Arc<Caller>, watched: &WatchConfigRequest) -> Probe {
                     _ => Ok(()),
                 },
                 // The node checks its staleness first.
-                Err(AttemptError::Final(Error::NotFound { reason, .. })) if reason == "nothing-published" => {
+                Err(AttemptError::Final(Error::NotFound { reason, .. }))
+                    if reason == reason::NOTHING_PUBLISHED =>
+                {
                     Ok(())
                 }
                 Err(failure) => Err(failure),

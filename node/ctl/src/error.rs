@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use meridian_client::Error;
 use meridian_client::proto::admin::{Finding, finding::Severity};
+use meridian_client::proto::reason;
 use serde::Serialize;
 
 use crate::exit;
@@ -152,8 +153,8 @@ impl CommandError {
     /// Names the command that creates the project or the environment, if the error is that one of them is missing.
     pub(crate) fn hint_if_missing(self, at: &EnvironmentName) -> Self {
         let command = match &*self.reason {
-            "unknown-project" => format!("project create {}", shell_word(at.project.as_str())),
-            "unknown-environment" => format!("env create {}", shell_word(&at.to_string())),
+            reason::UNKNOWN_PROJECT => format!("project create {}", shell_word(at.project.as_str())),
+            reason::UNKNOWN_ENVIRONMENT => format!("env create {}", shell_word(&at.to_string())),
             _ => return self,
         };
         self.hint(format!("`meridian project list` shows what there is; `meridian {command}` creates it"))
@@ -212,50 +213,50 @@ impl From<Error> for CommandError {
         match error {
             Error::Refused { reason, findings, current_version, .. } => {
                 let (kind, hint) = match reason.as_str() {
-                    "version-conflict" => {
+                    reason::VERSION_CONFLICT => {
                         let hint = format!(
                             "look at version {current_version} with `meridian get` or `meridian diff`, then repeat with \
                              --expect-version {current_version}"
                         );
                         (Kind::VersionConflict, hint)
                     }
-                    "id-list-conflict" => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
-                    "object-conflict" => {
+                    reason::ID_LIST_CONFLICT => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
+                    reason::OBJECT_CONFLICT => {
                         (Kind::VersionConflict, "get the objects again with `meridian object get`, and redo the edit".to_owned())
                     }
-                    "object-referenced" => {
+                    reason::OBJECT_REFERENCED => {
                         let hint = "delete them together, or change the others first; `meridian object refs` lists all";
                         (Kind::Failed, hint.to_owned())
                     }
-                    "mass-removal" => (Kind::DocumentRefused, "`--accept removed` accepts it".to_owned()),
-                    "placement-conflict" => {
+                    reason::MASS_REMOVAL => (Kind::DocumentRefused, "`--accept removed` accepts it".to_owned()),
+                    reason::PLACEMENT_CONFLICT => {
                         (Kind::VersionConflict, "look with `meridian placement show`, then repeat".to_owned())
                     }
-                    "invalid-document" => {
+                    reason::INVALID_DOCUMENT => {
                         let hint =
                             "correct the document; `meridian publish … --validate-only` checks it without publishing";
                         (Kind::DocumentRefused, hint.to_owned())
                     }
-                    "abandoned" => (Kind::Failed, SETTLED_HINT.to_owned()),
-                    "format-change" | "unaccepted-change" => {
+                    reason::ABANDONED => (Kind::Failed, SETTLED_HINT.to_owned()),
+                    reason::FORMAT_CHANGE | reason::UNACCEPTED_CHANGE => {
                         let names: Vec<_> = findings.iter().filter_map(|it| it.rule.rsplit('/').next()).collect();
                         // The log refuses a concurrent change of the format without findings.
                         let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
-                        let kind = if reason == "format-change" { Kind::Failed } else { Kind::DocumentRefused };
+                        let kind = if reason == reason::FORMAT_CHANGE { Kind::Failed } else { Kind::DocumentRefused };
                         let mut accepts = names.split(',').filter_map(meridian_client::Accept::of_rule);
                         let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
-                    "rollout-running" | "rollout-moved" => (Kind::VersionConflict, String::new()),
-                    "queue-dropped" => (Kind::RolloutEnded, String::new()),
-                    "reverted-before" => (Kind::DocumentRefused, String::new()),
-                    "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
-                    "no-earlier-version" => {
+                    reason::ROLLOUT_RUNNING | reason::ROLLOUT_MOVED => (Kind::VersionConflict, String::new()),
+                    reason::QUEUE_DROPPED => (Kind::RolloutEnded, String::new()),
+                    reason::REVERTED_BEFORE => (Kind::DocumentRefused, String::new()),
+                    reason::LIFETIME_OVER => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
+                    reason::NO_EARLIER_VERSION => {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
                         (Kind::Failed, hint.to_owned())
                     }
                     // Other rules cannot be forced, and their messages contain their own advice.
-                    "member-rules" if message.contains("(can be forced)") => {
+                    reason::MEMBER_RULES if message.contains("(can be forced)") => {
                         let hint = "`--force` does it all the same, unless a rule without that mark speaks against it";
                         (Kind::Failed, hint.to_owned())
                     }
@@ -266,16 +267,16 @@ impl From<Error> for CommandError {
             }
             Error::NotFound { reason, .. } => {
                 let hint = match reason.as_str() {
-                    "nothing-published" => "publish something with `meridian publish`",
-                    "unknown-id-list" => "`meridian list show PROJECT/ENV` shows what there is",
-                    "not-mirrored" => "`meridian mirror status` shows what there is",
-                    "not-expired" => "`meridian expired list` shows what there is",
-                    "unknown-issuer" => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
-                    "unknown-key" => "`meridian key list` shows what there is",
-                    "unknown-object" => "`meridian object list PROJECT/ENV` shows what there is; a new id is TYPE/NAME",
-                    "unknown-operator" => "`meridian operator list` shows what there is",
-                    "unknown-policy" => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
-                    "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",
+                    reason::NOTHING_PUBLISHED => "publish something with `meridian publish`",
+                    reason::UNKNOWN_ID_LIST => "`meridian list show PROJECT/ENV` shows what there is",
+                    reason::NOT_MIRRORED => "`meridian mirror status` shows what there is",
+                    reason::NOT_EXPIRED => "`meridian expired list` shows what there is",
+                    reason::UNKNOWN_ISSUER => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
+                    reason::UNKNOWN_KEY => "`meridian key list` shows what there is",
+                    reason::UNKNOWN_OBJECT => "`meridian object list PROJECT/ENV` shows what there is; a new id is TYPE/NAME",
+                    reason::UNKNOWN_OPERATOR => "`meridian operator list` shows what there is",
+                    reason::UNKNOWN_POLICY => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
+                    reason::UNKNOWN_VERSION => "`meridian history PROJECT/ENV` shows what there is",
                     _ => "`meridian project list` shows the projects, their environments and newest versions",
                 };
                 Self::new(Kind::NotFound, message).reason(&reason).hint(hint)

@@ -9,6 +9,7 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use meridian_client::Secret;
 use meridian_client::proto::formats::{MAX_LARGE_DOCUMENT_BYTES, without_byte_order_mark};
+use meridian_client::proto::reason;
 
 use crate::error::{CommandError, Kind};
 use crate::format::DocumentFormat;
@@ -49,7 +50,7 @@ pub(crate) fn converted(
 }
 
 fn refused(message: String) -> CommandError {
-    CommandError::new(Kind::DocumentRefused, message).reason("invalid-document")
+    CommandError::new(Kind::DocumentRefused, message).reason(reason::INVALID_DOCUMENT)
 }
 
 fn too_large(path: &str) -> CommandError {

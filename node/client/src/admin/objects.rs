@@ -10,6 +10,7 @@ use meridian_proto::admin_v2::{
     CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
     TryUserRequest, TryUserResponse,
 };
+use meridian_proto::reason;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tonic::Request;
@@ -116,7 +117,7 @@ impl Client {
             let effect = if is_dry_run { Effect::None } else { Effect::Change(&id) };
             match self.caller.follow_leader(effect, time_left(), TURN_TIME, with_id(id.clone())).await {
                 Err(Error::Refused { reason, .. })
-                    if matches!(&*reason, "version-conflict" | "rollout-moved")
+                    if matches!(&*reason, reason::VERSION_CONFLICT | reason::ROLLOUT_MOVED)
                         && repeats.next().is_some()
                         && !time_left().is_zero() =>
                 {

@@ -7,6 +7,7 @@ use meridian_proto::admin::{
 };
 use meridian_proto::admin_v2::describe_operators_request::Selection;
 use meridian_proto::admin_v2::{DescribeOperatorsRequest, DescribedOperator, IssueTokenRequest};
+use meridian_proto::reason;
 
 use super::writes::{NEEDS, if_old};
 use crate::admin::catalog::request_id;
@@ -151,5 +152,5 @@ fn described(operator: Operator) -> DescribedOperator {
 }
 
 fn is_old(error: &Error) -> bool {
-    matches!(error, Error::Refused { reason, .. } if reason == "upgrade-needed")
+    matches!(error, Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED)
 }

@@ -15,6 +15,7 @@ use meridian_proto::admin_v2::{
     WriteResponse,
 };
 use meridian_proto::documents::Format;
+use meridian_proto::reason;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
 
@@ -28,7 +29,7 @@ use crate::{Accept, PublishOptions, Published};
 pub(super) fn upgrade_needed(what: &str) -> Status {
     let text =
         format!("the node is too old for {what}: upgrade all nodes, then run `meridian upgrade finish`");
-    refusal(Code::FailedPrecondition, "upgrade-needed", text)
+    refusal(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text)
 }
 
 /// The node that has answered `UNIMPLEMENTED`, with the metadata of that attempt.
@@ -101,7 +102,7 @@ impl OldNode {
             };
             if policies.is_empty() {
                 let text = format!("there is no policy {}", options.policy);
-                return Err(refusal(Code::NotFound, "unknown-policy", text));
+                return Err(refusal(Code::NotFound, reason::UNKNOWN_POLICY, text));
             }
         }
         let mut request = self.request(PublishRequest {

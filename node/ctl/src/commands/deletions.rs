@@ -2,6 +2,7 @@
 
 use clap::Args;
 use meridian_client::proto::admin_v2::{self, DeleteRequest, PurgeRequest, UndeleteRequest};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
@@ -88,7 +89,7 @@ pub(super) async fn send_delete(
 ) -> Result<impl View + use<>, CommandError> {
     let is_dry_run = request.dry_run;
     let response = match client.delete(request).await {
-        Err(error) if matches!(&error, Error::Refused { reason, .. } if reason == "in-use") => {
+        Err(error) if matches!(&error, Error::Refused { reason, .. } if reason == reason::IN_USE) => {
             let hint = format!(
                 "move its clients to another environment and revoke its keys, or cut them off with `meridian env delete {} \
                  --force --reason TEXT`",

@@ -9,6 +9,7 @@ use meridian_client::proto::admin_v2::{
     self, AmendRequest, ListEnvironmentsRequest, ListEnvironmentsResponse, Origin, Selection,
 };
 use meridian_client::proto::formats::PINS_STATE_VERSION;
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -144,7 +145,7 @@ pub(super) async fn pins_are_off(client: &Client) -> bool {
 }
 
 pub(super) fn is_upgrade_needed(error: &Error) -> bool {
-    matches!(error, Error::Refused { reason, .. } if reason == "upgrade-needed")
+    matches!(error, Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED)
 }
 
 /// Environments with their pins and queues.
@@ -233,7 +234,7 @@ pub(super) async fn amend(
     request.amendment = Some(amendment);
     match client.amend(request).await {
         Ok(response) => Ok(response.environment.unwrap_or_default().into()),
-        Err(error) if matches!(&error, Error::NotFound { reason, .. } if reason == "unknown-object") => {
+        Err(error) if matches!(&error, Error::NotFound { reason, .. } if reason == reason::UNKNOWN_OBJECT) => {
             Err(CommandError::from(error).hint(format!("`meridian {noun} list {at}` shows what there is")))
         }
         Err(error) => Err(error.into()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use meridian_client::proto::admin;
 use meridian_client::proto::admin_v2::{self as pb, SetIssuerRequest, SetIssuerRuleRequest};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
@@ -190,7 +191,7 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
 }
 
 fn explain_address(error: Error, name: &Name) -> CommandError {
-    if matches!(&error, Error::Refused { reason, .. } if reason == "exists") {
+    if matches!(&error, Error::Refused { reason, .. } if reason == reason::EXISTS) {
         let hint = format!(
             "an issuer keeps its address, because its rules are written for that one: see `meridian issuer list`, and \
              begin anew after `meridian issuer remove {name}`"

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use meridian_client::proto::admin::{self, Placement, SetPlacementRequest};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
@@ -132,10 +133,10 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
     };
     let placed = if force { client.force_placement(request) } else { client.set_placement(request) };
     placed.await.map_err(|error| match &error {
-        Error::Refused { reason, .. } if reason == "unknown-region" => {
+        Error::Refused { reason, .. } if reason == reason::UNKNOWN_REGION => {
             CommandError::from(error).hint(format!("check the spelling; for a new region, run `{forced}`"))
         }
-        Error::Refused { reason, .. } if reason == "upgrade-needed" => CommandError::from(error)
+        Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED => CommandError::from(error)
             .hint("or run `meridian placement set --anywhere`, let the node join, and set the placement again"),
         Error::Unknown { request_id, .. } => {
             let hint = format!(

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use clap::{Subcommand, ValueEnum};
 use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
 use meridian_client::proto::admin_v2::amend_request::Amendment;
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
@@ -158,7 +159,9 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
                 projects.retain(|project| project.name == wanted.as_str());
                 if projects.is_empty() {
                     let message = format!("project {wanted} does not exist, or this token may not read it");
-                    return Err(Error::NotFound { reason: "unknown-project".to_owned(), message }.into());
+                    return Err(
+                        Error::NotFound { reason: reason::UNKNOWN_PROJECT.to_owned(), message }.into()
+                    );
                 }
             }
             output.show(&Projects::from(projects))
@@ -197,7 +200,7 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
 }
 
 fn explain_bound(error: Error) -> CommandError {
-    if matches!(&error, Error::Refused { reason, .. } if reason == "limit-reached") {
+    if matches!(&error, Error::Refused { reason, .. } if reason == reason::LIMIT_REACHED) {
         let hint = "deleted ones count until they are purged: `meridian project list --deleted` lists them";
         return CommandError::from(error).hint(hint);
     }

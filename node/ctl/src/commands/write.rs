@@ -3,6 +3,7 @@
 use clap::Args;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Options, WriteRequest, WriteResponse};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
 use super::operators;
@@ -74,7 +75,7 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     ids.dedup();
     let hint = match ids.len() {
         0 => return error.into(),
-        _ if reason == "reverted-before" => {
+        _ if reason == reason::REVERTED_BEFORE => {
             "--keep-pins leaves out what was taken back; to serve it again, add: --again".to_owned()
         }
         1..=MAX_IDS_IN_HINT => {

@@ -7,6 +7,7 @@ use meridian_client::proto::admin::{
 };
 use meridian_client::proto::config::{Format, GetConfigRequest};
 use meridian_client::{Client, Error};
+use meridian_proto::reason;
 use tokio::time::sleep;
 
 use super::START_TIMEOUT;
@@ -26,7 +27,7 @@ pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
     let client = dir.client(&dir.sites, START_TIMEOUT)?;
     let sites_with_sample = match publish_sample(&client, &dir.record.sdk_key).await {
         // An operator has deleted the sample in an earlier run.
-        Err(Error::Refused { reason, .. }) if reason == "name-reserved" => 0,
+        Err(Error::Refused { reason, .. }) if reason == reason::NAME_RESERVED => 0,
         published => published.map(|()| dir.sites.len())?,
     };
     for site in dir.sites.chunks(1).take(sites_with_sample) {
@@ -75,7 +76,10 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
 fn ignore_existing<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Err(Error::Refused { reason, .. })
-            if matches!(reason.as_str(), "exists" | "version-conflict" | "rollout-running") =>
+            if matches!(
+                reason.as_str(),
+                reason::EXISTS | reason::VERSION_CONFLICT | reason::ROLLOUT_RUNNING
+            ) =>
         {
             Ok(())
         }

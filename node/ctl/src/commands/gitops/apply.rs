@@ -8,6 +8,7 @@ use meridian_client::Client;
 use meridian_client::proto::admin::{SetLimitRequest, set_limit_request};
 use meridian_client::proto::admin_v2::Abort;
 use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::reason;
 use serde_json::json;
 
 use super::cluster::ClusterState;
@@ -182,7 +183,7 @@ impl Applier<'_> {
         let request = writes::request(&change.project, &change.environment, What::Abort(abort), options);
         let version = match self.run.client.write(request).await {
             Ok(response) => response.newest_version,
-            Err(error) if writes::is_refused_as(&error, &["rollout-moved", "no-rollout"]) => {
+            Err(error) if writes::is_refused_as(&error, &[reason::ROLLOUT_MOVED, reason::NO_ROLLOUT]) => {
                 return Ok(false);
             }
             Err(error) => return Err(writes::failed(error)),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::Usage;
+use meridian_client::proto::reason;
 use tokio::task::JoinSet;
 
 use super::cluster::ClusterState;
@@ -236,7 +237,7 @@ impl Sum {
             return Ok(());
         }
         let message = format!("the plan adds {added} to the {now} {what}, and the limit is {bound}");
-        Err(CommandError::local(message).reason("limit-reached").hint(way_out))
+        Err(CommandError::local(message).reason(reason::LIMIT_REACHED).hint(way_out))
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use meridian_client::Accept;
+use meridian_client::proto::reason;
 
 use super::apply::Applier;
 use super::id_lists::{self, PlannedList};
@@ -71,7 +72,7 @@ fn without_overrides(Problem { cause, error }: Problem) -> Problem {
 
 /// The problem of a project or an environment that cannot be created, because it is deleted.
 pub(super) fn reserved(applier: &Applier<'_>, name: &str) -> Option<Problem> {
-    Some(problem(Cause::Failed, Kind::Failed, "name-reserved", applier.reserved.get(name)?.clone(), ""))
+    Some(problem(Cause::Failed, Kind::Failed, reason::NAME_RESERVED, applier.reserved.get(name)?.clone(), ""))
 }
 
 pub(super) fn outdated(message: String) -> Problem {
@@ -110,7 +111,7 @@ async fn of_release(
         problems.push(problem(
             Cause::RolloutRunning,
             Kind::VersionConflict,
-            "rollout-running",
+            reason::ROLLOUT_RUNNING,
             message,
             hint,
         ));
@@ -150,7 +151,7 @@ fn of_list(list: &PlannedList, overrides: &Overrides) -> Vec<Problem> {
     if list.summary().removes_most() && !overrides.accepts_removal() {
         let message = format!("most of a list would be removed: {}", list.summary());
         let hint = "`--accept removed` accepts it";
-        problems.push(problem(Cause::Unaccepted, Kind::DocumentRefused, "mass-removal", message, hint));
+        problems.push(problem(Cause::Unaccepted, Kind::DocumentRefused, reason::MASS_REMOVAL, message, hint));
     }
     problems
 }
@@ -176,7 +177,7 @@ fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Op
         _ => format!("the file for {name} has what was taken back: {}", texts(&undone)),
     };
     let hint = "change the file, or publish it once more with `--again`";
-    Some(problem(Cause::TakenBack, Kind::DocumentRefused, "reverted-before", message, hint))
+    Some(problem(Cause::TakenBack, Kind::DocumentRefused, reason::REVERTED_BEFORE, message, hint))
 }
 
 fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
@@ -188,7 +189,7 @@ fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
     let hint =
         format!("make the same change in the file, or undo it with `{}`", Vec::from_iter(flags).join(" "));
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));
-    Some(problem(Cause::Pinned, Kind::VersionConflict, "object-conflict", message, &hint))
+    Some(problem(Cause::Pinned, Kind::VersionConflict, reason::OBJECT_CONFLICT, message, &hint))
 }
 
 fn texts(undone: &[Undoing<'_>]) -> String {
@@ -207,10 +208,10 @@ fn unaccepted(name: &str, release: &mut PlannedRelease, overrides: &Overrides) -
     let message = format!("{name} needs `{}`", overrides.missing(&release.needs)?);
     if release.format_now.is_some() && !overrides.has(Accept::Format) {
         let hint = "the ending of a file is its format, as in production.statsig.json";
-        return Some(problem(Cause::Format, Kind::Failed, "format-change", message, hint));
+        return Some(problem(Cause::Format, Kind::Failed, reason::FORMAT_CHANGE, message, hint));
     }
     let hint = "`meridian plan` shows why";
-    Some(problem(Cause::Unaccepted, Kind::DocumentRefused, "unaccepted-change", message, hint))
+    Some(problem(Cause::Unaccepted, Kind::DocumentRefused, reason::UNACCEPTED_CHANGE, message, hint))
 }
 
 fn problem(cause: Cause, kind: Kind, reason: &str, message: String, hint: &str) -> Problem {

@@ -13,6 +13,7 @@ use meridian_client::proto::admin_v2::{
     self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, RolloutAdditions, Usage,
 };
 use meridian_client::proto::config::Release;
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
 use super::pins::OtherPin;
@@ -272,7 +273,7 @@ impl ClusterState {
 
 /// Lists everything instead if the node is too old, or if the scope is empty.
 async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetProjectsResponse, Error> {
-    let is_old = |error: &Error| writes::is_refused_as(error, &["upgrade-needed"]);
+    let is_old = |error: &Error| writes::is_refused_as(error, &[reason::UPGRADE_NEEDED]);
     if !scope.is_empty() {
         let mut request = GetProjectsRequest::default();
         request.projects = scope.iter().cloned().collect();
@@ -307,7 +308,7 @@ pub(super) fn position(rollout: &Rollout, additions: Option<&RolloutAdditions>) 
 /// Treats "exists" as success, because another client may have created it.
 fn ignore_exists<T>(answer: Result<T, Error>) -> Result<(), CommandError> {
     match answer {
-        Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),
+        Err(Error::Refused { reason, .. }) if reason == reason::EXISTS => Ok(()),
         answer => answer.map(drop).map_err(writes::failed),
     }
 }

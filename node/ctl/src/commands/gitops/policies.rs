@@ -7,6 +7,7 @@ use meridian_client::Client;
 use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
 use meridian_client::proto::admin_v2::PolicyAdditions;
+use meridian_client::proto::reason;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ClusterState;
@@ -159,7 +160,7 @@ impl PolicyChanges {
             Kind::NotFound,
             format!("{environment} chooses the policy {policy:?}, which does not exist"),
         )
-        .reason("unknown-policy")
+        .reason(reason::UNKNOWN_POLICY)
         .hint(format!("define it in {POLICY_FILE}, and apply that with the token of a cluster admin")))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
+use meridian_client::proto::reason;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applier;
@@ -155,7 +156,7 @@ pub(super) fn check(applier: &Applier<'_>, without_file: &[WithoutFile]) -> Resu
     if !applier.state.keeps_pins && !without_file.is_empty() {
         let message = "`--prune` needs state version 4, because the cluster does not know yet which environments come from files";
         let hint = "upgrade all nodes, run `meridian upgrade finish`, and delete those that have no file by then with `meridian env delete`";
-        return Err(CommandError::local(message).reason("upgrade-needed").hint(hint));
+        return Err(CommandError::local(message).reason(reason::UPGRADE_NEEDED).hint(hint));
     }
     let doubtful = without_file.iter().filter(|it| it.prune == Prune::NeedsAccept);
     let names = Vec::from_iter(doubtful.map(WithoutFile::name));
@@ -167,7 +168,7 @@ pub(super) fn check(applier: &Applier<'_>, without_file: &[WithoutFile]) -> Resu
     let message =
         format!("`--prune` would delete more than half of a project's applied environments: {named}{more}");
     let hint = "check that this is the right directory; if it is, add `--accept removed`";
-    Err(CommandError::new(Kind::DocumentRefused, message).reason("mass-removal").hint(hint))
+    Err(CommandError::new(Kind::DocumentRefused, message).reason(reason::MASS_REMOVAL).hint(hint))
 }
 
 /// The deleted projects and environments that the plan would have to create, each with a sentence that says so.

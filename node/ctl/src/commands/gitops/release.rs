@@ -7,6 +7,7 @@ use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
 use meridian_client::proto::config::Release;
+use meridian_client::proto::reason;
 use meridian_client::{Accept, Client, Error};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -273,11 +274,11 @@ pub(super) async fn dry_run(
         let what = writes::document(candidate.format, candidate.document.clone());
         match client.write(writes::request(&project, &environment, what, options.clone())).await {
             Ok(response) => break response,
-            Err(error) if writes::is_refused_as(&error, &["reverted-before"]) && !options.again => {
+            Err(error) if writes::is_refused_as(&error, &[reason::REVERTED_BEFORE]) && !options.again => {
                 options.again = true;
             }
             Err(error)
-                if writes::is_refused_as(&error, &["rollout-running"])
+                if writes::is_refused_as(&error, &[reason::ROLLOUT_RUNNING])
                     && options.when_busy() != WhenBusy::Replace =>
             {
                 options.set_when_busy(WhenBusy::Replace);

@@ -13,6 +13,7 @@ use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
 use meridian_client::proto::admin_v2::{
     Cause as PinCause, DescribeRolloutsResponse, HistoryRequest, Origin, RolloutAdditions,
 };
+use meridian_client::proto::reason;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -177,7 +178,7 @@ async fn resume(
         if let Some(version) = later_apply(applier, &work.at, planned.expect_version).await? {
             let message = format!("{name} got version {version} while this apply waited");
             let error = CommandError::new(Kind::VersionConflict, message)
-                .reason("version-conflict")
+                .reason(reason::VERSION_CONFLICT)
                 .hint("it may come from a later commit: apply the newest commit again");
             return Ok(Outcome::Refused(vec![Problem { cause: Cause::Outdated, error }]));
         }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use meridian_client::Error;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Document, Options, Origin, WriteRequest};
+use meridian_client::proto::reason;
 
 use crate::error::CommandError;
 use crate::format::DocumentFormat;
@@ -37,7 +38,7 @@ pub(super) fn is_refused_as(error: &Error, reasons: &[&str]) -> bool {
 
 /// Converts a failed write. The usual hints name flags that `apply` lacks.
 pub(super) fn failed(error: Error) -> CommandError {
-    if is_refused_as(&error, &["version-conflict", "object-conflict"]) {
+    if is_refused_as(&error, &[reason::VERSION_CONFLICT, reason::OBJECT_CONFLICT]) {
         return CommandError::from(error).hint("look at it with `meridian drift`, then plan again");
     }
     CommandError::hint_if_unknown(

@@ -9,6 +9,7 @@ use std::time::Duration;
 use meridian_client::proto::admin::{GetIdListRequest, ListIdListsRequest};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Effect, ListChange, MirrorState};
+use meridian_client::proto::reason;
 use meridian_client::{Error, IdSet};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -196,8 +197,8 @@ async fn send(
 /// Turns the refusal of one list into a hold, so that the others go on.
 fn refusal(target: &Target<'_>, error: Error) -> Result<Failure, Error> {
     let text = match &error {
-        Error::Refused { reason, .. } if reason == "id-list-conflict" => return Err(error),
-        Error::Refused { reason, .. } if reason == "mass-removal" => {
+        Error::Refused { reason, .. } if reason == reason::ID_LIST_CONFLICT => return Err(error),
+        Error::Refused { reason, .. } if reason == reason::MASS_REMOVAL => {
             let command = format!("meridian mirror resume {} --accept removed", target.at);
             format!("more than half of its ids are gone at the source: if that is intended, run `{command}`")
         }

@@ -9,6 +9,7 @@ use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{
     Consequence, Edit, Effect, Mode, Objects, WhenBusy, WriteRequest, WriteResponse,
 };
+use meridian_client::proto::reason;
 use meridian_client::proto::{admin, config};
 use meridian_client::{Client, Error};
 use serde::Serialize;
@@ -106,20 +107,20 @@ fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
         return error.into();
     };
     let hint = match reason.as_str() {
-        "rollout-running" if is_now => "use `meridian flag disable` or `meridian object set --merge`",
-        "rollout-running" => {
+        reason::ROLLOUT_RUNNING if is_now => "use `meridian flag disable` or `meridian object set --merge`",
+        reason::ROLLOUT_RUNNING => {
             // The log's text offers --replace. It cannot change, because refusals are part of the hashed state.
             message.truncate(message.rfind(": wait with ").unwrap_or(message.len()));
             "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once"
         }
-        "object-conflict" if may_queue => {
+        reason::OBJECT_CONFLICT if may_queue => {
             "`meridian queue list` shows the queued changes, and `meridian object get` the newest objects"
         }
-        "version-conflict" => {
+        reason::VERSION_CONFLICT => {
             "whole publishes kept overtaking this change: repeat the command without --request-id"
         }
-        "invalid-document" => "correct the objects; --dry-run checks them without publishing",
-        "nothing-published" => {
+        reason::INVALID_DOCUMENT => "correct the objects; --dry-run checks them without publishing",
+        reason::NOTHING_PUBLISHED => {
             "add `--format FORMAT` to `meridian flag create` or `meridian object set`, or use `meridian publish`"
         }
         _ => return error.into(),

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
+use meridian_client::proto::reason;
 use serde::Deserializer as _;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde_json::Value;
@@ -46,7 +47,7 @@ pub(super) struct File {
 pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<File, CommandError> {
     let refused = |problem: &str, hint: &str| {
         CommandError::new(Kind::DocumentRefused, format!("{path:?} {problem}"))
-            .reason("invalid-document")
+            .reason(reason::INVALID_DOCUMENT)
             .hint(hint)
     };
     let text = input::file(path, MAX_FILE_BYTES)?;

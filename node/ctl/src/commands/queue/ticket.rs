@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use meridian_client::proto::admin::ListReleasesRequest;
+use meridian_client::proto::reason;
 use meridian_client::proto::{admin_v2, config};
 use meridian_client::{Client, Error, Outcome};
 use serde::Serialize;
@@ -79,7 +80,7 @@ impl Queued {
                     let hint =
                         format!("`meridian history {at}` shows what has changed; then repeat the command");
                     return Err(CommandError::new(Kind::RolloutEnded, why)
-                        .reason("queue-dropped")
+                        .reason(reason::QUEUE_DROPPED)
                         .hint(hint));
                 }
                 Ok(Place::Waiting) => String::new(),

@@ -10,6 +10,7 @@ use clap::Args;
 use meridian_client::proto::admin::Rollout;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, RolloutAdditions, WriteRequest};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
@@ -192,7 +193,7 @@ impl Checker<'_> {
             match send().await {
                 Ok(()) => return Ok(true),
                 Err(Error::Refused { reason, .. })
-                    if ["rollout-moved", "no-rollout"].contains(&reason.as_str()) =>
+                    if [reason::ROLLOUT_MOVED, reason::NO_ROLLOUT].contains(&reason.as_str()) =>
                 {
                     return Ok(false);
                 }

@@ -9,6 +9,7 @@ use meridian_client::proto::admin::{
     UseRolloutPolicyRequest,
 };
 use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, KeyKind, PolicyAdditions};
+use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
@@ -87,7 +88,7 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
                     }
                     _ => format!("there is no policy {name}"),
                 };
-                return Err(Error::NotFound { reason: "unknown-policy".to_owned(), message }.into());
+                return Err(Error::NotFound { reason: reason::UNKNOWN_POLICY.to_owned(), message }.into());
             }
             output.show(&Policies { policies: policies.into_iter().map(Policy::from).collect() })
         }

@@ -15,10 +15,12 @@
 //! with `default()`, and assign fields.
 //!
 //! The messages between nodes and on disk, in `raft` and `relay`, are promised only as bytes: old and new nodes talk, and old
-//! data opens. Their Rust types gain fields in any release.
+//! data opens. Their Rust types gain fields in any release. The module `bounds` is internal too.
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod bounds;
 pub mod codec;
 pub mod documents;
 pub mod formats;

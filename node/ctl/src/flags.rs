@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use meridian_client::Secret;
+use meridian_client::proto::bounds::{MAX_OVERLAP_MS, MAX_TEXT_BYTES};
 use uuid::Uuid;
 
 use crate::text::millis;
@@ -12,8 +13,7 @@ use crate::text::millis;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Matches the cluster's bound.
-const MAX_OVERLAP_DAYS: u64 = 90;
+const MAX_OVERLAP_DAYS: u64 = MAX_OVERLAP_MS / DAY_MS;
 
 /// A credential that must live longer is created without an expiry.
 const MAX_VALIDITY_DAYS: u64 = 3_650;
@@ -101,12 +101,11 @@ pub(crate) fn wait_time(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) fn reason(text: &str) -> Result<String, String> {
-    /// Matches the cluster's bound. A much longer reason would not fit into a header.
-    const MAX_BYTES: usize = 1_024;
+    // A much longer reason would not fit into a header.
     match text.trim() {
         "" => Err("the reason is empty: say why, for the audit log".to_owned()),
-        text if text.len() > MAX_BYTES => {
-            Err(format!("the reason is too long: write at most {MAX_BYTES} bytes"))
+        text if text.len() > MAX_TEXT_BYTES => {
+            Err(format!("the reason is too long: write at most {MAX_TEXT_BYTES} bytes"))
         }
         text => Ok(text.to_owned()),
     }

@@ -10,15 +10,13 @@ use std::collections::BTreeMap;
 
 use meridian_client::IdSet;
 use meridian_client::proto::admin::{Finding, finding::Severity};
+use meridian_client::proto::bounds::MAX_IDS_PER_LIST;
 
 use crate::error::{CommandError, Kind};
 use crate::input;
 use crate::names::beginning;
 use crate::text::counted;
 use doubt::Doubt;
-
-/// Matches the cluster's bound.
-const MAX_IDS: usize = 1_000_000;
 
 /// Longer than an email address.
 const MAX_ID_BYTES: usize = 256;
@@ -50,7 +48,7 @@ pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
     let bytes = input::file(path, MAX_FILE_BYTES)?;
     let bytes =
         bytes.ok_or_else(|| format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"));
-    bytes.and_then(|bytes| parse(name, &bytes, MAX_IDS)).map_err(|why| {
+    bytes.and_then(|bytes| parse(name, &bytes, MAX_IDS_PER_LIST)).map_err(|why| {
         CommandError::new(Kind::DocumentRefused, why)
             .about(name)
             .reason("invalid-id-list")

@@ -178,18 +178,6 @@ fn apply_refuses_plan_of_other_cluster() {
     apply(file("error: 1").path().to_str().unwrap()).fails(1, &["is not a plan"]);
 }
 
-/// The command cannot link the model, so it has copies.
-#[test]
-fn bounds_of_plan_are_those_of_cluster() {
-    let model = include_str!("../../../replication/model/src/bounds.rs");
-    let copies = include_str!("../../ctl/src/commands/gitops/bounds.rs").lines();
-    let copies = Vec::from_iter(copies.filter_map(|line| Some(line.split_once("const MAX_")?.1)));
-    assert!(copies.len() >= 9, "{copies:?}");
-    for copy in copies {
-        assert!(model.contains(&format!("pub const MAX_{copy}\n")), "MAX_{copy} is not the model's");
-    }
-}
-
 #[test]
 fn plan_refuses_what_apply_would_refuse_midway() {
     let at = Staged::new("sums", "json", "[1]");

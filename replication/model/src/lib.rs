@@ -25,7 +25,6 @@
 #![forbid(unsafe_code)]
 
 pub mod audit;
-pub mod bounds;
 pub mod checks;
 pub mod checksum;
 pub mod command;
@@ -61,6 +60,7 @@ pub use deletion::Owner;
 pub use document::{Document, Format};
 pub use fleet::{Event, Fleet, NodeId, Placement};
 pub use ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
+pub use meridian_proto::bounds;
 pub use outcome::{Outcome, Refusal};
 pub use project::{Environment, Project, Release};
 pub use quota::{QuotaOverride, QuotaTarget};

@@ -15,9 +15,6 @@ pub enum Shared {
     Rollouts,
 }
 
-/// An addition of up to this many ids is small. An operator makes one to block a user.
-const MAX_SMALL_IDS: usize = 10;
-
 /// Small additions go on until the project holds this many times what is free.
 const SMALL_FACTOR: usize = 9;
 
@@ -59,6 +56,6 @@ impl Shared {
 
     /// The most that a project may hold after it has added `growth`, if `free` is left for the others then.
     pub(crate) fn share(self, growth: usize, free: usize) -> usize {
-        if self == Self::Ids && growth <= MAX_SMALL_IDS { SMALL_FACTOR * free } else { free }
+        if self == Self::Ids && growth <= bounds::MAX_SMALL_IDS { SMALL_FACTOR * free } else { free }
     }
 }

@@ -1,12 +1,15 @@
 //! Adds up a plan against the cluster's bounds, because the cluster would refuse only midway.
 //!
-//! The cluster may still refuse a plan that passes, because other projects grow meanwhile. The constants
-//! are copies from `replication/model/src/bounds.rs`, which a test compares.
+//! The cluster may still refuse a plan that passes, because other projects grow meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::Usage;
+use meridian_client::proto::bounds::{
+    MAX_ENVIRONMENTS, MAX_ID_LISTS, MAX_ID_LISTS_PER_ENVIRONMENT, MAX_LISTED_IDS, MAX_POLICIES, MAX_PROJECTS,
+    MAX_QUOTA_OVERRIDES, MAX_RUNNING_ROLLOUTS, MAX_SMALL_IDS, MAX_TEXT_BYTES,
+};
 use meridian_client::proto::reason;
 use tokio::task::JoinSet;
 
@@ -15,19 +18,6 @@ use super::id_lists;
 use super::plan::Plan;
 use super::token::project_of;
 use crate::error::CommandError;
-
-const MAX_PROJECTS: usize = 20_000;
-const MAX_ENVIRONMENTS: usize = 20_000;
-const MAX_QUOTA_OVERRIDES: usize = 10_000;
-const MAX_LISTED_IDS: usize = 10_000_000;
-const MAX_ID_LISTS_PER_ENVIRONMENT: usize = 100;
-const MAX_ID_LISTS: usize = 10_000;
-const MAX_POLICIES: usize = 100;
-const MAX_RUNNING_ROLLOUTS: usize = 1_000;
-pub(super) const MAX_TEXT_BYTES: usize = 1_024;
-
-/// The cluster admits an addition of so few ids beyond a project's share.
-const SMALL_IDS: usize = 10;
 
 /// On an older node, counting lists takes one call for each environment, so a plan counts only this many beside its own.
 const OTHER_ENVIRONMENTS_COUNTED: usize = 1_000;
@@ -189,7 +179,7 @@ fn list_sums(state: &ClusterState, now: &BTreeMap<String, Lists>, growth: &[id_l
         .iter()
         .for_each(|list| by_project.entry(project_of(&list.environment)).or_default().push(list.ids));
     let peaks = by_project.into_iter().map(|(project, ids)| (project, peak(ids)));
-    let peaks = peaks.filter(|(_, added)| *added > SMALL_IDS).collect();
+    let peaks = peaks.filter(|(_, added)| *added > MAX_SMALL_IDS).collect();
     let ids = Shared { what: "ids in all lists", bound: MAX_LISTED_IDS, count: |usage| usage.ids, way_out };
     let seen = now.values().map(|lists| lists.ids).sum();
     sums.extend(ids.sums(state, seen, peak(growth.iter().map(|list| list.ids)), &peaks));

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use meridian_client::Client;
+use meridian_client::proto::bounds::MAX_RELEASES;
 use meridian_client::proto::config::Release;
 use meridian_client::proto::documents::{Format, Type};
 use meridian_client::proto::formats::quoted_id;
@@ -23,7 +24,7 @@ use crate::text::clean;
 pub(super) const RECONCILED: &str = "[reconciled]";
 
 /// All that an environment retains.
-pub(super) const MAX_HISTORY: u32 = 1_000;
+pub(super) const MAX_HISTORY: u32 = MAX_RELEASES as u32;
 
 type Objects = BTreeMap<String, Value>;
 

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use meridian_client::proto::admin_v2::{Origin, WriteResponse};
+use meridian_client::proto::bounds::MAX_TEXT_BYTES;
 use serde_json::json;
 
 use super::agreement::Subject;
 use super::apply::Applier;
-use super::bounds::MAX_TEXT_BYTES;
 use super::by_hand::{self, MAX_HISTORY, RECONCILED};
 use super::id_lists::{PlannedList, pin_id};
 use super::plan::Plan;

@@ -1,6 +1,6 @@
-//! The fixed sizes of the model, each with its reason. Request rates are in [`crate::quota`].
+//! The fixed sizes of the cluster's state, each with its reason. The log enforces them, and the command checks some first.
 
-pub use meridian_proto::formats::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES};
+pub use crate::formats::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES};
 
 /// A document after compression. A log entry takes 16 MiB, and a switch during a rollout carries two documents.
 pub const MAX_STORED_BYTES: usize = 7 << 20;
@@ -23,7 +23,7 @@ pub const MAX_REFERENCES: usize = 200_000;
 /// A larger document may have this many times the objects and references. Its index then takes up to 250 MB.
 pub const LARGE_OBJECTS_FACTOR: usize = 4;
 
-pub use meridian_proto::documents::MAX_OBJECT_ID_BYTES;
+pub use crate::documents::MAX_OBJECT_ID_BYTES;
 
 /// Twice the cluster size that the design targets.
 pub const MAX_PROJECTS: usize = 20_000;
@@ -97,6 +97,9 @@ pub const MAX_IDS_PER_LIST: usize = 1_000_000;
 
 /// The ids in all lists. Every member holds them in memory.
 pub const MAX_LISTED_IDS: usize = 10_000_000;
+
+/// An addition of up to this many ids may exceed a project's share. An operator makes one to block a user.
+pub const MAX_SMALL_IDS: usize = 10;
 
 /// A starting SDK downloads the lists one after the other.
 pub const MAX_ID_LISTS_PER_ENVIRONMENT: usize = 100;

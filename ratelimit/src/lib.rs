@@ -1,5 +1,7 @@
 //! Rate limits and overload protection.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! [`Limiter`] limits requests by node, peer address, project and SDK key. [`ByteBudget`] bounds the document
 //! bytes in flight, and [`lease`] lends them to responses that share a document.
 //! [`min_throughput`] disconnects slow readers, and [`age`] bounds the life of streams.

@@ -1,5 +1,7 @@
 //! Replicates the published configs between nodes with Raft.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! [`start`] runs a member and returns its [`Handle`]. Writers propose commands, which
 //! [`meridian_model::State::apply`] decides. Readers load a view from the [`Catalog`] and never touch Raft.
 //! No type of openraft or `raft-log` is public.

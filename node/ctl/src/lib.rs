@@ -1,5 +1,7 @@
 //! The operator's subcommands of `meridian`.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! `cli` lists the commands. Each file in `commands` holds one subject: its arguments, its calls of
 //! `meridian-client`, and its output. A result is a `View`, with a text form and a JSON form. A failure is a
 //! `CommandError`, with a hint and an [`exit`] code.

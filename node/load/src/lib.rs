@@ -1,5 +1,7 @@
 //! The load generator behind `meridian bench`. [`flood`] sends requests, and [`watchers`] measures fan-out.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! It speaks HTTP/2 directly, because a client library spends more on a request than a node spends on
 //! refusing it. It has no failover and no hedging, and only a herd retries.
 

@@ -1,5 +1,7 @@
 //! The replicated state, and the commands that change it.
 //!
+//! This crate is internal: its API may change in any release.
+//!
 //! This crate is pure: it has no I/O, clock or randomness. Time enters as data in the commands.
 //!
 //! | module | subject |

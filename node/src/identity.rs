@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Validation, dangerous, decode, get_current_timestamp};
-use meridian_ctl::provider::ProviderError;
+use meridian_api::provider::ProviderError;
 use meridian_model::Name;
 use meridian_model::issuer::Issuer;
 use meridian_model::state::Directory;

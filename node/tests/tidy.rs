@@ -154,6 +154,7 @@ fn only_its_own_modules_name_a_format() {
         "replication/src",
         "replication/model/src",
         "node/src",
+        "node/api/src",
         "node/client/src",
         "node/ctl/src",
     ];

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use meridian_api::views::FindingView;
 use meridian_client::Error;
-use meridian_client::proto::admin::{Finding, finding::Severity};
 use meridian_client::proto::reason;
 use serde::Serialize;
 
@@ -49,7 +49,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 13] = [
+    const ALL: [Self; 13] = [
         Self::Failed,
         Self::Usage,
         Self::NotFound,
@@ -84,44 +84,12 @@ impl Kind {
     }
 }
 
-/// A finding of document validation.
-#[derive(Debug, Serialize)]
-pub(crate) struct FindingView {
-    severity: &'static str,
-    path: String,
-    pub(crate) rule: String,
-    message: String,
-}
-
-impl FindingView {
-    /// Whether it goes before the line of success, because an operator in a hurry reads only the first line.
-    pub(crate) fn is_urgent(&self) -> bool {
-        ["stop/ended", "stop/unforced"].contains(&self.rule.as_str())
-    }
-
-    pub(crate) fn write_all<'a>(
-        findings: impl Iterator<Item = &'a Self>,
-        to: &mut dyn std::io::Write,
-    ) -> std::io::Result<()> {
-        findings.map(Self::text).try_for_each(|text| writeln!(to, "{text}"))
-    }
-}
-
-impl From<Finding> for FindingView {
-    fn from(finding: Finding) -> Self {
-        let severity = match finding.severity() {
-            Severity::Warning => "warning",
-            Severity::Error | Severity::Unspecified => "error",
-        };
-        Self { severity, path: finding.path, rule: finding.rule, message: finding.message }
-    }
-}
-
-impl FindingView {
-    pub(crate) fn text(&self) -> String {
-        let Self { severity, path, rule, message } = self;
-        clean(&format!("{severity}: {path}: {message} ({rule})")).into_owned()
-    }
+/// The `code` of each error, and the exit code that goes with it.
+pub fn error_codes() -> impl Iterator<Item = (String, u8)> {
+    Kind::ALL.into_iter().map(|kind| {
+        let name = serde_json::json!(kind).as_str().unwrap_or_default().to_owned();
+        (name, kind.exit_code())
+    })
 }
 
 impl CommandError {
@@ -189,7 +157,7 @@ impl CommandError {
         };
         let findings = || self.findings.iter().filter(|finding| !is_told(finding));
         for finding in findings().take(MAX_FINDINGS_SHOWN) {
-            let _ = write!(text, "\n  {}", finding.text());
+            let _ = write!(text, "\n  {}", crate::findings::line(finding));
         }
         if let Some(more @ 1..) = findings().count().checked_sub(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  and {more} more: --output json lists them all");
@@ -334,6 +302,7 @@ impl From<Error> for CommandError {
 mod tests {
     use std::time::Duration;
 
+    use meridian_client::proto::admin::{Finding, finding::Severity};
     use meridian_client::proto::config::Freshness;
     use meridian_client::tls;
 

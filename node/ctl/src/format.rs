@@ -10,10 +10,6 @@ pub(crate) fn parser() -> impl TypedValueParser<Value = DocumentFormat> {
     PossibleValuesParser::new(values).try_map(|name| DocumentFormat::from_name(&name).ok_or("unknown format"))
 }
 
-pub(crate) fn format_name(number: i32) -> &'static str {
-    DocumentFormat::from_proto(number).map_or("unknown", DocumentFormat::as_str)
-}
-
 pub(crate) fn file_endings() -> String {
     let yaml = DocumentFormat::ALL.map(DocumentFormat::yaml_endings).concat();
     [&DocumentFormat::ALL.map(DocumentFormat::file_ending)[..], &yaml].concat().join(" or ")

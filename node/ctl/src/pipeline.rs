@@ -4,13 +4,13 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use meridian_api::provider::Provider;
+use meridian_api::secret::{self, Kind};
 use meridian_client::proto::admin_v2::{SignInRequest, SignInResponse};
 use meridian_client::{Client, Error, Options, Secret};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::provider::Provider;
-use crate::secret::{self, Kind};
 use crate::token;
 
 /// How a pipeline gets an identity token. A context stores it.

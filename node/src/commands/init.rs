@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
-use meridian_ctl::secret::Kind;
+use meridian_api::secret::Kind;
 use meridian_model::Name;
 use rustls::pki_types::ServerName;
 use tempfile::TempDir;

@@ -41,7 +41,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
     lines.insert(format!("error info {}", reason::STREAM_AGE));
     lines.extend(formats::rule::ALL.iter().map(|name| format!("finding {name}")));
     lines.extend(audit::action::ALL.iter().map(|name| format!("audit {name}")));
-    lines.extend(meridian_ctl::json::errors().map(|(name, exit)| format!("exit {exit} {name}")));
+    lines.extend(meridian_ctl::error_codes().map(|(name, exit)| format!("exit {exit} {name}")));
     lines
 }
 

@@ -1,7 +1,7 @@
 //! `meridian token`: generates an operator token. Nodes store only its hash.
 
 use anyhow::Context as _;
-use meridian_ctl::secret::{self, Kind};
+use meridian_api::secret::{self, Kind};
 use sha2::{Digest as _, Sha256};
 
 pub fn run(as_json: bool) -> anyhow::Result<String> {

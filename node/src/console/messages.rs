@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_ctl::json;
+use meridian_api::json;
 use meridian_model::{EnvironmentRef, Name, QuotaTarget, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Extensions;
+use meridian_api::provider::{self, ProviderError, Tokens};
+use meridian_api::secret::{self, Kind};
 use meridian_client::Secret;
-use meridian_ctl::provider::{self, ProviderError, Tokens};
-use meridian_ctl::secret::{self, Kind};
 use meridian_model::KeyHash;
 use meridian_model::issuer::{Issuer, People};
 use meridian_proto::admin_v2::SignInRequest;

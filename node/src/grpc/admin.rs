@@ -120,7 +120,7 @@ impl OperatorsOnly {
              configuration"
         } else if auth.evaluator(token).is_some() {
             "this is an sdk key: administration needs an operator token"
-        } else if token.starts_with(meridian_ctl::secret::SIGN_IN_PREFIX) {
+        } else if token.starts_with(meridian_api::secret::SIGN_IN_PREFIX) {
             "this sign-in has ended: sign in again, in a terminal with `meridian login`"
         } else {
             "this operator token is not known: it was never created, it expired, or it was revoked"

@@ -158,5 +158,5 @@ async fn levels(State(node): State<Node>, headers: HeaderMap) -> Response {
     let Ok(mut levels) = asked.await else { return starting() };
     let viewer = node.names.viewer(&headers);
     levels.levels.retain(|level| level.project.is_empty() || viewer.sees(&level.project));
-    ([(CONTENT_TYPE, "application/json")], meridian_ctl::service_levels(levels)).into_response()
+    ([(CONTENT_TYPE, "application/json")], meridian_api::json::service_levels(levels)).into_response()
 }

@@ -168,7 +168,7 @@ pub(super) fn refused(status: &Status) -> Response {
 /// A fault in the rules of a flag has its object and its field, so that a form can show it there.
 fn finding(finding: Finding) -> Value {
     let place = finding.path.rsplit_once('#').filter(|_| finding.rule == rule::OBJECTS_RULES);
-    let mut json = meridian_ctl::json::finding(finding.clone());
+    let mut json = meridian_api::json::finding(finding.clone());
     if let Some((id, field)) = place {
         json["id"] = id.into();
         json["field"] = field.into();

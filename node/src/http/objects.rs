@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::routing::{get, post};
-use meridian_ctl::json;
+use meridian_api::json;
 use meridian_model::Role;
 use meridian_proto::admin::{ListObjectsRequest, ListReferencesRequest};
 use meridian_proto::admin_v2::{CompareObjectsRequest, DescribeObjectsRequest, HistoryRequest, Mode};

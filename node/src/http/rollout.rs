@@ -91,7 +91,7 @@ async fn change(
                     };
                     let json = move || {
                         let mut json =
-                            json!({ "rollout": meridian_ctl::json::rollout(rollout, additions.as_ref()) });
+                            json!({ "rollout": meridian_api::json::rollout(rollout, additions.as_ref()) });
                         if let Some(undone) = undone {
                             json["warnings"] =
                                 undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());
@@ -117,7 +117,7 @@ async fn change(
 
 fn pin_ended(message: String) -> Value {
     let severity = Severity::Warning.into();
-    meridian_ctl::json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
+    meridian_api::json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
 }
 
 /// The parameters in the address.

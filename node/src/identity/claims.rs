@@ -1,6 +1,6 @@
 //! The claims of an identity token.
 
-use meridian_ctl::provider::cut;
+use meridian_api::provider::cut;
 use meridian_model::bounds::MAX_OPERATOR_NAME_CHARACTERS;
 use meridian_model::credential::parse_operator_name;
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
-use meridian_ctl::provider::{Metadata, Provider, ProviderError};
+use meridian_api::provider::{Metadata, Provider, ProviderError};
 use meridian_model::bounds::MAX_ISSUERS;
 use meridian_replication::platform::offload;
 use quick_cache::sync::Cache;

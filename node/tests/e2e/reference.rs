@@ -86,7 +86,7 @@ fn configuration_page_is_current() {
 
 #[test]
 fn errors_page_is_current() {
-    let exits = meridian_ctl::json::errors().map(|(name, exit)| vec![format!("`{name}`"), exit.to_string()]);
+    let exits = meridian_ctl::error_codes().map(|(name, exit)| vec![format!("`{name}`"), exit.to_string()]);
     let names = |prefix| interface(prefix).map(|name| vec![format!("`{name}`")]).collect();
     let tables = [exits.collect(), names("refusal "), names("error info "), names("finding ")];
     check_tables("reference/errors.md", tables);

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::pin::Pin;
 use std::process::ExitCode;
 
+use meridian_api::views::{Diagnoses, Diagnosis};
 use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
-use serde::Serialize;
 
 use super::environments;
 use super::status::outlook::{Outlook, warning};
@@ -31,7 +31,7 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
 
 async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
     let client = global.client().await?;
-    let mut diagnoses = Diagnoses::from(client.cluster_status().await.map_err(status_error)?);
+    let mut diagnoses = of_cluster(client.cluster_status().await.map_err(status_error)?);
     let (pins_are_off, described) =
         tokio::join!(environments::pins_are_off(&client), client.describe_cluster());
     match described {
@@ -61,79 +61,23 @@ fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {
     if diagnoses.need_a_human > 0 { Err(Exit::Code(exit::UNHEALTHY)) } else { Ok(()) }
 }
 
-#[derive(Serialize)]
-pub(crate) struct Diagnoses {
-    need_a_human: usize,
-    warnings: usize,
-    /// The most pressing first.
-    diagnoses: Vec<Diagnosis>,
-}
-
-impl Diagnoses {
-    /// Adds a warning, or a line that a subject is fine.
-    fn add(&mut self, diagnosis: Message) {
-        if diagnosis.severity() == Severity::Ok {
-            return self.diagnoses.push(diagnosis.into());
-        }
-        self.diagnoses.insert(self.need_a_human + self.warnings, diagnosis.into());
-        self.warnings += 1;
+/// Older nodes send only problems and no diagnoses.
+fn of_cluster(status: ClusterStatusResponse) -> Diagnoses {
+    if !status.diagnoses.is_empty() {
+        return status.diagnoses.into();
     }
-}
-
-#[derive(Serialize)]
-struct Diagnosis {
-    subject: String,
-    /// `needs_human`, `warning` or `ok`.
-    severity: &'static str,
-    seen: String,
-    /// Empty where nothing is to be done.
-    advice: String,
-    /// Below `docs/operations`; may be empty.
-    runbook: String,
-}
-
-impl From<Vec<Message>> for Diagnoses {
-    fn from(diagnoses: Vec<Message>) -> Self {
-        let count = |severity| diagnoses.iter().filter(|it| it.severity() == severity).count();
-        Self {
-            need_a_human: count(Severity::NeedsHuman),
-            warnings: count(Severity::Warning),
-            diagnoses: diagnoses.into_iter().map(Diagnosis::from).collect(),
-        }
-    }
-}
-
-impl From<ClusterStatusResponse> for Diagnoses {
-    /// Older nodes send only problems and no diagnoses.
-    fn from(status: ClusterStatusResponse) -> Self {
-        if !status.diagnoses.is_empty() {
-            return status.diagnoses.into();
-        }
-        let diagnosis = |severity: Severity, seen: String, advice: &str| Message {
-            subject: "cluster".to_owned(),
-            severity: severity.into(),
-            seen,
-            advice: advice.to_owned(),
-            runbook: String::new(),
-        };
-        let problems = status.problems.into_iter();
-        let problems = problems.map(|seen| diagnosis(Severity::NeedsHuman, seen, "see `meridian status`"));
-        let seen = format!("node {} is older than this command: it tells no more", status.answered_by);
-        let older = diagnosis(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
-        problems.chain([older]).collect::<Vec<_>>().into()
-    }
-}
-
-impl From<Message> for Diagnosis {
-    fn from(diagnosis: Message) -> Self {
-        let severity = match diagnosis.severity() {
-            Severity::NeedsHuman => "needs_human",
-            Severity::Warning => "warning",
-            Severity::Ok | Severity::Unspecified => "ok",
-        };
-        let Message { subject, severity: _, seen, advice, runbook } = diagnosis;
-        Self { subject, severity, seen, advice, runbook }
-    }
+    let diagnosis = |severity: Severity, seen: String, advice: &str| Message {
+        subject: "cluster".to_owned(),
+        severity: severity.into(),
+        seen,
+        advice: advice.to_owned(),
+        runbook: String::new(),
+    };
+    let problems = status.problems.into_iter();
+    let problems = problems.map(|seen| diagnosis(Severity::NeedsHuman, seen, "see `meridian status`"));
+    let seen = format!("node {} is older than this command: it tells no more", status.answered_by);
+    let older = diagnosis(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
+    problems.chain([older]).collect::<Vec<_>>().into()
 }
 
 impl View for Diagnoses {
@@ -186,9 +130,9 @@ mod tests {
     #[test]
     fn doctor_accepts_older_node() {
         let problems = vec!["no node leads".to_owned()];
-        let older = Diagnoses::from(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
+        let older = of_cluster(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
         assert_eq!((older.need_a_human, older.warnings), (1, 1));
-        let well = Diagnoses::from(ClusterStatusResponse::default());
+        let well = of_cluster(ClusterStatusResponse::default());
         assert_eq!((well.need_a_human, well.warnings), (0, 1));
     }
 }

@@ -16,6 +16,7 @@ mod report;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
+use meridian_api::views::is_running;
 use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, ListRolloutsRequest, Node};
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,7 +24,7 @@ use uuid::Uuid;
 
 use super::drain::Goal;
 use super::history;
-use super::rollout::status::{is_running, next_policy};
+use super::rollout::status::next_policy;
 use super::status::POLL_INTERVAL;
 use crate::error::CommandError;
 use crate::exit;

@@ -4,9 +4,10 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use meridian_api::views::{Pin, QueuedChange, origin_name};
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{
-    self, AmendRequest, ListEnvironmentsRequest, ListEnvironmentsResponse, Origin, Selection,
+    self, AmendRequest, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection,
 };
 use meridian_client::proto::formats::PINS_STATE_VERSION;
 use meridian_client::proto::reason;
@@ -15,8 +16,6 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::pins::Mode;
-use super::pins::view::Pin;
-use super::queue::QueuedChange;
 use crate::error::CommandError;
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
@@ -110,10 +109,6 @@ fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io:
         lines.push(format!("and {more} more: see `meridian {command}`"));
     }
     lines.iter().try_for_each(|line| writeln!(to, "{}", clean(line)))
-}
-
-pub(super) fn origin_name(origin: Origin) -> Option<String> {
-    (origin != Origin::Unspecified).then(|| origin.as_str_name().trim_start_matches("ORIGIN_").to_lowercase())
 }
 
 pub(super) async fn list(

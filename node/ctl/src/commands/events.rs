@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Subcommand;
+use meridian_api::views::LiveEvent;
 use meridian_client::Client;
-use meridian_client::proto::admin::live_event::Kind;
 use meridian_client::proto::admin::{self, EventCount, TailEventsResponse};
 use serde::Serialize;
 
@@ -93,33 +93,6 @@ fn show(message: TailEventsResponse, output: Output) -> Result<(), Exit> {
     message.events.into_iter().try_for_each(|event| output.show(&LiveEvent::from(event)))
 }
 
-#[derive(Serialize)]
-pub(crate) struct LiveEvent {
-    time_ms: u64,
-    /// The node that saw it; null for a change, which all nodes agree on.
-    node: Option<u64>,
-    kind: &'static str,
-    environment: String,
-    name: String,
-    who: String,
-    detail: String,
-}
-
-impl From<admin::LiveEvent> for LiveEvent {
-    fn from(event: admin::LiveEvent) -> Self {
-        let kind = match event.kind() {
-            Kind::Unspecified => "unknown",
-            Kind::Change => "change",
-            Kind::Connect => "connect",
-            Kind::Reject => "reject",
-            Kind::Exposure => "exposure",
-            Kind::Custom => "event",
-        };
-        let admin::LiveEvent { time_ms, node, environment, name, who, detail, .. } = event;
-        Self { time_ms, node: Some(node).filter(|node| *node > 0), kind, environment, name, who, detail }
-    }
-}
-
 impl View for LiveEvent {
     /// Uses fixed widths, because lines are printed as they arrive.
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
@@ -191,6 +164,8 @@ impl View for EventCounts {
 
 #[cfg(test)]
 mod tests {
+    use meridian_client::proto::admin::live_event::Kind;
+
     use super::*;
     use crate::view::golden::{NOW_MS, check};
 

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use meridian_api::views::Release;
 use meridian_client::proto::admin::GetPayloadRequest;
 use meridian_client::proto::config::{self, Demand, GetConfigRequest};
 use meridian_client::{Client, Config, Error, Event, Fetched, StoredRelease};
 use serde::Serialize;
 
-use super::history::{Release, release};
+use super::history::release;
 use crate::flags::up_to_a_day;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
@@ -233,7 +234,7 @@ impl View for Document {
 /// The text form is a line about the release. The JSON form is that of `get`.
 fn watched(config: Config) -> impl View {
     let release = Release::from(config.release.clone());
-    line(Document::from(config), move |_, now_ms| release.line(now_ms))
+    line(Document::from(config), move |_, now_ms| super::history::line(&release, now_ms))
 }
 
 #[cfg(test)]

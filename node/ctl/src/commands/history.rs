@@ -4,19 +4,19 @@ mod entries;
 
 use std::io::{self, Write};
 
+use meridian_api::views::Release;
 use meridian_client::proto::admin::{GetReleaseRequest, ListReleasesRequest};
 use meridian_client::proto::config;
 use meridian_client::{Client, Error, StoredRelease};
 use serde::Serialize;
 
 use super::gitops::diff::unified;
-use crate::format::format_name;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{age, clean, short, size, utc};
 use crate::view::View;
 
-pub(crate) use entries::{Entry, of_object, run};
+pub(crate) use entries::{of_object, run};
 
 const MAX_PAGE_RELEASES: u32 = 1_000;
 
@@ -71,56 +71,26 @@ pub(crate) async fn diff(
     output.show(&diff)
 }
 
-#[derive(Serialize)]
-pub(super) struct Release {
-    pub(super) version: u64,
-    digest: String,
-    format: &'static str,
-    size_bytes: u64,
-    author: String,
-    message: String,
-    time_ms: u64,
-    /// 0 for an ordinary publish.
-    rollback_of: u64,
-}
-
-impl From<config::Release> for Release {
-    fn from(release: config::Release) -> Self {
-        Self {
-            version: release.version,
-            digest: release.digest,
-            format: format_name(release.format),
-            size_bytes: release.size_bytes,
-            author: release.author,
-            message: release.message,
-            time_ms: release.time_ms,
-            rollback_of: release.rollback_of,
-        }
+/// The message, and what it restored.
+fn remark(release: &Release) -> String {
+    let message = clean(&release.message);
+    match (release.rollback_of, message.is_empty()) {
+        (0, _) => message.into_owned(),
+        (version, true) => format!("(rollback to {version})"),
+        (version, false) => format!("{message} (rollback to {version})"),
     }
 }
 
-impl Release {
-    /// The message, and what it restored.
-    fn remark(&self) -> String {
-        let message = clean(&self.message);
-        match (self.rollback_of, message.is_empty()) {
-            (0, _) => message.into_owned(),
-            (version, true) => format!("(rollback to {version})"),
-            (version, false) => format!("{message} (rollback to {version})"),
-        }
-    }
+pub(super) fn summary(release: &Release) -> String {
+    format!("{}, {}, {}", release.format, size(release.size_bytes), short(&release.digest))
+}
 
-    pub(super) fn summary(&self) -> String {
-        format!("{}, {}, {}", self.format, size(self.size_bytes), short(&self.digest))
-    }
-
-    pub(super) fn line(&self, now_ms: u64) -> String {
-        let Self { version, time_ms, author, .. } = self;
-        let published = format!("{} ({}) by {}", utc(*time_ms), age(now_ms, *time_ms), clean(author));
-        let line =
-            format!("version {version} ({}), published {published}: {}", self.summary(), self.remark());
-        line.trim_end_matches(": ").to_owned()
-    }
+pub(super) fn line(release: &Release, now_ms: u64) -> String {
+    let Release { version, time_ms, author, .. } = release;
+    let published = format!("{} ({}) by {}", utc(*time_ms), age(now_ms, *time_ms), clean(author));
+    let line =
+        format!("version {version} ({}), published {published}: {}", summary(release), remark(release));
+    line.trim_end_matches(": ").to_owned()
 }
 
 #[derive(Serialize)]

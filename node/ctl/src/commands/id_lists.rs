@@ -5,6 +5,7 @@ pub(super) mod difference;
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
+use meridian_api::views::FindingView;
 use meridian_client::proto::admin::{GetIdListRequest, IdList, IdListChanged, ListIdListsRequest};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{ListChange, Options, WriteResponse};
@@ -12,8 +13,9 @@ use meridian_client::{Accept, Client};
 use serde::Serialize;
 
 use super::write;
-use crate::error::{CommandError, FindingView};
+use crate::error::CommandError;
 use crate::exit::examples;
+use crate::findings;
 use crate::flags::Retry;
 use crate::id_file::{self, IdFile};
 use crate::names::{EnvironmentName, Name};
@@ -155,7 +157,7 @@ pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -
 fn read(path: &str, output: Output) -> Result<IdFile, CommandError> {
     let file = id_file::read(path)?;
     output.note(&clean(&file.summary()));
-    file.warnings.iter().for_each(|warning| output.note(&FindingView::from(warning.clone()).text()));
+    file.warnings.iter().for_each(|warning| output.note(&findings::line(&warning.clone().into())));
     Ok(file)
 }
 
@@ -242,7 +244,7 @@ impl View for Changed {
             let created = if self.created { "created " } else { "" };
             writeln!(to, "{created}{list}: {added} added, {removed} removed, {ids} in the list")?;
         }
-        FindingView::write_all(self.warnings.iter(), to)
+        findings::write(self.warnings.iter(), to)
     }
 }
 

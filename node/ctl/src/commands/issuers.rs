@@ -228,7 +228,8 @@ impl From<pb::Issuer> for Issuer {
             name, url, audience, is_for_people, scopes, consoles, valid_for_ms, contact, ..
         } = issuer;
         let signs_in = if is_for_people { "people" } else { "pipelines" };
-        let redirect_uris = consoles.iter().map(|console| crate::provider::redirect_uri(console)).collect();
+        let redirect_uris =
+            consoles.iter().map(|console| meridian_api::provider::redirect_uri(console)).collect();
         Self { name, url, signs_in, audience, scopes, consoles, redirect_uris, valid_for_ms, contact }
     }
 }

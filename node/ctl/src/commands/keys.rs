@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use meridian_api::secret::{Kind, generate};
 use meridian_client::proto::admin::{
     CreateKeyRequest, ListKeysRequest, RevokeKeyRequest, RotateKeyRequest, SdkKey,
 };
@@ -20,7 +21,6 @@ use crate::flags::{Retry, Validity, or_empty, overlap, secret};
 use crate::input;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
-use crate::secret::{Kind, generate};
 use crate::table::Column;
 use crate::text::{age, clean, millis, until};
 use crate::view::{View, line, list};

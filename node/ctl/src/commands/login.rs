@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use meridian_api::secret::SIGN_IN_PREFIX;
 use meridian_client::proto::admin_v2::SignOutRequest;
 use meridian_client::{Client, Error, Options, Secret};
 use serde::Serialize;
@@ -14,7 +15,6 @@ use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{Exit, Output};
 use crate::pipeline::{self, Pipeline, SignedIn};
-use crate::secret::SIGN_IN_PREFIX;
 use crate::token;
 use crate::view::line;
 

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
+use meridian_api::views::Node;
 use meridian_client::Client;
 use meridian_client::proto::admin::change_members_request::Change;
 use meridian_client::proto::admin::{
@@ -11,7 +12,7 @@ use meridian_client::proto::admin::{
 use serde::Serialize;
 
 use super::placement::find_leader;
-use super::status::{MEMBER_COLUMNS, Node};
+use super::status::MEMBER_COLUMNS;
 use crate::exit::examples;
 use crate::flags::node_id;
 use crate::output::{Exit, Output};

@@ -1,22 +1,20 @@
 //! `meridian object`, also called `meridian flag`.
 
 mod arrival;
-pub(crate) mod change;
-pub(crate) mod copy;
+mod change;
+mod copy;
 mod create;
 mod file;
-pub(crate) mod list;
-pub(crate) mod questions;
-pub(crate) mod trial;
+mod list;
+mod questions;
+mod trial;
 
 use clap::{Args, Subcommand};
+use meridian_api::views::Freshness;
 use meridian_client::Client;
 use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::{Edit, Objects};
-use meridian_client::proto::config;
-use serde::Serialize;
-use serde_json::Value;
 
 use crate::exit::examples;
 use crate::flags::or_empty;
@@ -144,15 +142,6 @@ struct Attribute {
     value: String,
 }
 
-/// Whether the node that has answered may lack newer versions.
-#[derive(Serialize)]
-pub(crate) struct Freshness {
-    stale: bool,
-    /// `None` if the node has heard from no leader since it started.
-    age_ms: Option<u64>,
-    text: String,
-}
-
 pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output) -> Result<(), Exit> {
     let mut objects = Objects::default();
     let (Named { environment, ids, terms }, change) = match command {
@@ -197,22 +186,9 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
     change::send(client, &environment, objects, 0, terms, output).await
 }
 
-impl From<config::Freshness> for Freshness {
-    fn from(config::Freshness { degraded, staleness_ms, .. }: config::Freshness) -> Self {
-        let stale = !degraded.is_empty();
-        Self {
-            stale,
-            age_ms: staleness_ms,
-            text: if stale { format!("this node {degraded}") } else { degraded },
-        }
-    }
-}
-
-impl Freshness {
-    pub(crate) fn warn(freshness: Option<&Self>, output: Output) {
-        if let Some(Self { stale: true, text, .. }) = freshness {
-            output.warn(text);
-        }
+pub(crate) fn warn_if_stale(freshness: Option<&Freshness>, output: Output) {
+    if let Some(Freshness { stale: true, text, .. }) = freshness {
+        output.warn(text);
     }
 }
 
@@ -229,9 +205,4 @@ fn attribute(text: &str) -> Result<Attribute, String> {
     let (name, value) =
         text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write it as country=DE")?;
     Ok(Attribute { name: name.to_owned(), value: value.to_owned() })
-}
-
-/// JSON that the node has written. Null if there is none.
-fn parsed(json: &[u8]) -> Value {
-    serde_json::from_slice(json).unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
+use meridian_api::secret::Kind;
 use meridian_client::proto::admin::{
     self, CreateOperatorRequest, RevokeOperatorRequest, RotateOperatorRequest,
 };
@@ -18,7 +19,6 @@ use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap};
 use crate::names::{self, Name};
 use crate::output::{Exit, Output};
-use crate::secret::Kind;
 use crate::table::Column;
 use crate::text::{age, clean, millis, until};
 use crate::view::{View, line, list};

@@ -1,17 +1,15 @@
 //! `meridian pin`.
 
-pub(crate) mod view;
-
 use std::io::{self, Write};
 
 use clap::{Subcommand, ValueEnum};
+use meridian_api::views::Pin;
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{self, PinMode};
 use meridian_client::proto::formats::PINS_STATE_VERSION;
 use serde::Serialize;
 
-use self::view::Pin;
 use super::environments::{self, Environment, Located, Selected, amend};
 use crate::error::CommandError;
 use crate::exit::examples;

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Subcommand, ValueEnum};
+use meridian_api::views::format_name;
 use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::reason;
@@ -14,7 +15,6 @@ use super::environments;
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::Retry;
-use crate::format::format_name;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};

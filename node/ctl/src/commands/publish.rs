@@ -4,26 +4,24 @@ use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use meridian_api::views::{FindingView, MetPin, Release};
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
 use meridian_client::{Accept, Client};
 use serde::Serialize;
 
-use super::history::Release;
-use super::pins::view::MetPin;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
 use crate::connection::Connection;
-use crate::error::FindingView;
 use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
-use crate::input;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::trace::Trace;
 use crate::view::View;
+use crate::{findings, input};
 
 /// What `--keep-pins` does.
 const KEEPS: &str = "leaves what is pinned as it is";
@@ -282,10 +280,10 @@ impl Change {
 
 impl View for Change {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        FindingView::write_all(self.warnings.iter().filter(|warning| warning.is_urgent()), to)?;
-        writeln!(to, "{} ({})", self.headline, self.release.summary())?;
+        findings::write(self.warnings.iter().filter(|warning| findings::is_urgent(warning)), to)?;
+        writeln!(to, "{} ({})", self.headline, super::history::summary(&self.release))?;
         self.schedule.iter().try_for_each(|schedule| writeln!(to, "{}", clean(schedule)))?;
-        FindingView::write_all(self.warnings.iter().filter(|warning| !warning.is_urgent()), to)
+        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)
     }
 }
 

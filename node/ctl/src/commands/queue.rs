@@ -5,8 +5,9 @@ pub(crate) mod ticket;
 use std::io::{self, Write};
 
 use clap::Subcommand;
+use meridian_api::views::QueuedChange;
 use meridian_client::Client;
-use meridian_client::proto::admin_v2::{self, amend_request::Amendment};
+use meridian_client::proto::admin_v2::amend_request::Amendment;
 use serde::Serialize;
 
 use super::environments::{self, Located, Selected, amend};
@@ -76,24 +77,6 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
                 format!("the queue of {} goes on, with {}", it.name(), counted(it.queued_count, "change"))
             }))
         }
-    }
-}
-
-#[derive(Serialize)]
-pub(crate) struct QueuedChange {
-    ids: Vec<String>,
-    pub(super) by: String,
-    pub(super) message: String,
-    time_ms: u64,
-    pub(super) paused: bool,
-    /// A request id for `meridian outcome`.
-    ticket: String,
-}
-
-impl From<admin_v2::QueuedChange> for QueuedChange {
-    fn from(change: admin_v2::QueuedChange) -> Self {
-        let admin_v2::QueuedChange { ids, by, message, time_ms, is_paused, ticket, .. } = change;
-        Self { ids, by, message, time_ms, paused: is_paused, ticket }
     }
 }
 

@@ -136,5 +136,5 @@ pub(crate) async fn run(client: &Client, command: RolloutCommand, output: Output
         request_id: step.retry.id(),
     };
     let rollout = status::complete(client, &step.environment, client.change_rollout(request).await?).await;
-    output.show(&line(rollout, |rollout, _| rollout.headline()))
+    output.show(&line(rollout, |rollout, _| status::headline(rollout)))
 }

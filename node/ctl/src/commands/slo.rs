@@ -3,13 +3,11 @@
 mod alert_rules;
 mod node_alerts;
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
+use meridian_api::views::{Level, ServiceLevels};
 use meridian_client::Client;
-use meridian_client::proto::admin::{self, GetServiceLevelsResponse};
-use serde::Serialize;
 
 use crate::exit::examples;
 use crate::output::{Exit, Output};
@@ -58,101 +56,9 @@ pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(),
     Ok(())
 }
 
-#[derive(Serialize)]
-pub(crate) struct ServiceLevels {
-    cluster_id: String,
-    answered_by: u64,
-    /// Nodes that did not respond. Their counts are missing.
-    missing_nodes: Vec<u64>,
-    objectives: Vec<Objective>,
-    levels: Vec<Level>,
-    #[serde(skip)]
-    with_projects: bool,
-}
-
-#[derive(Serialize)]
-struct Objective {
-    slo: String,
-    plane: String,
-    /// Share that must be good.
-    target: f64,
-    within_ms: Option<u64>,
-    /// Describes a good event.
-    good: String,
-}
-
-#[derive(Serialize)]
-struct Level {
-    slo: String,
-    plane: String,
-    /// Absent: all regions.
-    region: Option<String>,
-    /// Absent: all projects.
-    project: Option<String>,
-    good: u64,
-    bad: u64,
-    /// Absent where nothing was counted.
-    good_ratio: Option<f64>,
-    budget_left: f64,
-    /// By window, the shortest first.
-    #[serde(serialize_with = "in_order")]
-    burn_rates: Vec<(String, f64)>,
-    /// `page` or `ticket`.
-    alert: Option<String>,
-}
-
-fn in_order<S: serde::Serializer>(rates: &[(String, f64)], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(rates.iter().map(|(window, rate)| (window, rate)))
-}
-
-impl ServiceLevels {
-    pub(crate) fn new(response: GetServiceLevelsResponse, with_projects: bool) -> Self {
-        let GetServiceLevelsResponse { cluster_id, answered_by, missing_nodes, objectives, levels } =
-            response;
-        let planes: BTreeMap<_, _> = objectives.iter().map(|it| (it.slo.clone(), it.plane.clone())).collect();
-        let plane = |slo: &str| planes.get(slo).cloned().unwrap_or_default();
-        Self {
-            cluster_id,
-            answered_by,
-            missing_nodes,
-            levels: levels.into_iter().map(|level| Level::new(plane(&level.slo), level)).collect(),
-            objectives: objectives.into_iter().map(Objective::from).collect(),
-            with_projects,
-        }
-    }
-}
-
-impl From<admin::Objective> for Objective {
-    fn from(objective: admin::Objective) -> Self {
-        let admin::Objective { slo, plane, good, allowed_per_million, within_ms } = objective;
-        let target = f64::from(1_000_000_u32.saturating_sub(allowed_per_million)) / 1e6;
-        Self { slo, plane, target, within_ms, good }
-    }
-}
-
-impl Level {
-    fn new(plane: String, level: admin::ServiceLevel) -> Self {
-        let admin::ServiceLevel { slo, region, project, good, bad, budget_left, burn_rates, alert } = level;
-        let some = |text: String| Some(text).filter(|text| !text.is_empty());
-        let all = good.saturating_add(bad);
-        Self {
-            slo,
-            plane,
-            region: some(region),
-            project: some(project),
-            good,
-            bad,
-            good_ratio: (all > 0).then(|| good as f64 / all as f64),
-            budget_left,
-            burn_rates: burn_rates.into_iter().map(|it| (it.window, it.rate)).collect(),
-            alert: some(alert),
-        }
-    }
-
-    fn burn_rate(&self, window: &str) -> String {
-        let found = self.burn_rates.iter().find(|(name, _)| name == window);
-        found.map_or_else(|| "-".to_owned(), |(_, rate)| format!("{rate:.1}"))
-    }
+fn burn_rate(level: &Level, window: &str) -> String {
+    let found = level.burn_rates.iter().find(|(name, _)| name == window);
+    found.map_or_else(|| "-".to_owned(), |(_, rate)| format!("{rate:.1}"))
 }
 
 /// Rounds down, so that only a perfect ratio prints as 100 %.
@@ -172,9 +78,9 @@ impl View for ServiceLevels {
             ("TARGET", |(_, target), _| target.map(percent).unwrap_or_default()),
             ("GOOD", |(level, _), _| level.good_ratio.map_or("-".into(), percent)),
             ("BUDGET LEFT", |(level, _), _| format!("{:.0} %", level.budget_left * 100.0)),
-            ("BURN 1H", |(level, _), _| level.burn_rate("1h")),
-            ("6H", |(level, _), _| level.burn_rate("6h")),
-            ("3D", |(level, _), _| level.burn_rate("3d")),
+            ("BURN 1H", |(level, _), _| burn_rate(level, "1h")),
+            ("6H", |(level, _), _| burn_rate(level, "6h")),
+            ("3D", |(level, _), _| burn_rate(level, "3d")),
             ("ALERT", |(level, _), _| level.alert.clone().unwrap_or_default()),
         ];
         let target = |slo: &str| Some(self.objectives.iter().find(|objective| objective.slo == slo)?.target);
@@ -190,7 +96,7 @@ impl View for ServiceLevels {
 
 #[cfg(test)]
 mod tests {
-    use meridian_client::proto::admin::{BurnRate, ServiceLevel};
+    use meridian_client::proto::admin::{self, BurnRate, GetServiceLevelsResponse, ServiceLevel};
 
     use super::*;
     use crate::view::golden::check;

@@ -8,10 +8,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use meridian_client::proto::admin::node::Service;
-use meridian_client::proto::admin::{
-    Answers, ClusterStatusResponse, Drill, Node as Message, Placement, Vitals,
-};
+use meridian_api::views::{Node, Status};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -31,8 +28,8 @@ const STATUS_COLUMNS: &[Column<Node>] = &[
     ("ID", |node, _| node.id.to_string()),
     ("REGION", |node, _| node.region.clone()),
     ("ZONE", |node, _| node.zone.clone()),
-    ("ROLE", |node, _| node.role_label()),
-    ("HEALTH", |node, _| node.health().into()),
+    ("ROLE", |node, _| role_label(node)),
+    ("HEALTH", |node, _| health(node).into()),
     ("TERM", |node, _| node.term.to_string()),
     ("APPLIED", |node, _| node.applied_index.to_string()),
     ("LAG", |node, _| node.lag.to_string()),
@@ -45,7 +42,7 @@ pub(super) const MEMBER_COLUMNS: &[Column<Node>] = &[
     ("ID", |node, _| node.id.to_string()),
     ("REGION", |node, _| node.region.clone()),
     ("ZONE", |node, _| node.zone.clone()),
-    ("ROLE", |node, _| node.role_label()),
+    ("ROLE", |node, _| role_label(node)),
     ("LAG", |node, _| node.lag.to_string()),
     ("PEERS", |node, _| node.peer_address.clone()),
     ("CLIENTS", |node, _| node.grpc_address.clone()),
@@ -93,7 +90,7 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
     let (environments, mirrors, described) =
         tokio::join!(environments::glance(client, None), mirrors, described);
     let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
-    output.show(&Status { environments, mirrors, outlook, ..status })?;
+    output.show(&Overview { status, environments, mirrors, outlook })?;
     match (is_healthy, wait.is_some(), check) {
         (true, _, _) | (false, false, false) => Ok(()),
         (false, true, _) => Err(Exit::Code(exit::NOT_IN_TIME)),
@@ -111,186 +108,67 @@ pub(super) fn status_error(error: Error) -> CommandError {
     }
 }
 
-#[derive(Serialize)]
-pub(crate) struct Status {
-    cluster_id: String,
-    answered_by: u64,
-    nodes: Vec<Node>,
-    problems: Vec<String>,
-    /// Rollouts that have been held for long. They do not make the cluster unhealthy.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    held_rollouts: Vec<String>,
-    /// Those with pins or queued changes. They do not make the cluster unhealthy either.
+/// The status, and what further calls have added.
+#[derive(Default, Serialize)]
+struct Overview {
+    #[serde(flatten)]
+    status: Status,
+    /// Those with pins or queued changes. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     environments: Vec<Environment>,
     /// Those that need an operator. The cluster is healthy without them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrors: Vec<mirror::status::Mirror>,
-    placement: Placement,
     /// `None` if the node is old or slow.
     #[serde(flatten)]
     outlook: Option<Outlook>,
 }
 
-#[derive(Serialize)]
-pub(super) struct Node {
-    id: u64,
-    region: String,
-    zone: String,
-    role: String,
-    is_leader: bool,
-    term: u64,
-    applied_index: u64,
-    /// Entries behind the longest log seen.
-    lag: u64,
-    /// Unix milliseconds; 0 where nothing was applied or nothing is known.
-    fresh_as_of: u64,
-    healthy: bool,
-    /// Absent where unknown.
-    pid: Option<u32>,
-    /// Empty when healthy.
-    problem: String,
-    grpc_address: String,
-    state_digest: String,
-    state_index: u64,
-    software_version: String,
-    /// `None` if the node is unreachable or has not heard from a leader since it started.
-    staleness_ms: Option<u64>,
-    /// `None` if the node is unreachable.
-    service: Option<&'static str>,
-    /// Config streams that are open on it.
-    streams: u64,
-    peer_address: String,
-    /// A learner that asked for a vote and does not have it yet.
-    wants_vote: bool,
-    /// Counts of good and failed reads; `None` if the node is unreachable.
-    answers: Option<Answers>,
-    drill: Option<Drill>,
-    /// The host's status; `None` if the node is unreachable or too old to report it.
-    vitals: Option<Vitals>,
-    /// The clock offset from the responding node, within half a round trip.
-    clock_ahead_ms: Option<i64>,
-}
-
-impl From<ClusterStatusResponse> for Status {
-    fn from(answer: ClusterStatusResponse) -> Self {
-        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, diagnoses } = answer;
-        let held_rollouts =
-            diagnoses.into_iter().filter(|it| it.subject == "rollouts").map(|it| it.seen).collect();
-        let nodes = nodes.into_iter().map(Node::from).collect();
-        Self {
-            cluster_id,
-            answered_by,
-            nodes,
-            problems,
-            held_rollouts,
-            environments: Vec::new(),
-            mirrors: Vec::new(),
-            placement: placement.unwrap_or_default(),
-            outlook: None,
-        }
+fn role_label(node: &Node) -> String {
+    match (node.is_leader, node.wants_vote) {
+        (true, _) => "leader".to_owned(),
+        (false, true) => format!("{}, wants a vote", node.role),
+        (false, false) => node.role.clone(),
     }
 }
 
-impl From<Message> for Node {
-    fn from(node: Message) -> Self {
-        Self {
-            service: service_name(node.service()),
-            id: node.id,
-            region: node.region,
-            zone: node.zone,
-            role: node.role,
-            is_leader: node.is_leader,
-            term: node.term,
-            applied_index: node.applied_index,
-            lag: node.lag,
-            fresh_as_of: node.fresh_as_of_ms,
-            healthy: node.healthy,
-            pid: Some(node.pid).filter(|pid| *pid != 0),
-            problem: node.problem,
-            grpc_address: node.grpc_address,
-            state_digest: node.state_digest,
-            state_index: node.state_index,
-            software_version: node.software_version,
-            staleness_ms: node.staleness_ms,
-            streams: node.streams,
-            peer_address: node.peer_address,
-            wants_vote: node.wants_vote,
-            answers: node.answers,
-            drill: node.drill,
-            vitals: node.vitals,
-            clock_ahead_ms: node.clock_ahead_ms,
-        }
+fn health(node: &Node) -> &'static str {
+    match node.service {
+        Some(service) if node.is_out_of_service() => service,
+        _ if node.healthy => "ok",
+        _ => "unhealthy",
     }
 }
 
-impl Status {
-    /// Whether there is a leader and no problem, and each node is healthy or deliberately drained.
-    pub(crate) fn is_healthy(&self) -> bool {
-        let is_led = self.nodes.iter().any(|node| node.is_leader);
-        let is_healthy = |node: &Node| node.healthy || node.is_out_of_service();
-        self.problems.is_empty() && is_led && self.nodes.iter().all(is_healthy)
-    }
-}
-
-impl Node {
-    fn is_out_of_service(&self) -> bool {
-        matches!(self.service, Some("draining" | "drained"))
-    }
-
-    fn role_label(&self) -> String {
-        match (self.is_leader, self.wants_vote) {
-            (true, _) => "leader".to_owned(),
-            (false, true) => format!("{}, wants a vote", self.role),
-            (false, false) => self.role.clone(),
-        }
-    }
-
-    fn health(&self) -> &'static str {
-        match self.service {
-            Some(service) if self.is_out_of_service() => service,
-            _ if self.healthy => "ok",
-            _ => "unhealthy",
-        }
-    }
-}
-
-fn service_name(service: Service) -> Option<&'static str> {
-    match service {
-        Service::Unspecified => None,
-        Service::Serving => Some("serving"),
-        Service::Draining => Some("draining"),
-        Service::Drained => Some("drained"),
-    }
-}
-
-impl View for Status {
+impl View for Overview {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        for problem in &self.problems {
+        let status = &self.status;
+        for problem in &status.problems {
             writeln!(to, "PROBLEM: {}", clean(problem))?;
         }
-        for hold in &self.held_rollouts {
+        for hold in &status.held_rollouts {
             writeln!(to, "HELD: {}", clean(hold))?;
         }
         for mirror in &self.mirrors {
             writeln!(to, "MIRROR: {}", clean(&mirror.problem_line()))?;
         }
-        write_table(STATUS_COLUMNS, &self.nodes, now_ms, to)?;
-        for node in self.nodes.iter().filter(|node| !node.problem.is_empty()) {
+        write_table(STATUS_COLUMNS, &status.nodes, now_ms, to)?;
+        for node in status.nodes.iter().filter(|node| !node.problem.is_empty()) {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
         self.outlook.iter().try_for_each(|outlook| outlook.write(now_ms, to))?;
-        if self.placement.version > 0 {
-            self.placement.text(now_ms, to)?;
+        if status.placement.version > 0 {
+            status.placement.text(now_ms, to)?;
         }
         environments::write_counts(&self.environments, now_ms, to)?;
-        writeln!(to, "cluster {}, answered by node {}", clean(&self.cluster_id), self.answered_by)
+        writeln!(to, "cluster {}, answered by node {}", clean(&status.cluster_id), status.answered_by)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_client::proto::admin;
+    use meridian_client::proto::admin::node::Service;
+    use meridian_client::proto::admin::{self, ClusterStatusResponse, Node as Message};
 
     use super::*;
     use crate::view::golden::{NOW_MS, check, written};
@@ -342,11 +220,13 @@ mod tests {
         }
     }
 
-    fn status(nodes: Vec<Message>, problems: &[&str], placement: Option<admin::Placement>) -> Status {
+    fn status(nodes: Vec<Message>, problems: &[&str], placement: Option<admin::Placement>) -> Overview {
         let problems = problems.iter().map(|&problem| problem.into()).collect();
         let cluster_id = "c-1".into();
         let diagnoses = Vec::new();
-        ClusterStatusResponse { cluster_id, answered_by: 1, nodes, problems, placement, diagnoses }.into()
+        let response =
+            ClusterStatusResponse { cluster_id, answered_by: 1, nodes, problems, placement, diagnoses };
+        Overview { status: response.into(), ..Overview::default() }
     }
 
     #[test]
@@ -378,7 +258,7 @@ mod tests {
             (vec![leader(), dead()], &[], false),
             (vec![leader()], &["no node leads"], false),
         ] {
-            assert_eq!(status(nodes, problems, None).is_healthy(), well);
+            assert_eq!(status(nodes, problems, None).status.is_healthy(), well);
         }
     }
 

@@ -118,6 +118,7 @@ fn messages_name_only_commands_and_options_that_exist() {
     program.build();
     let sources = [
         "src",
+        "api/src",
         "ctl/src",
         "client/src",
         "../replication/src",

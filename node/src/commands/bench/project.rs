@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
+use meridian_api::secret::{self, Kind};
 use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, ListRolloutsRequest, PublishRequest,
     UseRolloutPolicyRequest,
 };
 use meridian_client::proto::config::{Format, GetConfigRequest};
 use meridian_client::{Client, Error, Fetched, Options, Secret};
-use meridian_ctl::secret::{self, Kind};
 use meridian_load::document::Document;
 use tokio::time::{sleep, timeout};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::{Context as _, ensure};
+use meridian_api::secret::Kind;
 use meridian_client::tls::Identity;
 use meridian_client::{Client, Options, Tls};
-use meridian_ctl::secret::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;

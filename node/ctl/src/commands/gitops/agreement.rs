@@ -1,6 +1,7 @@
 //! Tells the cluster that files equal what it has. That makes no release, but it makes the files the source of an
 //! environment, and ends the pins of changes that were copied into them.
 
+use meridian_api::views::Pin;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{ListChange, PinEffect, WriteRequest};
 use meridian_client::{Client, Error};
@@ -8,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::writes;
 use crate::commands::history;
-use crate::commands::pins::view::Pin;
 use crate::error::CommandError;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;

@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_api::views::{is_running, left_ms};
 use meridian_client::proto::admin::limit::Target;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{
@@ -21,7 +22,6 @@ use super::token::{Right, Token};
 use super::writes;
 use crate::commands::rollout::policy::Status;
 use crate::commands::rollout::settings::Definition;
-use crate::commands::rollout::status::{is_running, left_ms};
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::text::span;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use meridian_api::views::Release;
 use meridian_client::proto::config;
 use meridian_client::{Client, Error};
 use serde::Serialize;
@@ -18,7 +19,7 @@ use super::plan::ChangedQuota;
 use super::policies::PolicyChanges;
 use super::prune::WithoutFile;
 use super::release::{self, Candidate, DryRun, Undoes, digest};
-use crate::commands::history::{self, Release};
+use crate::commands::history;
 use crate::commands::id_lists::difference::Summary;
 use crate::error::CommandError;
 use crate::format::DocumentFormat;
@@ -185,7 +186,7 @@ impl View for Drift {
                     writeln!(to, "{project}/{environment}: the directory has version {version}; since then")?;
                 }
             }
-            since.iter().try_for_each(|release| writeln!(to, "  {}", release.line(now_ms)))?;
+            since.iter().try_for_each(|release| writeln!(to, "  {}", history::line(release, now_ms)))?;
             if let Some(why) = undoes.unpinned_revert() {
                 writeln!(to, "  the directory's document was {}", clean(why))?;
             }

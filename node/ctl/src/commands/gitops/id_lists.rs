@@ -10,7 +10,8 @@ use super::directory::ListFile;
 use super::pins::Stop;
 use super::writes;
 use crate::commands::id_lists::difference::{Difference, ListName, Summary};
-use crate::error::{CommandError, FindingView};
+use crate::error::CommandError;
+use crate::findings;
 use crate::id_file::{self, IdFile};
 
 pub(super) enum Compared {
@@ -52,7 +53,7 @@ pub(super) async fn compare(
         return Ok(Compared::Equal { checksum: wanted.checksum() });
     }
     let difference = Difference::of(client, list.clone(), &wanted).await.map_err(about)?;
-    let warnings = warnings.into_iter().map(|warning| FindingView::from(warning).text()).collect();
+    let warnings = warnings.into_iter().map(|warning| findings::line(&warning.into())).collect();
     let mut planned = PlannedList { difference, pins: Vec::new(), skips_stages: false, warnings };
     planned.find_pins(client, state).await.map_err(about)?;
     Ok(Compared::Different(Box::new(planned)))

@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
+use meridian_api::views::Pin;
 use meridian_client::proto::admin_v2::{self, Cause, PinEffect, WriteResponse};
 use serde::{Deserialize, Serialize};
 
 use super::id_lists::PlannedList;
 use super::release::PlannedRelease;
-use crate::commands::pins::view::Pin;
 use crate::text::{age, clean};
 
 /// A pin whose change a file would undo.

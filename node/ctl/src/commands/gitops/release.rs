@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use meridian_api::views::format_name;
 use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
@@ -21,8 +22,9 @@ use super::pins::Stop;
 use super::{policies, writes};
 use crate::commands::history;
 use crate::commands::rollout::settings::Definition;
-use crate::error::{CommandError, FindingView, Kind};
-use crate::format::{DocumentFormat, format_name};
+use crate::error::{CommandError, Kind};
+use crate::findings;
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 
 /// An environment that differs from the directory.
@@ -246,7 +248,7 @@ pub(super) async fn plan(
             .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(path))?,
         request_id: Uuid::new_v4().to_string(),
         readers: Readers { regions: state.regions.clone(), sdk_keys },
-        warnings: warnings.map(|finding| FindingView::from(finding.clone()).text()).collect(),
+        warnings: warnings.map(|finding| findings::line(&finding.clone().into())).collect(),
     }))
 }
 

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
+use meridian_api::views::bake_times_ms;
 use meridian_client::Error;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
@@ -24,7 +25,6 @@ use super::undone::{Cause, Item, Problem};
 use super::work::Work;
 use super::{check, release};
 use crate::commands::rollout::results::Results;
-use crate::commands::rollout::status::bake_times_ms;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;

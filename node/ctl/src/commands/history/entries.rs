@@ -3,20 +3,19 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use meridian_api::views::{Entry, Freshness};
 use meridian_client::proto::admin::GetObjectsRequest;
-use meridian_client::proto::admin_v2::{HistoryEntry, HistoryRequest};
-use meridian_client::proto::config;
+use meridian_client::proto::admin_v2::HistoryRequest;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{MAX_PAGE_RELEASES, Release};
-use crate::commands::environments::{is_upgrade_needed, origin_name};
-use crate::commands::objects::Freshness;
+use super::MAX_PAGE_RELEASES;
+use crate::commands::environments::is_upgrade_needed;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
-use crate::text::{age, clean, short, size, utc};
+use crate::text::{clean, short, size, utc};
 use crate::view::View;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -72,7 +71,7 @@ async fn fetch(
         request.object = history.id.clone().unwrap_or_default();
         let page = client.history(request.clone()).await?;
         if history.id.is_some() && request.before_version == 0 {
-            Freshness::warn(page.freshness.map(Freshness::from).as_ref(), output);
+            crate::commands::objects::warn_if_stale(page.freshness.map(Freshness::from).as_ref(), output);
         }
         history.id = history.id.and(Some(page.id));
         history.releases.extend(page.entries.into_iter().take(missing as usize).map(Entry::from));
@@ -98,72 +97,12 @@ struct History {
     releases: Vec<Entry>,
 }
 
-#[derive(Serialize)]
-pub(crate) struct Entry {
-    #[serde(flatten)]
-    release: Release,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    origin: Option<String>,
-    /// The other release of a switch during a rollout.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    twin: Option<u64>,
-    /// The first of the changed ids.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    changed: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    changed_total: Option<u32>,
-    /// What the release did with the one object.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    change: String,
-    /// Why the write has overridden a check or the policy.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    reason: String,
-    /// Who got what from the one object.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    before: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    after: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    previous_version: Option<u64>,
-}
-
-impl Entry {
-    pub(crate) fn when_and_who(&self, now_ms: u64) -> String {
-        format!("{} by {}", age(now_ms, self.release.time_ms), self.release.author)
+fn remark(entry: &Entry) -> String {
+    let remark = super::remark(&entry.release);
+    if entry.reason.is_empty() || entry.release.message.contains(&entry.reason) {
+        return remark;
     }
-
-    fn remark(&self) -> String {
-        let remark = self.release.remark();
-        if self.reason.is_empty() || self.release.message.contains(&self.reason) {
-            return remark;
-        }
-        format!("{remark} (reason: {})", clean(&self.reason)).trim_start().to_owned()
-    }
-}
-
-impl From<HistoryEntry> for Entry {
-    fn from(entry: HistoryEntry) -> Self {
-        Self {
-            origin: origin_name(entry.origin()),
-            release: entry.release.unwrap_or_default().into(),
-            twin: Some(entry.twin).filter(|twin| *twin > 0),
-            changed: entry.changed,
-            changed_total: entry.changed_total,
-            change: entry.change,
-            reason: entry.reason,
-            before: entry.before,
-            after: entry.after,
-            previous_version: Some(entry.previous_version).filter(|version| *version > 0),
-        }
-    }
-}
-
-impl From<config::Release> for Entry {
-    fn from(release: config::Release) -> Self {
-        let mut entry = HistoryEntry::default();
-        entry.release = Some(release);
-        entry.into()
-    }
+    format!("{remark} (reason: {})", clean(&entry.reason)).trim_start().to_owned()
 }
 
 impl View for History {
@@ -190,14 +129,14 @@ impl View for History {
         if self.releases.iter().any(|entry| entry.origin.is_some()) {
             columns.push(("ORIGIN", |it, _| it.origin.as_deref().unwrap_or("-").to_owned()));
         }
-        columns.push(("MESSAGE", |it, _| it.remark()));
+        columns.push(("MESSAGE", |it, _| remark(it)));
         write_table(&columns, &self.releases, now_ms, to)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_client::proto::admin_v2::Origin;
+    use meridian_client::proto::admin_v2::{HistoryEntry, Origin};
 
     use super::*;
     use crate::commands::history::tests::release;

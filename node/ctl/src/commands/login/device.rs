@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meridian_api::provider::{self, Provider, ProviderError, Tokens};
 use meridian_client::Secret;
 use meridian_client::proto::admin_v2::Issuer;
 use serde::Deserialize;
@@ -9,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::{CommandError, Kind};
 use crate::output::Output;
-use crate::provider::{self, Provider, ProviderError, Tokens};
 use crate::text::clean;
 
 /// The standard's pause between two polls, and what it adds after `slow_down`.

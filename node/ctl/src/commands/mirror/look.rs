@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 use super::lists::Lists;
 use super::source::{Download, Source, identity};
-use crate::error::{CommandError, FindingView};
+use crate::error::CommandError;
+use crate::findings;
 use crate::names::EnvironmentName;
 
 /// The times after which the mirror asks for the whole document, although nothing seems to have changed. A source that
@@ -209,7 +210,7 @@ impl Target<'_> {
             }
             outcome
                 .warnings
-                .extend(answer.warnings.into_iter().map(|finding| FindingView::from(finding).text()));
+                .extend(answer.warnings.into_iter().map(|finding| findings::line(&finding.into())));
             if !has_released || answer.hold.is_none() || !std::mem::take(&mut may_repeat) {
                 return Ok(answer.hold);
             }

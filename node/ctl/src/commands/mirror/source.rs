@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use meridian_api::provider::root_cause;
 use meridian_client::Secret;
 use meridian_client::proto::admin_v2::{MirrorSource, MirrorState};
 use meridian_client::proto::formats::{MAX_LARGE_DOCUMENT_BYTES, without_byte_order_mark};
@@ -19,7 +20,6 @@ use crate::error::{CommandError, Kind};
 use crate::flags::up_to_an_hour;
 use crate::format::DocumentFormat;
 use crate::input;
-use crate::provider::root_cause;
 
 const KEY_VARIABLE: &str = "MERIDIAN_SOURCE_KEY";
 

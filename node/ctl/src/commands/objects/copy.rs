@@ -3,13 +3,10 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use meridian_api::views::{Comparison, Difference};
 use meridian_client::Client;
-use meridian_client::proto::admin_v2::difference::Side;
-use meridian_client::proto::admin_v2::{self, CompareObjectsRequest, CompareObjectsResponse, Objects, edit};
-use serde::Serialize;
-use serde_json::{Value, json};
+use meridian_client::proto::admin_v2::{CompareObjectsRequest, Objects};
 
-use super::Freshness;
 use super::change::{self, Terms};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
@@ -44,7 +41,7 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     let mut objects = Objects::default();
     objects.edits = std::mem::take(&mut compared.copies);
     let comparison = Comparison::from(compared);
-    Freshness::warn(comparison.freshness.as_ref(), output);
+    super::warn_if_stale(comparison.freshness.as_ref(), output);
     for id in &comparison.differing {
         output.warn(&format!("the copy uses {id}, which differs in {}: name it to copy it too", copy.to));
     }
@@ -53,72 +50,6 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     }
     objects.format = comparison.format;
     change::send(client, &copy.to, objects, comparison.destination_version, copy.terms, output).await
-}
-
-#[derive(Serialize)]
-pub(crate) struct Comparison {
-    source_version: u64,
-    destination_version: u64,
-    format: String,
-    differences: Vec<Difference>,
-    total: u32,
-    alike: u32,
-    copies: Vec<Value>,
-    differing: Vec<String>,
-    freshness: Option<Freshness>,
-}
-
-#[derive(Serialize)]
-struct Difference {
-    id: String,
-    name: String,
-    role: String,
-    state: &'static str,
-    /// `None` where the object is absent.
-    source: Option<String>,
-    destination: Option<String>,
-    source_enabled: Option<bool>,
-    destination_enabled: Option<bool>,
-    needs: Vec<String>,
-}
-
-impl From<CompareObjectsResponse> for Comparison {
-    fn from(response: CompareObjectsResponse) -> Self {
-        let copies = response.copies.iter().filter_map(|copy| match &copy.content {
-            Some(edit::Content::Text(text)) => {
-                Some(json!({"id": copy.id, "text": String::from_utf8_lossy(text)}))
-            }
-            _ => None,
-        });
-        Self {
-            source_version: response.source_version,
-            destination_version: response.destination_version,
-            format: response.format,
-            differences: response.differences.into_iter().map(Difference::from).collect(),
-            total: response.total,
-            alike: response.alike,
-            copies: copies.collect(),
-            differing: response.differing,
-            freshness: response.freshness.map(Freshness::from),
-        }
-    }
-}
-
-impl From<admin_v2::Difference> for Difference {
-    fn from(
-        admin_v2::Difference { id, name, role, source, destination, needs, .. }: admin_v2::Difference,
-    ) -> Self {
-        let state = match (&source, &destination) {
-            (_, None) => "only_source",
-            (None, _) => "only_destination",
-            _ => "differs",
-        };
-        let [source_enabled, destination_enabled] =
-            [&source, &destination].map(|side| side.as_ref()?.enabled);
-        let [source, destination] =
-            [source, destination].map(|side| side.map(|Side { summary, .. }| summary));
-        Self { id, name, role, state, source, destination, source_enabled, destination_enabled, needs }
-    }
 }
 
 impl View for Comparison {

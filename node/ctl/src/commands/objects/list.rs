@@ -1,22 +1,16 @@
-//! `meridian object list`, and the form in which commands print an object.
+//! `meridian object list`.
 
 use std::io::{self, Write};
 
 use clap::Args;
-use meridian_client::proto::admin::{self, ListObjectsRequest};
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse, ObjectAdditions};
+use meridian_api::views::{Additions, Entry, Object, Objects, Pin};
+use meridian_client::proto::admin::ListObjectsRequest;
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse};
 use meridian_client::{Client, Error};
-use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::Freshness;
 use super::questions::Source;
 use crate::commands::environments::is_upgrade_needed;
-use crate::commands::history::{Entry, Release};
-use crate::commands::pins::view::Pin;
-use crate::commands::queue::QueuedChange;
 use crate::flags::or_empty;
-use crate::format::format_name;
 use crate::output::{Exit, Output};
 use crate::table::Table;
 use crate::text::{age, clean};
@@ -101,7 +95,7 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         all.more = next.more;
         all.objects.extend(next.objects);
     }
-    Freshness::warn(all.surroundings.freshness.as_ref(), output);
+    super::warn_if_stale(all.surroundings.freshness.as_ref(), output);
     if all.last_changes_pending {
         output.note("the node has not compared all releases yet: list again for the missing last changes");
     }
@@ -123,83 +117,24 @@ async fn page(client: &Client, request: &DescribeObjectsRequest) -> Result<Descr
     }
 }
 
-#[derive(Serialize)]
-pub(super) struct Object {
-    pub(super) id: String,
-    kind: String,
-    digest: String,
-    enabled: Option<bool>,
-    elsewhere: Option<bool>,
-    targets: Vec<String>,
-    referrers: u32,
-    /// A string, because the parsers of browsers and scripts round large numbers.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) text: String,
-    #[serde(flatten)]
-    pub(super) additions: Option<Additions>,
-}
-
-#[derive(Serialize)]
-pub(super) struct Additions {
-    name: String,
-    role: String,
-    summary: String,
-    reach: Option<String>,
-    description: String,
-    stopped: bool,
-    /// Why nodes cannot evaluate it.
-    pub(super) fault: Option<String>,
-    last_change: Option<Entry>,
-    pins: Vec<Pin>,
-    #[serde(skip_serializing_if = "Value::is_null")]
-    pub(super) rules: Value,
-}
-
-impl From<admin::Object> for Object {
-    fn from(object: admin::Object) -> Self {
-        let admin::Object { id, kind, digest, enabled, elsewhere, targets, referrers, text } = object;
-        let text = String::from_utf8_lossy(&text).into_owned();
-        Self { id, kind, digest, enabled, elsewhere, targets, referrers, text, additions: None }
-    }
-}
-
-impl Object {
-    fn new(object: admin::Object, additions: Option<ObjectAdditions>, pins: &[Pin]) -> Self {
-        let additions = additions.map(|additions| Additions {
-            name: additions.name,
-            role: additions.role,
-            summary: additions.summary,
-            reach: Some(additions.reach).filter(|reach| !reach.is_empty()),
-            description: additions.description,
-            stopped: additions.stopped,
-            fault: Some(additions.fault).filter(|fault| !fault.is_empty()),
-            last_change: additions.last_change.map(Entry::from),
-            pins: pins.iter().filter(|pin| pin.id == object.id).cloned().collect(),
-            rules: super::parsed(&additions.rules),
-        });
-        Self { additions, ..object.into() }
-    }
-}
-
-impl Additions {
-    fn cells(&self, id: &str, now_ms: u64) -> [String; 4] {
-        // The id of a segment may be only a number.
-        let name = if id.ends_with(&self.name) { "" } else { &self.name };
-        let description = format!("{name} {}", self.description);
-        let changed = self.last_change.as_ref().map(|last| last.when_and_who(now_ms));
-        let pin = self.pins.last().map(|Pin { summary, by, time_ms, reason, .. }| {
-            format!("{summary}, {} by {by}: {reason}", age(now_ms, *time_ms))
-                .trim_end_matches(": ")
-                .to_owned()
-        });
-        let mark = if self.fault.is_some() { "FAULT: " } else { "" };
-        [
-            format!("{mark}{}", cut(&self.summary)),
-            changed.unwrap_or_default(),
-            cut(description.trim()),
-            pin.unwrap_or_default(),
-        ]
-    }
+fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 4] {
+    // The id of a segment may be only a number.
+    let name = if id.ends_with(&additions.name) { "" } else { &additions.name };
+    let description = format!("{name} {}", additions.description);
+    let changed = additions
+        .last_change
+        .as_ref()
+        .map(|Entry { release, .. }| format!("{} by {}", age(now_ms, release.time_ms), release.author));
+    let pin = additions.pins.last().map(|Pin { summary, by, time_ms, reason, .. }| {
+        format!("{summary}, {} by {by}: {reason}", age(now_ms, *time_ms)).trim_end_matches(": ").to_owned()
+    });
+    let mark = if additions.fault.is_some() { "FAULT: " } else { "" };
+    [
+        format!("{mark}{}", cut(&additions.summary)),
+        changed.unwrap_or_default(),
+        cut(description.trim()),
+        pin.unwrap_or_default(),
+    ]
 }
 
 fn cut(text: &str) -> String {
@@ -209,78 +144,13 @@ fn cut(text: &str) -> String {
     }
 }
 
-/// What an operator should know about the environment before acting on its objects.
-#[derive(Serialize)]
-pub(super) struct Surroundings {
-    format: Option<&'static str>,
-    pub(super) freshness: Option<Freshness>,
-    rollout: Option<Value>,
-    pub(super) pins: Vec<Pin>,
-    queue: Vec<QueuedChange>,
-    form: Value,
-}
-
-#[derive(Serialize)]
-pub(crate) struct Objects {
-    #[serde(skip)]
-    version: u64,
-    release: Option<Release>,
-    pub(super) objects: Vec<Object>,
-    more: bool,
-    total: u32,
-    regions: Vec<String>,
-    kinds: Vec<String>,
-    targets: Vec<String>,
-    counts: Vec<Value>,
-    last_changes_pending: bool,
-    faults_pending: bool,
-    #[serde(flatten)]
-    pub(super) surroundings: Surroundings,
-}
-
-impl From<DescribeObjectsResponse> for Objects {
-    fn from(response: DescribeObjectsResponse) -> Self {
-        let base = response.base.unwrap_or_default();
-        let environment = response.environment.unwrap_or_default();
-        let pins = Vec::from_iter(environment.pins.into_iter().map(Pin::from));
-        let mut additions = response.additions.into_iter();
-        let counts =
-            response.counts.iter().map(|it| json!({"kind": it.kind, "role": it.role, "count": it.count}));
-        Self {
-            version: base.release.as_ref().map_or(0, |release| release.version),
-            objects: base
-                .objects
-                .into_iter()
-                .map(|object| Object::new(object, additions.next(), &pins))
-                .collect(),
-            more: base.more,
-            total: base.total,
-            regions: base.regions,
-            kinds: base.kinds,
-            targets: base.targets,
-            counts: counts.collect(),
-            last_changes_pending: response.last_changes_pending,
-            faults_pending: response.faults_pending,
-            surroundings: Surroundings {
-                format: base.release.as_ref().map(|release| format_name(release.format)),
-                freshness: response.freshness.map(Freshness::from),
-                rollout: (response.rollout > 0).then(|| json!({ "version": response.rollout })),
-                pins,
-                queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
-                form: super::parsed(&response.form),
-            },
-            release: base.release.map(Release::from),
-        }
-    }
-}
-
 impl View for Objects {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         const ADDED: [&str; 4] = ["USERS GET", "LAST CHANGE", "DESCRIPTION", "PIN"];
         let added = self
             .objects
             .iter()
-            .map(|object| object.additions.as_ref().map(|it| it.cells(&object.id, now_ms)));
+            .map(|object| object.additions.as_ref().map(|it| cells(it, &object.id, now_ms)));
         let added = Vec::from_iter(added.map(Option::unwrap_or_default));
         let used = Vec::from_iter(
             (0..ADDED.len()).filter(|column| added.iter().any(|cells| !cells[*column].is_empty())),

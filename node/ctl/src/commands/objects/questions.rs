@@ -3,17 +3,14 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use meridian_api::views::{Object, Objects, Reference, References, Release};
 use meridian_client::Client;
-use meridian_client::proto::admin::{
-    self, GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, ListReferencesResponse,
-};
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse};
+use meridian_client::proto::admin::{GetObjectsRequest, ListObjectsRequest, ListReferencesRequest};
+use meridian_client::proto::admin_v2::DescribeObjectsRequest;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::list::{Object, Objects, Surroundings};
-use super::{Freshness, file};
-use crate::commands::history::Release;
+use super::file;
 use crate::flags::or_empty;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
@@ -87,7 +84,7 @@ async fn get_rules(client: &Client, source: &Source, ids: Vec<String>, output: O
     for id in ids {
         request.id = id;
         let described = Objects::from(client.describe_objects(request.clone()).await?);
-        Freshness::warn(
+        super::warn_if_stale(
             described.surroundings.freshness.as_ref().filter(|_| rules.objects.is_empty()),
             output,
         );
@@ -151,48 +148,6 @@ impl View for Texts {
             self.objects.iter().map(|object| (&*object.id, &*object.text)),
             to,
         )
-    }
-}
-
-#[derive(Serialize)]
-struct Reference {
-    from: String,
-    connection: String,
-    to: String,
-    path: String,
-}
-
-#[derive(Serialize)]
-pub(crate) struct References {
-    release: Option<Release>,
-    id: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    object: Option<Object>,
-    to_it: Vec<Reference>,
-    from_it: Vec<Reference>,
-    #[serde(flatten)]
-    surroundings: Option<Surroundings>,
-}
-
-impl References {
-    pub(crate) fn new(answer: ListReferencesResponse, described: Option<DescribeObjectsResponse>) -> Self {
-        let mut described = described.map(Objects::from);
-        let object =
-            described.as_mut().and_then(|it| it.objects.pop()).filter(|object| object.id == answer.id);
-        let mut surroundings = described.map(|described| described.surroundings);
-        surroundings.iter_mut().for_each(|it| it.pins.retain(|pin| pin.id == answer.id));
-        let reference =
-            |admin::Reference { from, connection, to, path }| Reference { from, connection, to, path };
-        let [to_it, from_it] =
-            [answer.to_it, answer.from_it].map(|list| list.into_iter().map(reference).collect());
-        Self {
-            release: answer.release.map(Release::from),
-            id: answer.id,
-            object,
-            surroundings,
-            to_it,
-            from_it,
-        }
     }
 }
 

@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use meridian_api::views::Tried;
 use meridian_client::Client;
 use meridian_client::proto::admin::ListObjectsRequest;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Trial, TryUserRequest, TryUserResponse};
-use serde::Serialize;
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, TryUserRequest};
 use serde_json::Value;
 
-use super::{Attribute, Freshness, attribute, file};
+use super::{Attribute, attribute, file};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::clean;
@@ -42,7 +42,7 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     }
     let has_changes = request.changes.is_some();
     let tried = Tried { has_changes, ..client.try_user(request).await?.into() };
-    Freshness::warn(tried.freshness.as_ref(), output);
+    super::warn_if_stale(tried.freshness.as_ref(), output);
     let (project, environment) = asked.environment.parts();
     let mut listing = DescribeObjectsRequest::default();
     listing.base = Some(ListObjectsRequest { project, environment, limit: 1, ..Default::default() });
@@ -51,33 +51,6 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
         super::note_rollout(listed.rollout, output);
     }
     output.show(&tried)
-}
-
-#[derive(Serialize)]
-pub(crate) struct Tried {
-    #[serde(skip)]
-    has_changes: bool,
-    #[serde(skip)]
-    texts: [String; 2],
-    version: u64,
-    published: Value,
-    changed: Value,
-    freshness: Option<Freshness>,
-}
-
-impl From<TryUserResponse> for Tried {
-    fn from(response: TryUserResponse) -> Self {
-        let trials = [response.published, response.changed].map(Option::unwrap_or_default);
-        let [published, changed] = trials.each_ref().map(|trial| super::parsed(&trial.json));
-        Self {
-            has_changes: false,
-            texts: trials.map(|Trial { text, .. }| text),
-            version: response.version,
-            published,
-            changed,
-            freshness: response.freshness.map(Freshness::from),
-        }
-    }
 }
 
 impl View for Tried {

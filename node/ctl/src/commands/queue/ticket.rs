@@ -1,13 +1,12 @@
 //! The answer to a queued change, and the wait until it leaves the queue.
 
-use std::fmt;
 use std::time::Duration;
 
+use meridian_api::views::Queued;
 use meridian_client::proto::admin::ListReleasesRequest;
+use meridian_client::proto::config;
 use meridian_client::proto::reason;
-use meridian_client::proto::{admin_v2, config};
 use meridian_client::{Client, Error, Outcome};
-use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::commands::environments;
@@ -17,120 +16,98 @@ use crate::names::EnvironmentName;
 use crate::output::Output;
 use crate::text::{clean, counted, time_left};
 
-#[derive(Serialize)]
-pub(crate) struct Queued {
-    behind_version: u64,
-    others: u32,
-    /// `None` if the rollout waits for an operator.
-    begins_in_ms: Option<u64>,
-    /// A request id for `meridian outcome`.
-    ticket: String,
+pub(crate) fn line(queued: &Queued) -> String {
+    let others = match queued.others {
+        0 => String::new(),
+        others => format!(", with {}", counted(others as usize, "other change")),
+    };
+    let start = match queued.begins_in_ms {
+        Some(ms) => format!("begins in {}", time_left(ms)),
+        None => "that rollout waits for an operator".to_owned(),
+    };
+    format!("queued behind version {}{others}; {start}", queued.behind_version)
 }
 
-impl From<admin_v2::Queued> for Queued {
-    fn from(queued: admin_v2::Queued) -> Self {
-        let admin_v2::Queued { behind_version, others, begins_in_ms, ticket, .. } = queued;
-        Self { behind_version, others, begins_in_ms, ticket }
-    }
-}
-
-impl fmt::Display for Queued {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "queued behind version {}", self.behind_version)?;
-        if self.others > 0 {
-            write!(f, ", with {}", counted(self.others as usize, "other change"))?;
-        }
-        match self.begins_in_ms {
-            Some(ms) => write!(f, "; begins in {}", time_left(ms)),
-            None => write!(f, "; that rollout waits for an operator"),
-        }
-    }
-}
-
-enum Place {
+enum TicketState {
     Waiting,
     Paused,
     Released(config::Release),
     Dropped { why: String },
 }
 
-impl Queued {
-    /// Polls until the change is in a release, and returns that. Takes the time from the limit of `wait`.
-    pub(crate) async fn follow(
-        &self,
-        client: &Client,
-        at: &EnvironmentName,
-        wait: &mut Wait,
-        output: Output,
-    ) -> Result<config::Release, CommandError> {
-        let began = Instant::now();
-        let limit = wait.limit.unwrap_or(GRACE + Duration::from_millis(self.begins_in_ms.unwrap_or(0)));
-        let mut noted = String::new();
-        loop {
-            let news = match self.place(client, at).await {
-                Ok(Place::Released(release)) => {
-                    output.note(&format!(
-                        "the change has left the queue, and is in version {}",
-                        release.version
-                    ));
-                    wait.limit = wait.limit.map(|limit| limit.saturating_sub(began.elapsed()));
-                    return Ok(release);
-                }
-                Ok(Place::Dropped { why }) => {
-                    let hint =
-                        format!("`meridian history {at}` shows what has changed; then repeat the command");
-                    return Err(CommandError::new(Kind::RolloutEnded, why)
-                        .reason(reason::QUEUE_DROPPED)
-                        .hint(hint));
-                }
-                Ok(Place::Waiting) => String::new(),
-                Ok(Place::Paused) => {
-                    format!("the change is paused: `meridian queue resume {at}` lets it go on")
-                }
-                Err(error) if error.is_retryable() => format!("still waiting: {error}"),
-                Err(error) => {
-                    return Err(CommandError::from(error).about("the change is queued, but the wait failed"));
-                }
-            };
-            if news != noted && !news.is_empty() {
-                output.note(&clean(&news));
+/// Polls until the change is in a release, and returns that. Takes the time from the limit of `wait`.
+pub(crate) async fn follow(
+    queued: &Queued,
+    client: &Client,
+    at: &EnvironmentName,
+    wait: &mut Wait,
+    output: Output,
+) -> Result<config::Release, CommandError> {
+    let began = Instant::now();
+    let limit = wait.limit.unwrap_or(GRACE + Duration::from_millis(queued.begins_in_ms.unwrap_or(0)));
+    let mut noted = String::new();
+    loop {
+        let news = match state(queued, client, at).await {
+            Ok(TicketState::Released(release)) => {
+                output.note(&format!("the change has left the queue, and is in version {}", release.version));
+                wait.limit = wait.limit.map(|limit| limit.saturating_sub(began.elapsed()));
+                return Ok(release);
             }
-            noted = news;
-            if began.elapsed() >= limit {
-                let message = format!("not in time: the change is not known to have left the queue of {at}");
-                let hint = format!(
-                    "`meridian queue list {at}` shows it, and `meridian outcome {}` its end",
-                    self.ticket
-                );
-                return Err(CommandError::new(Kind::NotInTime, message).hint(hint));
+            Ok(TicketState::Dropped { why }) => {
+                let hint = format!("`meridian history {at}` shows what has changed; then repeat the command");
+                return Err(CommandError::new(Kind::RolloutEnded, why)
+                    .reason(reason::QUEUE_DROPPED)
+                    .hint(hint));
             }
-            sleep(POLL_INTERVAL).await;
+            Ok(TicketState::Waiting) => String::new(),
+            Ok(TicketState::Paused) => {
+                format!("the change is paused: `meridian queue resume {at}` lets it go on")
+            }
+            Err(error) if error.is_retryable() => format!("still waiting: {error}"),
+            Err(error) => {
+                return Err(CommandError::from(error).about("the change is queued, but the wait failed"));
+            }
+        };
+        if news != noted && !news.is_empty() {
+            output.note(&clean(&news));
         }
+        noted = news;
+        if began.elapsed() >= limit {
+            let message = format!("not in time: the change is not known to have left the queue of {at}");
+            let hint = format!(
+                "`meridian queue list {at}` shows it, and `meridian outcome {}` its end",
+                queued.ticket
+            );
+            return Err(CommandError::new(Kind::NotInTime, message).hint(hint));
+        }
+        sleep(POLL_INTERVAL).await;
     }
+}
 
-    async fn place(&self, client: &Client, at: &EnvironmentName) -> Result<Place, Error> {
-        Ok(match client.outcome(&self.ticket, false).await? {
-            Outcome::Undecided { .. } => {
-                let listed = environments::list(client, Some(at)).await?;
-                let mut queue = listed.environments.iter().flat_map(|environment| &environment.queue);
-                let is_paused = queue.any(|change| change.ticket == self.ticket && change.is_paused);
-                if is_paused { Place::Paused } else { Place::Waiting }
-            }
-            Outcome::Done { version, .. } => {
-                let (project, environment) = at.parts();
-                // A change that was not needed any more has no version. The newest release has it.
-                let before_version = if version == 0 { 0 } else { version.saturating_add(1) };
-                let request = ListReleasesRequest { project, environment, limit: 1, before_version };
-                let release = client.releases(request).await?.releases.pop();
-                // A node that lags does not have the release yet.
-                release.filter(|release| release.version >= version).map_or(Place::Waiting, Place::Released)
-            }
-            Outcome::Refused { message, .. } => Place::Dropped { why: message },
-            Outcome::Abandoned => {
-                Place::Dropped { why: "`meridian outcome --settle` ended the queued change".to_owned() }
-            }
-        })
-    }
+async fn state(queued: &Queued, client: &Client, at: &EnvironmentName) -> Result<TicketState, Error> {
+    Ok(match client.outcome(&queued.ticket, false).await? {
+        Outcome::Undecided { .. } => {
+            let listed = environments::list(client, Some(at)).await?;
+            let mut queue = listed.environments.iter().flat_map(|environment| &environment.queue);
+            let is_paused = queue.any(|change| change.ticket == queued.ticket && change.is_paused);
+            if is_paused { TicketState::Paused } else { TicketState::Waiting }
+        }
+        Outcome::Done { version, .. } => {
+            let (project, environment) = at.parts();
+            // A change that was not needed any more has no version. The newest release has it.
+            let before_version = if version == 0 { 0 } else { version.saturating_add(1) };
+            let request = ListReleasesRequest { project, environment, limit: 1, before_version };
+            let release = client.releases(request).await?.releases.pop();
+            // A node that lags does not have the release yet.
+            release
+                .filter(|release| release.version >= version)
+                .map_or(TicketState::Waiting, TicketState::Released)
+        }
+        Outcome::Refused { message, .. } => TicketState::Dropped { why: message },
+        Outcome::Abandoned => {
+            TicketState::Dropped { why: "`meridian outcome --settle` ended the queued change".to_owned() }
+        }
+    })
 }
 
 #[cfg(test)]
@@ -145,7 +122,7 @@ mod tests {
             (0, None, "queued behind version 42; that rollout waits for an operator"),
         ] {
             let queued = Queued { behind_version: 42, others, begins_in_ms, ticket: String::new() };
-            assert_eq!(queued.to_string(), expected);
+            assert_eq!(line(&queued), expected);
         }
     }
 }

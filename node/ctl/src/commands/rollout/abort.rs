@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use meridian_api::views::{FindingView, MetPin, Rollout};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
@@ -10,10 +11,8 @@ use meridian_client::proto::admin_v2::{Abort, Options};
 use serde::Serialize;
 
 use super::Step;
-use super::status::Rollout;
-use crate::commands::pins::view::MetPin;
 use crate::commands::write;
-use crate::error::FindingView;
+use crate::findings;
 use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::view::View;
@@ -38,7 +37,7 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
     };
     let (headline, rollout) =
         match last.filter(is_this).map(|last| Rollout::new(last, listed.rollouts.get(&at.to_string()))) {
-            Some(rollout) => (rollout.headline(), rollout),
+            Some(rollout) => (super::status::headline(&rollout), rollout),
             None => {
                 let (project, environment) = at.parts();
                 let known = admin::Rollout {
@@ -74,8 +73,8 @@ struct Aborted {
 
 impl View for Aborted {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        FindingView::write_all(self.warnings.iter().filter(|warning| warning.is_urgent()), to)?;
+        findings::write(self.warnings.iter().filter(|warning| findings::is_urgent(warning)), to)?;
         writeln!(to, "{}", clean(&self.headline))?;
-        FindingView::write_all(self.warnings.iter().filter(|warning| !warning.is_urgent()), to)
+        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)
     }
 }

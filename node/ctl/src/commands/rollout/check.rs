@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use clap::Args;
+use meridian_api::views::is_running;
 use meridian_client::proto::admin::Rollout;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, RolloutAdditions, WriteRequest};
@@ -15,7 +16,6 @@ use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
 use super::goal::Goal;
-use super::status::is_running;
 use super::wait::{self, POLL_INTERVAL, Wait};
 use crate::error::{CommandError, Kind};
 use crate::flags;

@@ -2,10 +2,9 @@
 
 use std::str::FromStr;
 
+use meridian_api::views::is_running;
 use meridian_client::proto::admin::RolloutProgress;
 use meridian_client::proto::admin::rollout::State;
-
-use super::status::is_running;
 
 const MILLION: u64 = 1_000_000;
 

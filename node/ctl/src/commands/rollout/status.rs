@@ -2,11 +2,12 @@
 
 use std::io::{self, Write};
 
+use meridian_api::views::{Rollout, Stage, is_running};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
-use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, RolloutAdditions};
-use serde::{Serialize, Serializer};
+use meridian_client::proto::admin_v2::DescribeRolloutsResponse;
+use serde::Serialize;
 
 use super::time_unit::time_unit;
 use crate::commands::environments::{self, Environment};
@@ -45,19 +46,6 @@ pub(super) async fn complete(client: &Client, at: &EnvironmentName, answer: admi
     let last = described.base.and_then(|mut listed| listed.environments.pop()?.rollout);
     let is_same = last.is_some_and(|last| last.version == answer.version);
     Rollout::new(answer, described.rollouts.get(&at.to_string()).filter(|_| is_same))
-}
-
-/// The bake time of each stage.
-pub(crate) fn bake_times_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> Vec<u64> {
-    let own_ms = |index| additions.and_then(|additions| additions.stage_bake_ms.get(index).copied());
-    (0..rollout.stages.len()).map(|index| own_ms(index).unwrap_or(rollout.bake_ms)).collect()
-}
-
-/// The bake time that is left in all stages of a running rollout.
-pub(crate) fn left_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> u64 {
-    let coming =
-        bake_times_ms(rollout, additions).into_iter().skip((rollout.stage as usize).saturating_sub(1));
-    coming.fold(0, u64::saturating_add).saturating_sub(rollout.baked_ms)
 }
 
 /// The policy that the next publish to the one listed environment follows.
@@ -105,121 +93,36 @@ impl Status {
     }
 }
 
-#[derive(Serialize)]
-pub(crate) struct Rollout {
-    project: String,
-    environment: String,
-    version: u64,
-    newest_version: u64,
-    from_version: u64,
-    author: String,
-    message: String,
-    policy: String,
-    #[serde(serialize_with = "serialize_state")]
-    state: State,
-    stage: u32,
-    stages: Vec<Stage>,
-    bake_ms: u64,
-    baked_ms: u64,
-    /// The bake time that is left in all stages.
-    left_ms: u64,
-    confirm: bool,
-    reason: String,
-    operator: String,
-    hold: String,
-    dry_run: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    required_checks: Vec<String>,
-    /// Those that the current stage has not passed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    missing_checks: Vec<String>,
+pub(super) fn headline(rollout: &Rollout) -> String {
+    let Rollout { project, environment, version, newest_version, author, message, .. } = rollout;
+    let switched = if newest_version == version { String::new() } else { format!(" (now {newest_version})") };
+    let message = if message.is_empty() { String::new() } else { format!(", \"{message}\"") };
+    format!("{project}/{environment} version {version}{switched}{message} by {author}: {}", position(rollout))
 }
 
-#[derive(Serialize)]
-struct Stage {
-    regions: Vec<String>,
-    serves: u64,
-    clients: u64,
-    updated_clients: u64,
-    result: String,
-    bake_ms: u64,
-}
-
-impl Rollout {
-    pub(crate) fn new(rollout: admin::Rollout, additions: Option<&RolloutAdditions>) -> Self {
-        let state = rollout.state();
-        let left_ms = left_ms(&rollout, additions);
-        let bake_times_ms = bake_times_ms(&rollout, additions);
-        let RolloutAdditions { required_checks, missing_checks, .. } = additions.cloned().unwrap_or_default();
-        let stage =
-            |(admin::rollout::Stage { regions, serves, clients, updated_clients, result }, bake_ms)| Stage {
-                bake_ms,
-                regions,
-                serves,
-                clients,
-                updated_clients,
-                result,
-            };
-        Self {
-            project: rollout.project,
-            environment: rollout.environment,
-            version: rollout.version,
-            newest_version: rollout.newest_version,
-            from_version: rollout.from_version,
-            author: rollout.author,
-            message: rollout.message,
-            policy: rollout.policy,
-            state,
-            stage: rollout.stage,
-            stages: rollout.stages.into_iter().zip(bake_times_ms).map(stage).collect(),
-            bake_ms: rollout.bake_ms,
-            baked_ms: rollout.baked_ms,
-            left_ms: if is_running(state) { left_ms } else { 0 },
-            confirm: rollout.confirm,
-            reason: rollout.reason,
-            operator: rollout.operator,
-            hold: rollout.hold,
-            dry_run: rollout.dry_run,
-            required_checks,
-            missing_checks: if is_running(state) { missing_checks } else { Vec::new() },
-        }
-    }
-
-    pub(super) fn headline(&self) -> String {
-        let Self { project, environment, version, newest_version, author, message, .. } = self;
-        let switched =
-            if newest_version == version { String::new() } else { format!(" (now {newest_version})") };
-        let message = if message.is_empty() { String::new() } else { format!(", \"{message}\"") };
-        format!(
-            "{project}/{environment} version {version}{switched}{message} by {author}: {}",
-            self.position()
-        )
-    }
-
-    /// Where the rollout is, or how it ended.
-    pub(super) fn position(&self) -> String {
-        let Self { operator, reason, from_version, .. } = self;
-        let stage = format!("stage {} of {}", self.stage, self.stages.len());
-        let (unit_ms, unit) = time_unit(self.bake_ms);
-        let baked =
-            format!("{stage}, {} of {} {unit} baked", self.baked_ms / unit_ms, self.bake_ms / unit_ms);
-        let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
-        let restored = format!("the document of version {from_version} was restored");
-        match self.state {
-            State::Baking if self.confirm => format!("{baked}; waits for `meridian rollout advance`"),
-            State::Baking | State::Unspecified => baked,
-            State::Paused => format!("{baked}; paused by {operator}{reason}"),
-            State::Done => "done".to_owned(),
-            State::Reverted => format!("reverted in {stage}{reason}; {restored}"),
-            State::Aborted => format!("aborted in {stage} by {operator}{reason}; {restored}"),
-            State::Superseded => format!("superseded in {stage} by {operator}{reason}"),
-        }
+/// Where the rollout is, or how it ended.
+pub(super) fn position(rollout: &Rollout) -> String {
+    let Rollout { operator, reason, from_version, .. } = rollout;
+    let stage = format!("stage {} of {}", rollout.stage, rollout.stages.len());
+    let (unit_ms, unit) = time_unit(rollout.bake_ms);
+    let baked =
+        format!("{stage}, {} of {} {unit} baked", rollout.baked_ms / unit_ms, rollout.bake_ms / unit_ms);
+    let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+    let restored = format!("the document of version {from_version} was restored");
+    match rollout.state {
+        State::Baking if rollout.confirm => format!("{baked}; waits for `meridian rollout advance`"),
+        State::Baking | State::Unspecified => baked,
+        State::Paused => format!("{baked}; paused by {operator}{reason}"),
+        State::Done => "done".to_owned(),
+        State::Reverted => format!("reverted in {stage}{reason}; {restored}"),
+        State::Aborted => format!("aborted in {stage} by {operator}{reason}; {restored}"),
+        State::Superseded => format!("superseded in {stage} by {operator}{reason}"),
     }
 }
 
 impl View for Rollout {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "{}", clean(&self.headline()))?;
+        writeln!(to, "{}", clean(&headline(self)))?;
         let mut table = Table::new(["STAGE", "REGIONS", "SERVES", "CLIENTS", "RESULT"]);
         for (Stage { regions, serves, clients, updated_clients, result, .. }, number) in
             self.stages.iter().zip(1u32..)
@@ -249,18 +152,6 @@ impl View for Rollout {
         }
         if self.dry_run.is_empty() { Ok(()) } else { writeln!(to, "{}", clean(&self.dry_run)) }
     }
-}
-
-pub(crate) fn is_running(state: State) -> bool {
-    matches!(state, State::Baking | State::Paused)
-}
-
-pub(super) fn state_name(state: State) -> String {
-    state.as_str_name().trim_start_matches("STATE_").to_lowercase()
-}
-
-fn serialize_state<S: Serializer>(state: &State, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&state_name(*state))
 }
 
 #[cfg(test)]

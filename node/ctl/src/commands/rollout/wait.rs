@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use meridian_api::views::{Rollout, bake_times_ms, is_running, state_name};
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
 use meridian_client::proto::admin_v2::RolloutAdditions;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep};
 
 use super::goal::{Goal, is_lost};
 use super::results::Results;
-use super::status::{Rollout, bake_times_ms, is_running, state_name};
 use crate::error::{CommandError, Kind};
 use crate::flags;
 use crate::names::EnvironmentName;
@@ -209,7 +209,7 @@ pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) ->
 
 fn position(rollout: admin::Rollout) -> String {
     let hold = if rollout.hold.is_empty() { String::new() } else { format!("; held: {}", rollout.hold) };
-    Rollout::new(rollout, None).position() + &hold
+    super::status::position(&Rollout::new(rollout, None)) + &hold
 }
 
 fn wait_again(at: &EnvironmentName, version: u64) -> String {

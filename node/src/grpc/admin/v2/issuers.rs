@@ -1,6 +1,6 @@
 //! Sets and lists issuers and their rules, and ends the token of a sign-in.
 
-use meridian_ctl::provider::safe_url;
+use meridian_api::provider::safe_url;
 use meridian_model::bounds::MAX_SIGN_IN_MS;
 use meridian_model::credential::Grant;
 use meridian_model::issuer::{Condition, Issuer, People, Rule};

@@ -198,6 +198,6 @@ async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder) -> Result
     })
 }
 
-pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
+pub fn root_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -1,25 +1,25 @@
-//! Pins as the commands print them.
+//! Pins, and what writes do with them.
 
-use meridian_client::proto::admin_v2::{self, Cause, PinEffect};
+use meridian_proto::admin_v2::{self, Cause, PinEffect};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Pin {
-    pub(crate) id: String,
-    cause: &'static str,
+pub struct Pin {
+    pub id: String,
+    pub cause: &'static str,
     /// The release that took the value away. 0 for a list.
-    pub(crate) version: u64,
-    pub(crate) by: String,
-    pub(crate) reason: String,
-    pub(crate) time_ms: u64,
-    emergency: bool,
+    pub version: u64,
+    pub by: String,
+    pub reason: String,
+    pub time_ms: u64,
+    pub emergency: bool,
     /// The version whose rollout ends the pin when it is done.
-    pub(crate) ends_with: Option<u64>,
-    pub(crate) summary: String,
-    pub(crate) text: String,
+    pub ends_with: Option<u64>,
+    pub summary: String,
+    pub text: String,
     /// What all users get, for a stop that outlasts later writes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) gives: Option<String>,
+    pub gives: Option<String>,
 }
 
 impl From<admin_v2::Pin> for Pin {
@@ -47,10 +47,10 @@ impl From<admin_v2::Pin> for Pin {
 
 /// A pin, and what a write does with it.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct MetPin {
+pub struct MetPin {
     #[serde(flatten)]
-    pub(crate) pin: Pin,
-    effect: &'static str,
+    pub pin: Pin,
+    pub effect: &'static str,
 }
 
 impl From<admin_v2::MetPin> for MetPin {

@@ -1,0 +1,12 @@
+//! What the daemon and the command share: JSON views, calls to issuers of identity tokens, and new secrets.
+//!
+//! This crate is internal: its API may change in any release.
+//!
+//! Help texts and text forms belong in `meridian-ctl`, because each change here rebuilds the daemon.
+
+#![forbid(unsafe_code)]
+
+pub mod json;
+pub mod provider;
+pub mod secret;
+pub mod views;

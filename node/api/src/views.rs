@@ -1,0 +1,39 @@
+//! The results that the command prints with `--output json`, and that nodes send over HTTP.
+//!
+//! Field names are a contract with scripts: fields may be added, but never changed. `meridian-ctl` has the text forms, and
+//! the golden tests of both.
+
+mod change;
+mod comparison;
+mod diagnoses;
+mod events;
+mod finding;
+mod freshness;
+mod history;
+mod objects;
+mod pins;
+mod queue;
+mod rollout;
+mod service_levels;
+mod status;
+mod trial;
+
+pub use change::*;
+pub use comparison::*;
+pub use diagnoses::*;
+pub use events::*;
+pub use finding::*;
+pub use freshness::*;
+pub use history::*;
+pub use objects::*;
+pub use pins::*;
+pub use queue::*;
+pub use rollout::*;
+pub use service_levels::*;
+pub use status::*;
+pub use trial::*;
+
+/// JSON that the node has written. Null if there is none.
+fn parsed(json: &[u8]) -> serde_json::Value {
+    serde_json::from_slice(json).unwrap_or_default()
+}

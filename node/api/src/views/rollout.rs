@@ -1,0 +1,112 @@
+//! A rollout and its stages.
+
+use meridian_proto::admin;
+use meridian_proto::admin::rollout::State;
+use meridian_proto::admin_v2::RolloutAdditions;
+use serde::{Serialize, Serializer};
+
+#[derive(Serialize)]
+pub struct Rollout {
+    pub project: String,
+    pub environment: String,
+    pub version: u64,
+    pub newest_version: u64,
+    pub from_version: u64,
+    pub author: String,
+    pub message: String,
+    pub policy: String,
+    #[serde(serialize_with = "serialize_state")]
+    pub state: State,
+    pub stage: u32,
+    pub stages: Vec<Stage>,
+    pub bake_ms: u64,
+    pub baked_ms: u64,
+    /// The bake time that is left in all stages.
+    pub left_ms: u64,
+    pub confirm: bool,
+    pub reason: String,
+    pub operator: String,
+    pub hold: String,
+    pub dry_run: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub required_checks: Vec<String>,
+    /// Those that the current stage has not passed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_checks: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub struct Stage {
+    pub regions: Vec<String>,
+    pub serves: u64,
+    pub clients: u64,
+    pub updated_clients: u64,
+    pub result: String,
+    pub bake_ms: u64,
+}
+
+impl Rollout {
+    pub fn new(rollout: admin::Rollout, additions: Option<&RolloutAdditions>) -> Self {
+        let state = rollout.state();
+        let left_ms = left_ms(&rollout, additions);
+        let bake_times_ms = bake_times_ms(&rollout, additions);
+        let RolloutAdditions { required_checks, missing_checks, .. } = additions.cloned().unwrap_or_default();
+        let stage =
+            |(admin::rollout::Stage { regions, serves, clients, updated_clients, result }, bake_ms)| Stage {
+                bake_ms,
+                regions,
+                serves,
+                clients,
+                updated_clients,
+                result,
+            };
+        Self {
+            project: rollout.project,
+            environment: rollout.environment,
+            version: rollout.version,
+            newest_version: rollout.newest_version,
+            from_version: rollout.from_version,
+            author: rollout.author,
+            message: rollout.message,
+            policy: rollout.policy,
+            state,
+            stage: rollout.stage,
+            stages: rollout.stages.into_iter().zip(bake_times_ms).map(stage).collect(),
+            bake_ms: rollout.bake_ms,
+            baked_ms: rollout.baked_ms,
+            left_ms: if is_running(state) { left_ms } else { 0 },
+            confirm: rollout.confirm,
+            reason: rollout.reason,
+            operator: rollout.operator,
+            hold: rollout.hold,
+            dry_run: rollout.dry_run,
+            required_checks,
+            missing_checks: if is_running(state) { missing_checks } else { Vec::new() },
+        }
+    }
+}
+
+/// The bake time of each stage.
+pub fn bake_times_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> Vec<u64> {
+    let own_ms = |index| additions.and_then(|additions| additions.stage_bake_ms.get(index).copied());
+    (0..rollout.stages.len()).map(|index| own_ms(index).unwrap_or(rollout.bake_ms)).collect()
+}
+
+/// The bake time that is left in all stages of a running rollout.
+pub fn left_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> u64 {
+    let coming =
+        bake_times_ms(rollout, additions).into_iter().skip((rollout.stage as usize).saturating_sub(1));
+    coming.fold(0, u64::saturating_add).saturating_sub(rollout.baked_ms)
+}
+
+pub fn is_running(state: State) -> bool {
+    matches!(state, State::Baking | State::Paused)
+}
+
+pub fn state_name(state: State) -> String {
+    state.as_str_name().trim_start_matches("STATE_").to_lowercase()
+}
+
+fn serialize_state<S: Serializer>(state: &State, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&state_name(*state))
+}

@@ -1,0 +1,130 @@
+//! The status of a cluster and of its nodes.
+
+use meridian_proto::admin::node::Service;
+use meridian_proto::admin::{Answers, ClusterStatusResponse, Drill, Node as Message, Placement, Vitals};
+use serde::Serialize;
+
+#[derive(Default, Serialize)]
+pub struct Status {
+    pub cluster_id: String,
+    pub answered_by: u64,
+    pub nodes: Vec<Node>,
+    pub problems: Vec<String>,
+    /// Rollouts that have been held for long. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held_rollouts: Vec<String>,
+    pub placement: Placement,
+}
+
+#[derive(Serialize)]
+pub struct Node {
+    pub id: u64,
+    pub region: String,
+    pub zone: String,
+    pub role: String,
+    pub is_leader: bool,
+    pub term: u64,
+    pub applied_index: u64,
+    /// Entries behind the longest log seen.
+    pub lag: u64,
+    /// Unix milliseconds; 0 where nothing was applied or nothing is known.
+    pub fresh_as_of: u64,
+    pub healthy: bool,
+    /// Absent where unknown.
+    pub pid: Option<u32>,
+    /// Empty when healthy.
+    pub problem: String,
+    pub grpc_address: String,
+    pub state_digest: String,
+    pub state_index: u64,
+    pub software_version: String,
+    /// `None` if the node is unreachable or has not heard from a leader since it started.
+    pub staleness_ms: Option<u64>,
+    /// `None` if the node is unreachable.
+    pub service: Option<&'static str>,
+    /// Config streams that are open on it.
+    pub streams: u64,
+    pub peer_address: String,
+    /// A learner that asked for a vote and does not have it yet.
+    pub wants_vote: bool,
+    /// Counts of good and failed reads; `None` if the node is unreachable.
+    pub answers: Option<Answers>,
+    pub drill: Option<Drill>,
+    /// The host's status; `None` if the node is unreachable or too old to report it.
+    pub vitals: Option<Vitals>,
+    /// The clock offset from the responding node, within half a round trip.
+    pub clock_ahead_ms: Option<i64>,
+}
+
+impl From<ClusterStatusResponse> for Status {
+    fn from(answer: ClusterStatusResponse) -> Self {
+        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, diagnoses } = answer;
+        let held_rollouts =
+            diagnoses.into_iter().filter(|it| it.subject == "rollouts").map(|it| it.seen).collect();
+        let nodes = nodes.into_iter().map(Node::from).collect();
+        Self {
+            cluster_id,
+            answered_by,
+            nodes,
+            problems,
+            held_rollouts,
+            placement: placement.unwrap_or_default(),
+        }
+    }
+}
+
+impl From<Message> for Node {
+    fn from(node: Message) -> Self {
+        Self {
+            service: service_name(node.service()),
+            id: node.id,
+            region: node.region,
+            zone: node.zone,
+            role: node.role,
+            is_leader: node.is_leader,
+            term: node.term,
+            applied_index: node.applied_index,
+            lag: node.lag,
+            fresh_as_of: node.fresh_as_of_ms,
+            healthy: node.healthy,
+            pid: Some(node.pid).filter(|pid| *pid != 0),
+            problem: node.problem,
+            grpc_address: node.grpc_address,
+            state_digest: node.state_digest,
+            state_index: node.state_index,
+            software_version: node.software_version,
+            staleness_ms: node.staleness_ms,
+            streams: node.streams,
+            peer_address: node.peer_address,
+            wants_vote: node.wants_vote,
+            answers: node.answers,
+            drill: node.drill,
+            vitals: node.vitals,
+            clock_ahead_ms: node.clock_ahead_ms,
+        }
+    }
+}
+
+impl Status {
+    /// Whether there is a leader and no problem, and each node is healthy or deliberately drained.
+    pub fn is_healthy(&self) -> bool {
+        let is_led = self.nodes.iter().any(|node| node.is_leader);
+        let is_healthy = |node: &Node| node.healthy || node.is_out_of_service();
+        self.problems.is_empty() && is_led && self.nodes.iter().all(is_healthy)
+    }
+}
+
+impl Node {
+    pub fn is_out_of_service(&self) -> bool {
+        matches!(self.service, Some("draining" | "drained"))
+    }
+}
+
+fn service_name(service: Service) -> Option<&'static str> {
+    match service {
+        Service::Unspecified => None,
+        Service::Serving => Some("serving"),
+        Service::Draining => Some("draining"),
+        Service::Drained => Some("drained"),
+    }
+}

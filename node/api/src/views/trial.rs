@@ -1,0 +1,34 @@
+//! What one user gets from a flag.
+
+use meridian_proto::admin_v2::{Trial, TryUserResponse};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Freshness;
+
+#[derive(Serialize)]
+pub struct Tried {
+    #[serde(skip)]
+    pub has_changes: bool,
+    #[serde(skip)]
+    pub texts: [String; 2],
+    pub version: u64,
+    pub published: Value,
+    pub changed: Value,
+    pub freshness: Option<Freshness>,
+}
+
+impl From<TryUserResponse> for Tried {
+    fn from(response: TryUserResponse) -> Self {
+        let trials = [response.published, response.changed].map(Option::unwrap_or_default);
+        let [published, changed] = trials.each_ref().map(|trial| super::parsed(&trial.json));
+        Self {
+            has_changes: false,
+            texts: trials.map(|Trial { text, .. }| text),
+            version: response.version,
+            published,
+            changed,
+            freshness: response.freshness.map(Freshness::from),
+        }
+    }
+}

@@ -1,19 +1,20 @@
 //! The admin API, with one method of [`Client`](crate::Client) per RPC.
+//!
+//! Most methods are rows of `table`. The other modules hold those with logic of their own.
 
 pub(crate) mod accept;
 pub(crate) mod backup;
-pub(crate) mod catalog;
-pub(crate) mod cluster;
+mod cluster;
 mod deletions;
 pub(crate) mod events;
-mod expired;
 pub(crate) mod id_lists;
-mod issuers;
 mod objects;
-pub(crate) mod operators;
+mod operators;
+mod publish;
 pub(crate) mod publish_options;
-pub(crate) mod quota;
 mod rollouts;
+mod send;
+mod table;
 mod targets;
 mod v1_fallback;
 mod writes;

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_proto::admin::{
-    ChangeIdListRequest, DeleteIdListRequest, GetIdListRequest, IdList, IdListChanged, ListIdListsRequest,
-};
+use meridian_proto::admin::{ChangeIdListRequest, GetIdListRequest, IdListChanged};
 use sha2::{Digest as _, Sha256};
 use tonic::Response;
 
-use super::catalog::request_id;
+use super::send::{request_id, rpc};
 use crate::Client;
 use crate::change::Effect;
 use crate::read::ReadMode;
@@ -43,7 +41,7 @@ impl IdSet {
         Self(&self.0 - &other.0)
     }
 
-    /// The [`IdList::checksum`] of a list with these ids.
+    /// The [`IdList::checksum`](meridian_proto::admin::IdList::checksum) of a list with these ids.
     pub fn checksum(&self) -> u64 {
         self.0.iter().fold(0, |sum, hash| sum.wrapping_add(*hash))
     }
@@ -80,14 +78,6 @@ fn unpack([a, b, c, d, e, f]: [u8; HASH_BYTES]) -> u64 {
 }
 
 impl Client {
-    /// The ID lists of an environment, by name.
-    pub fn id_lists(&self, message: ListIdListsRequest) -> Answer<'_, Vec<IdList>> {
-        Box::pin(async move {
-            let send = |stubs: Stubs, request| async move { stubs.admin().list_id_lists(request).await };
-            Ok(self.caller.read(ReadMode::Plain, message, send).await?.lists)
-        })
-    }
-
     /// Downloads the ids of one list.
     pub fn id_list(&self, message: GetIdListRequest) -> Answer<'_, IdSet> {
         Box::pin(async move {
@@ -112,17 +102,8 @@ impl Client {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let bytes = message.added.len() + message.removed.len();
-            let send = |stubs: Stubs, request| async move { stubs.admin().change_id_list(request).await };
+            let send = rpc!(admin.change_id_list);
             self.caller.upload(Effect::Change(&id), bytes, message, send).await
-        })
-    }
-
-    /// Deletes an ID list.
-    pub fn delete_id_list(&self, mut message: DeleteIdListRequest) -> Answer<'_, IdListChanged> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request| async move { stubs.admin().delete_id_list(request).await };
-            self.caller.change(Effect::Change(&id), message, send).await
         })
     }
 }

@@ -2,25 +2,15 @@
 
 use std::time::Duration;
 
-use meridian_proto::admin::{
-    ChangeObjectsRequest, ChangeObjectsResponse, GetObjectsRequest, GetObjectsResponse, ListObjectsRequest,
-    ListObjectsResponse, ListReferencesRequest, ListReferencesResponse,
-};
-use meridian_proto::admin_v2::{
-    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
-    TryUserRequest, TryUserResponse,
-};
+use meridian_proto::admin::{ChangeObjectsRequest, ChangeObjectsResponse};
 use meridian_proto::reason;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tonic::Request;
-use tonic::metadata::MetadataValue;
 
-use super::catalog::{DRY_RUN, request_id};
-use super::writes::{NEEDS, if_old};
+use super::send::{mark_dry_run, request_id};
 use crate::call::{AnyRequest, AnyResponse, any_request, downcast};
 use crate::change::Effect;
-use crate::read::ReadMode;
 use crate::response::Answer;
 use crate::stubs::Stubs;
 use crate::{Client, Error};
@@ -32,58 +22,6 @@ const MAX_REPEATS: usize = 5;
 const TURN_TIME: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// One page of the objects of an environment, by id and without their texts.
-    pub fn objects(&self, message: ListObjectsRequest) -> Answer<'_, ListObjectsResponse> {
-        let send = |stubs: Stubs, request| async move { stubs.admin().list_objects(request).await };
-        Box::pin(self.caller.read(ReadMode::Plain, message, send))
-    }
-
-    /// Like [`Client::objects`], with who gets what and the last changes. An older node refuses it as `upgrade-needed`.
-    pub fn describe_objects(
-        &self,
-        mut message: DescribeObjectsRequest,
-    ) -> Answer<'_, DescribeObjectsResponse> {
-        message.needs = message.needs.max(NEEDS);
-        let send = |stubs: Stubs, request| async move {
-            stubs
-                .admin_v2()
-                .describe_objects(request)
-                .await
-                .map_err(|status| if_old(status, "the rules of flags"))
-        };
-        Box::pin(self.caller.read(ReadMode::Patient, message, send))
-    }
-
-    /// Compares two environments, and prepares a copy. An older node refuses it as `upgrade-needed`.
-    pub fn compare_objects(&self, mut message: CompareObjectsRequest) -> Answer<'_, CompareObjectsResponse> {
-        message.needs = message.needs.max(NEEDS);
-        let send = |stubs: Stubs, request| async move {
-            stubs.admin_v2().compare_objects(request).await.map_err(|status| if_old(status, "copying flags"))
-        };
-        Box::pin(self.caller.read(ReadMode::Patient, message, send))
-    }
-
-    /// What one user gets from a flag, and why. An older node refuses it as `upgrade-needed`.
-    pub fn try_user(&self, mut message: TryUserRequest) -> Answer<'_, TryUserResponse> {
-        message.needs = message.needs.max(NEEDS);
-        let send = |stubs: Stubs, request| async move {
-            stubs.admin_v2().try_user(request).await.map_err(|status| if_old(status, "trying a user"))
-        };
-        Box::pin(self.caller.read(ReadMode::Patient, message, send))
-    }
-
-    /// Objects with their texts.
-    pub fn get_objects(&self, message: GetObjectsRequest) -> Answer<'_, GetObjectsResponse> {
-        let send = |stubs: Stubs, request| async move { stubs.admin().get_objects(request).await };
-        Box::pin(self.caller.read(ReadMode::Plain, message, send))
-    }
-
-    /// The references to an object, and those from it.
-    pub fn references(&self, message: ListReferencesRequest) -> Answer<'_, ListReferencesResponse> {
-        let send = |stubs: Stubs, request| async move { stubs.admin().list_references(request).await };
-        Box::pin(self.caller.read(ReadMode::Plain, message, send))
-    }
-
     /// Changes objects in one release, or only checks the change if `validate_only` is set.
     ///
     /// If a whole publish or the end of a rollout overtakes the change, the client asks again with a new request
@@ -91,7 +29,7 @@ impl Client {
     pub fn change_objects(&self, mut message: ChangeObjectsRequest) -> Answer<'_, ChangeObjectsResponse> {
         let send = |stubs: Stubs, mut request: Request<ChangeObjectsRequest>| async move {
             if request.get_ref().validate_only {
-                request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
+                mark_dry_run(&mut request);
             }
             stubs.admin().change_objects(request).await
         };

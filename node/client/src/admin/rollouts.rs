@@ -1,21 +1,16 @@
 //! Admin calls for rollouts and their policies.
 
-use meridian_proto::admin::{
-    ChangeRolloutRequest, ListRolloutsRequest, ListRolloutsResponse, Rollout, SetRolloutPolicyRequest,
-    SetRolloutPolicyResponse, UseRolloutPolicyRequest, UseRolloutPolicyResponse,
-};
+use meridian_proto::admin::{ListRolloutsRequest, ListRolloutsResponse, SetRolloutPolicyRequest};
 use meridian_proto::admin_v2::{
-    DescribeRolloutsRequest, DescribeRolloutsResponse, PassCheckRequest, PolicyAdditions, SetPolicyRequest,
-    SetPolicyResponse,
+    DescribeRolloutsRequest, DescribeRolloutsResponse, PolicyAdditions, SetPolicyRequest, SetPolicyResponse,
 };
 use tonic::{Code, Request, Response, Status};
 
-use super::writes::{NEEDS, if_old};
+use super::send::{NEEDS, if_implemented, if_old, request_id};
 use crate::Client;
-use crate::admin::catalog::request_id;
 use crate::change::Effect;
 use crate::read::ReadMode;
-use crate::response::{Answer, required};
+use crate::response::Answer;
 use crate::stubs::Stubs;
 
 impl Client {
@@ -43,10 +38,7 @@ impl Client {
             message.needs = NEEDS;
             message.base = Some(base.clone());
             let send = |stubs: Stubs, request| async move {
-                match stubs.admin_v2().describe_rollouts(request).await {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                    answer => answer.map(|response| response.map(Some)),
-                }
+                if_implemented(stubs.admin_v2().describe_rollouts(request).await)
             };
             if let Some(described) = self.caller.read(ReadMode::Plain, message, send).await? {
                 return Ok(described);
@@ -71,52 +63,6 @@ impl Client {
             message.base = Some(base);
             message.additions = Some(additions);
             self.caller.change(effect, message, send_policy).await
-        })
-    }
-
-    /// Records that the current stage of a rollout has passed a required check.
-    pub fn pass_check(&self, mut message: PassCheckRequest) -> Answer<'_, ()> {
-        Box::pin(async move {
-            message.needs = message.needs.max(NEEDS);
-            let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request| async move {
-                stubs.admin_v2().pass_check(request).await.map_err(|status| if_old(status, "required checks"))
-            };
-            self.caller.change(Effect::Change(&id), message, send).await.map(drop)
-        })
-    }
-
-    /// Creates, replaces or removes a policy. It keeps the additions that [`Client::set_policy`] has set.
-    pub fn set_rollout_policy(
-        &self,
-        mut message: SetRolloutPolicyRequest,
-    ) -> Answer<'_, SetRolloutPolicyResponse> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
-            let send = |stubs: Stubs, request| async move { stubs.admin().set_rollout_policy(request).await };
-            self.caller.change(effect, message, send).await
-        })
-    }
-
-    /// Chooses the policy of an environment.
-    pub fn use_rollout_policy(
-        &self,
-        mut message: UseRolloutPolicyRequest,
-    ) -> Answer<'_, UseRolloutPolicyResponse> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request| async move { stubs.admin().use_rollout_policy(request).await };
-            self.caller.change(Effect::Change(&id), message, send).await
-        })
-    }
-
-    /// Advances, pauses, resumes or aborts a rollout, and returns it.
-    pub fn change_rollout(&self, mut message: ChangeRolloutRequest) -> Answer<'_, Rollout> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request| async move { stubs.admin().change_rollout(request).await };
-            required(self.caller.change(Effect::Change(&id), message, send).await?.rollout)
         })
     }
 }

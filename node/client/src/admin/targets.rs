@@ -6,10 +6,9 @@ use meridian_proto::admin::{
     CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
 };
 use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind, ListKeyKindsRequest};
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
-use super::catalog::request_id;
-use super::writes::{NEEDS, if_old};
+use super::send::{NEEDS, if_implemented, request_id, rpc};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
@@ -48,13 +47,7 @@ impl Client {
             message.base = Some(key);
             message.targets = targets;
             message.set_kind(kind);
-            let send = |stubs: Stubs, request| async move {
-                stubs
-                    .admin_v2()
-                    .issue_key(request)
-                    .await
-                    .map_err(|status| if_old(status, "canary keys, public keys and keys of jobs"))
-            };
+            let send = rpc!(admin_v2.issue_key for "canary keys, public keys and keys of jobs");
             let response = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(response.key)?, response.warnings))
         })
@@ -67,14 +60,10 @@ impl Client {
             message.needs = NEEDS;
             message.base = Some(base);
             let send = |stubs: Stubs, request| async move {
-                match stubs.admin_v2().list_key_kinds(request).await {
-                    Err(status) if status.code() == Code::Unimplemented => {
-                        Ok(Response::new(Default::default()))
-                    }
-                    answer => answer,
-                }
+                if_implemented(stubs.admin_v2().list_key_kinds(request).await)
             };
-            let kinds = self.caller.read(ReadMode::Plain, message, send).await?.kinds.into_iter();
+            let kinds =
+                self.caller.read(ReadMode::Plain, message, send).await?.unwrap_or_default().kinds.into_iter();
             Ok(kinds.filter_map(|(id, kind)| Some((id, KeyKind::try_from(kind).ok()?))).collect())
         })
     }
@@ -83,10 +72,7 @@ impl Client {
     pub fn keys_with_targets(&self, message: ListKeysRequest) -> Answer<'_, Vec<(SdkKey, Vec<String>)>> {
         Box::pin(async move {
             let send = |stubs: Stubs, request| async move {
-                match stubs.admin().list_key_targets(request).await {
-                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                    answer => answer.map(|response| response.map(Some)),
-                }
+                if_implemented(stubs.admin().list_key_targets(request).await)
             };
             let Some(listed) = self.caller.read(ReadMode::Plain, message.clone(), send).await? else {
                 // A cluster has no bound key as long as one of its members lacks that call.

@@ -19,18 +19,12 @@ use meridian_proto::reason;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
 
-use super::catalog::rollback_warnings;
+use super::publish::rollback_warnings;
+use super::send::upgrade_needed;
 use super::writes::is_dry_run;
 use crate::retry_policy::refusal;
 use crate::stubs::Stubs;
 use crate::{Accept, PublishOptions, Published};
-
-/// Asking another node does not help, because one old member keeps the whole cluster at an old state version.
-pub(super) fn upgrade_needed(what: &str) -> Status {
-    let text =
-        format!("the node is too old for {what}: upgrade all nodes, then run `meridian upgrade finish`");
-    refusal(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text)
-}
 
 /// The node that has answered `UNIMPLEMENTED`, with the metadata of that attempt.
 pub(super) struct OldNode {

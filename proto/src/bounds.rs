@@ -101,6 +101,17 @@ pub const MAX_LISTED_IDS: usize = 10_000_000;
 /// An addition of up to this many ids may exceed a project's share. An operator makes one to block a user.
 pub const MAX_SMALL_IDS: usize = 10;
 
+/// The most that a project may hold of a shared bound, of which the other projects leave `room`: as much as it
+/// leaves free (ADR 0031). Never change it, because replicas must agree.
+pub const fn max_share(room: usize) -> usize {
+    room / 2
+}
+
+/// Like [`max_share`], for an addition of up to [`MAX_SMALL_IDS`]: nine times what the project leaves free.
+pub const fn max_share_for_small_ids(room: usize) -> usize {
+    room * 9 / 10
+}
+
 /// A starting SDK downloads the lists one after the other.
 pub const MAX_ID_LISTS_PER_ENVIRONMENT: usize = 100;
 

@@ -15,9 +15,6 @@ pub enum Shared {
     Rollouts,
 }
 
-/// Small additions go on until the project holds this many times what is free.
-const SMALL_FACTOR: usize = 9;
-
 impl Shared {
     pub const ALL: [Self; 7] = [
         Self::Projects,
@@ -54,8 +51,12 @@ impl Shared {
         }
     }
 
-    /// The most that a project may hold after it has added `growth`, if `free` is left for the others then.
-    pub(crate) fn share(self, growth: usize, free: usize) -> usize {
-        if self == Self::Ids && growth <= bounds::MAX_SMALL_IDS { SMALL_FACTOR * free } else { free }
+    /// The most that a project may hold after it has added `growth`, if the other projects leave `room`.
+    pub(crate) fn share(self, growth: usize, room: usize) -> usize {
+        if self == Self::Ids && growth <= bounds::MAX_SMALL_IDS {
+            bounds::max_share_for_small_ids(room)
+        } else {
+            bounds::max_share(room)
+        }
     }
 }

@@ -106,14 +106,15 @@ impl Directory {
     ) -> Result<(), Refusal> {
         let total = self.total(what) + growth;
         within(total - 1, what.limit(), what.noun())?;
-        let share = what.share(growth, what.limit() - total);
+        let free = what.limit() - total;
+        let fits = |held| held <= what.share(growth, held + free);
         // No project holds more than the total, which spares most commands the counting.
-        if !self.has_shares() || total <= share {
+        if !self.has_shares() || fits(total) {
             return Ok(());
         }
         for project in projects {
             let held = self.held_by(project, what);
-            if held + growth > share {
+            if !fits(held + growth) {
                 return Err(Refusal::ShareReached { project: project.to_string(), what, held: held as u64 });
             }
         }

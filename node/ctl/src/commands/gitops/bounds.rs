@@ -8,7 +8,7 @@ use meridian_client::Client;
 use meridian_client::proto::admin_v2::Usage;
 use meridian_client::proto::bounds::{
     MAX_ENVIRONMENTS, MAX_ID_LISTS, MAX_ID_LISTS_PER_ENVIRONMENT, MAX_LISTED_IDS, MAX_POLICIES, MAX_PROJECTS,
-    MAX_QUOTA_OVERRIDES, MAX_RUNNING_ROLLOUTS, MAX_SMALL_IDS, MAX_TEXT_BYTES,
+    MAX_QUOTA_OVERRIDES, MAX_RUNNING_ROLLOUTS, MAX_SMALL_IDS, MAX_TEXT_BYTES, max_share,
 };
 use meridian_client::proto::reason;
 use tokio::task::JoinSet;
@@ -83,8 +83,7 @@ impl Shared {
         // Shares came with the same state version as pins.
         for (project, added) in by_project.iter().filter(|_| state.total.is_some() && state.keeps_pins) {
             let now = state.usage.get(*project).map_or(0, |usage| count(usage) as usize);
-            // A project may hold as much as it leaves free.
-            let bound = (bound + now).saturating_sub(total) / 2;
+            let bound = max_share((bound + now).saturating_sub(total));
             sums.push(Sum {
                 what: format!("{what} of project {project}"),
                 now,

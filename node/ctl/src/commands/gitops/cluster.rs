@@ -14,6 +14,7 @@ use meridian_client::proto::admin_v2::{
     self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, RolloutAdditions, Usage,
 };
 use meridian_client::proto::config::Release;
+use meridian_client::proto::formats::PINS_STATE_VERSION;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
@@ -28,8 +29,6 @@ use crate::text::span;
 
 /// Only a restore or a recovery leads to such a revision (ADR 0025).
 const MIN_RESTORED_REVISION: u64 = 100_000_000_000_000;
-
-const FIRST_STATE_VERSION_WITH_PINS: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct ClusterState {
@@ -88,7 +87,7 @@ impl ClusterState {
         let limits = found.limits.into_iter();
         let limit_count = limits.len();
         let pinning = found.environments.unwrap_or_default();
-        let keeps_pins = pinning.state_version >= FIRST_STATE_VERSION_WITH_PINS;
+        let keeps_pins = pinning.state_version >= PINS_STATE_VERSION;
         let pinning = pinning.environments.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
             Some(Target::Project(project)) => Some((project, limit.quota?)),

@@ -36,7 +36,7 @@ pub struct TooSlowError;
 impl MinThroughput {
     /// Wraps a future that sends [`Paced`] bodies. It fails if the client is too late.
     pub fn watch<F: Future>(self, sender: F) -> Watched<F> {
-        Watched { sender, minimum: self, pace: Pace::NEW, alarm: None }
+        Watched { sender, minimum: self, progress: Progress::NEW, alarm: None }
     }
 
     /// Slices a body for a [watched](Self::watch) sender.
@@ -52,7 +52,7 @@ impl MinThroughput {
 
 /// One client's progress.
 #[derive(Clone, Copy, Debug)]
-struct Pace {
+struct Progress {
     /// Accumulated time beyond the minimum rate.
     late: Duration,
     /// Bytes that the client has not taken yet.
@@ -62,11 +62,11 @@ struct Pace {
 }
 
 thread_local! {
-    /// The pace of the sender that this thread is polling.
-    static PACE: Cell<Pace> = const { Cell::new(Pace::NEW) };
+    /// The progress of the sender that this thread is polling.
+    static PROGRESS: Cell<Progress> = const { Cell::new(Progress::NEW) };
 }
 
-impl Pace {
+impl Progress {
     const NEW: Self = Self { late: Duration::ZERO, handed_bytes: 0, since: None };
 
     /// Records that the client took all bytes.
@@ -94,7 +94,7 @@ pin_project! {
         #[pin]
         sender: F,
         minimum: MinThroughput,
-        pace: Pace,
+        progress: Progress,
         // Set while bytes are pending.
         alarm: Option<Pin<Box<Sleep>>>,
     }
@@ -111,13 +111,13 @@ impl<F: Future> Future for Watched<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let scope = PaceScope::new(this.pace);
+        let scope = ProgressScope::new(this.progress);
         let polled = this.sender.poll(context);
         drop(scope);
         if let Poll::Ready(output) = polled {
             return Poll::Ready(Ok(output));
         }
-        let Some(due) = this.pace.due(this.minimum) else {
+        let Some(due) = this.progress.due(this.minimum) else {
             *this.alarm = None;
             return Poll::Pending;
         };
@@ -133,23 +133,23 @@ impl<F: Future> Future for Watched<F> {
     }
 }
 
-/// Installs a pace in the thread-local until dropped, also on panic. Scopes nest, because an HTTP/2
+/// Installs the progress in the thread-local until dropped, also on panic. Scopes nest, because an HTTP/2
 /// connection polls its streams.
-struct PaceScope<'a> {
-    pace: &'a mut Pace,
-    outer: Pace,
+struct ProgressScope<'a> {
+    progress: &'a mut Progress,
+    outer: Progress,
 }
 
-impl<'a> PaceScope<'a> {
-    fn new(pace: &'a mut Pace) -> Self {
-        let outer = PACE.replace(*pace);
-        Self { pace, outer }
+impl<'a> ProgressScope<'a> {
+    fn new(progress: &'a mut Progress) -> Self {
+        let outer = PROGRESS.replace(*progress);
+        Self { progress, outer }
     }
 }
 
-impl Drop for PaceScope<'_> {
+impl Drop for ProgressScope<'_> {
     fn drop(&mut self) {
-        *self.pace = PACE.replace(self.outer);
+        *self.progress = PROGRESS.replace(self.outer);
     }
 }
 
@@ -175,9 +175,9 @@ impl<B> Paced<B> {
 /// connection is not lateness.
 impl<B> Drop for Paced<B> {
     fn drop(&mut self) {
-        let mut pace = PACE.get();
-        pace.taken(&self.minimum);
-        PACE.set(pace);
+        let mut progress = PROGRESS.get();
+        progress.taken(&self.minimum);
+        PROGRESS.set(progress);
     }
 }
 
@@ -189,11 +189,11 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let mut pace = PACE.get();
-        if pace.handed_bytes > 0 {
+        let mut progress = PROGRESS.get();
+        if progress.handed_bytes > 0 {
             // A poll means that the client took the last slice.
-            pace.taken(&self.minimum);
-            PACE.set(pace);
+            progress.taken(&self.minimum);
+            PROGRESS.set(progress);
         }
         if self.rest.is_empty() {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
@@ -205,7 +205,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
             }
         }
         let bytes = self.rest.len().min(self.slice_bytes);
-        PACE.set(Pace { handed_bytes: bytes, ..pace });
+        PROGRESS.set(Progress { handed_bytes: bytes, ..progress });
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(bytes)))))
     }
 

@@ -20,7 +20,7 @@ use crate::connection::{Target, Windows};
 use crate::pool::Pool;
 use crate::recorder::Recorder;
 use crate::report::Report;
-use crate::ticker::{Pace, Ticker};
+use crate::ticker::{TickRate, Ticker};
 
 /// A request that is later than this is dropped, because a real client would have given up.
 const MAX_SEND_DELAY: Duration = Duration::from_secs(1);
@@ -97,8 +97,8 @@ impl Flood {
     }
 
     async fn run(self, commands: mpsc::Receiver<Command>) -> Result<Report, Error> {
-        let (pace, windows) = match self.schedule {
-            Schedule::PerSecond(rate) => (Some(Pace::new(rate)), Windows::LARGE),
+        let (tick_rate, windows) = match self.schedule {
+            Schedule::PerSecond(rate) => (Some(TickRate::new(rate)), Windows::LARGE),
             Schedule::Closed => (None, Windows::LARGE),
             Schedule::Herd => (None, Windows::SMALL),
         };
@@ -106,7 +106,7 @@ impl Flood {
             pool: Pool::open(self.targets, windows, self.method).await?,
             method: self.method,
             requests: self.requests.peekable(),
-            pace,
+            tick_rate,
             herd_began: (self.schedule == Schedule::Herd).then(Instant::now),
             max_in_flight: self.in_flight,
             unanswered: FuturesUnordered::new(),
@@ -122,7 +122,7 @@ struct Load {
     pool: Pool,
     method: Method,
     requests: Peekable<Requests>,
-    pace: Option<Pace>,
+    tick_rate: Option<TickRate>,
     herd_began: Option<Instant>,
     max_in_flight: usize,
     /// Each with the time when it was due.
@@ -145,15 +145,15 @@ impl Load {
                     Some(Command::Stop) | None => break,
                 },
                 () = &mut over => break,
-                ticks = ticker.ticks() => match &mut self.pace {
-                    Some(pace) => due.extend(ticks?.flat_map(|tick| repeat_n(tick, pace.tick()))),
+                ticks = ticker.ticks() => match &mut self.tick_rate {
+                    Some(tick_rate) => due.extend(ticks?.flat_map(|tick| repeat_n(tick, tick_rate.tick()))),
                     None => due.resize(self.free_slots(), Instant::now()),
                 },
                 Some(()) = self.backing_off.next() => {}
                 Some((at, response)) = self.unanswered.next() => {
                     let now = Instant::now();
                     // After a failure the next tick sends, because an immediate retry could be a busy loop.
-                    if self.pace.is_none() && !matches!(response.outcome, Outcome::Failed(_)) {
+                    if self.tick_rate.is_none() && !matches!(response.outcome, Outcome::Failed(_)) {
                         due.push(now);
                     }
                     self.answered(at, response, now);
@@ -193,7 +193,7 @@ impl Load {
 
     fn lap(&mut self, now: Instant) -> Report {
         Report {
-            asked_per_s: self.pace.map(|pace| pace.per_second),
+            asked_per_s: self.tick_rate.map(|tick_rate| tick_rate.per_second),
             open: self.open.len() as u64,
             closed: self.pool.closed().count() as u64,
             ..std::mem::replace(&mut self.recorder, Recorder::new(now)).report(now)
@@ -226,7 +226,7 @@ impl Load {
             self.recorder.sent(due, now);
             let response = call::receive(self.method, response);
             self.unanswered.push(response.map(move |response| (due, response)).boxed());
-        } else if self.pace.is_some() {
+        } else if self.tick_rate.is_some() {
             self.recorder.unsent(now);
         } else {
             // Without a rate, the request waits for the next tick.

@@ -23,12 +23,12 @@ fn take_ticks(next: &mut Instant, count: u32) -> impl Iterator<Item = Instant> +
 
 /// Spreads a rate over ticks in whole requests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct TickRate {
     pub(crate) per_second: u32,
     remainder: usize,
 }
 
-impl Pace {
+impl TickRate {
     pub(crate) fn new(per_second: u32) -> Self {
         Self { per_second, remainder: 0 }
     }
@@ -73,12 +73,12 @@ mod tests {
     }
 
     #[test]
-    fn pace_spreads_rate_evenly() {
+    fn tick_rate_spreads_requests_evenly() {
         for (per_second, least, most) in
             [(1, 0, 1), (300, 0, 1), (1_000, 1, 1), (50_000, 50, 50), (1_500, 1, 2)]
         {
-            let mut pace = Pace::new(per_second);
-            let ticks: Vec<usize> = (0..2_000).map(|_| pace.tick()).collect();
+            let mut tick_rate = TickRate::new(per_second);
+            let ticks: Vec<usize> = (0..2_000).map(|_| tick_rate.tick()).collect();
             assert_eq!(ticks.iter().sum::<usize>(), 2 * per_second as usize);
             let found = (*ticks.iter().min().unwrap_or(&0), *ticks.iter().max().unwrap_or(&0));
             assert_eq!(found, (least, most), "{per_second}");

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Staged, http_exchange, http_get_with, http_post_with, shared, until};
+use crate::support::{Cluster, Fixture, http_exchange, http_get_with, http_post_with, shared, until};
 
 /// An admin port, and the header with a token.
 struct Port<'a>(&'a str, String);
@@ -90,7 +90,7 @@ fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
 
 #[test]
 fn webhook_aborts_whatever_its_body_is() {
-    let at = Staged::new("routes-brake", "json", "{}");
+    let at = Fixture::staged("routes-brake", "json", "{}");
     let port = Port::new(&at.cluster.admin["solo"], &at.cluster.operator_token);
     let webhook = format!("/rollout/{}?action=abort", at.environment);
     let publish = |number: usize| {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Staged;
+use crate::support::Fixture;
 
 fn document(price: u64, is_on: bool) -> Value {
     json!({ "price": price, "cart": { "enabled": is_on } })
@@ -10,7 +10,7 @@ fn document(price: u64, is_on: bool) -> Value {
 
 #[test]
 fn one_region_has_stages_only_with_canary_keys() {
-    let at = Staged::new("canary-policy", "json", "{}");
+    let at = Fixture::staged("canary-policy", "json", "{}");
     at.says("rollout policy set one --stages solo", 0, &["warning: nothing is staged", "after 0 min"]);
     for stages in ["solo,@canary", "@canary+solo", "@canary,@canary"] {
         at.run(&format!("rollout policy set one --stages {stages}"))
@@ -39,7 +39,7 @@ fn one_region_has_stages_only_with_canary_keys() {
 
 #[test]
 fn canary_stage_takes_a_kill_switch_and_an_abort_leaves_a_pin() {
-    let at = Staged::new("canary-steps", "json", &document(1, true).to_string());
+    let at = Fixture::staged("canary-steps", "json", &document(1, true).to_string());
     let keys = ["--canary", "--job", "--label s"].map(|kind| at.run(&format!("key create ENV {kind}")).ok());
     at.run("rollout policy set steps --stages @canary:30m --bake 1h").ok();
     at.run("rollout use ENV steps").ok();

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::support::{CommandOutput, ManualCluster, Process, Staged, Team, meridian, meridian_with, until};
+use super::support::{CommandOutput, Fixture, ManualCluster, Process, Team, meridian, meridian_with, until};
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
     cluster.meridian(&Vec::from_iter(line.split(' ')))
@@ -12,7 +12,7 @@ fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
 
 #[test]
 fn deleted_environment_cuts_off_its_clients_and_comes_back_whole() {
-    let at = Staged::new("gone", "json", r#"{"cart":{"enabled":true}}"#);
+    let at = Fixture::staged("gone", "json", r#"{"cart":{"enabled":true}}"#);
     at.run("flag disable ENV cart --now --reason fire").ok();
     at.write("ids.txt", "ann");
     at.run("list add ENV beta DIR/ids.txt").ok();
@@ -72,7 +72,7 @@ fn deletion_waits_for_a_rollout_and_pauses_the_queue() {
 
 #[test]
 fn purged_project_leaves_its_successor_only_its_versions() {
-    let at = Staged::new("handed", "json", "1");
+    let at = Fixture::staged("handed", "json", "1");
     let token = |name: &str, project: &str| {
         at.run(&format!("operator create {name} --role admin --project {project}")).ok().trim().to_owned()
     };
@@ -108,7 +108,7 @@ fn purged_project_leaves_its_successor_only_its_versions() {
 
 #[test]
 fn prune_keeps_the_kill_switch_of_a_renamed_file() {
-    let at = Staged::new("renamed", "json", "1");
+    let at = Fixture::staged("renamed", "json", "1");
     at.write("renamed/staging.json", r#"{"cart":{"enabled":true}}"#);
     at.run("apply DIR").ok();
     at.run("flag disable renamed/staging cart --now --reason fire").ok();
@@ -122,7 +122,7 @@ fn prune_keeps_the_kill_switch_of_a_renamed_file() {
 
 #[test]
 fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
-    let at = Staged::new("pruned", "json", "1");
+    let at = Fixture::staged("pruned", "json", "1");
     let rename = |from: &str, to: &str| fs::rename(at.path(from), at.path(to)).unwrap();
     at.run("apply DIR --prune").fails(1, &["holds no configs"]);
     at.write("pruned/staging.json", "2");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{ManualCluster, Staged, Team, file, http_get_with, http_post_with, shared, until};
+use crate::support::{Fixture, ManualCluster, Team, file, http_get_with, http_post_with, shared, until};
 
 fn flag(default: &str) -> Value {
     json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": default})
@@ -267,7 +267,7 @@ fn stop_restores_each_byte_and_is_not_mistaken() {
 #[test]
 fn stop_outlasts_abort_rollback_and_apply() {
     let document = |other: &str| json!({"flags": {"checkout": flag("on"), "other": flag(other)}});
-    let at = Staged::new("flags-stopped", "flagd", &document("on").to_string());
+    let at = Fixture::staged("flags-stopped", "flagd", &document("on").to_string());
     let is_stopped = || {
         let checkout = &at.served()["flags"]["checkout"];
         checkout["state"] == "ENABLED" && checkout["targeting"] == json!({"if": [true, "off"]})
@@ -322,7 +322,7 @@ fn policy_only_token_undoes_no_kill_switch_of_another_operator() {
 #[test]
 fn console_has_the_rollouts_of_all_projects_that_a_token_sees() {
     let [own, other] =
-        ["zebra", "zebu"].map(|project| Staged::new(project, "json", r#"{"a":{"enabled":true}}"#));
+        ["zebra", "zebu"].map(|project| Fixture::staged(project, "json", r#"{"a":{"enabled":true}}"#));
     for at in [&own, &other] {
         at.run("flag disable ENV a").ok();
     }

@@ -5,20 +5,20 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Process, SOON, Staged, is_alive, signal, until};
+use crate::support::{Fixture, Process, SOON, is_alive, signal, until};
 
 const FILE: &str = "it's a file.json";
 
 /// Returns once it has version 1, which the file has too.
-fn following(project: &str, options: &[&str]) -> (Staged, Process) {
-    let at = Staged::new(project, "json", "[1]");
+fn following(project: &str, options: &[&str]) -> (Fixture, Process) {
+    let at = Fixture::staged(project, "json", "[1]");
     at.write(FILE, "[1]");
     let mut follow = start(&at, options);
     assert_eq!(follow.json_line(), json!({"version": 1, "result": "unchanged"}));
     (at, follow)
 }
 
-fn start(at: &Staged, options: &[&str]) -> Process {
+fn start(at: &Fixture, options: &[&str]) -> Process {
     let (key, path) = (at.cluster.key(&at.environment), at.path(FILE));
     let line = [
         "follow",
@@ -32,14 +32,14 @@ fn start(at: &Staged, options: &[&str]) -> Process {
     Process::start([&line, options, &["--output", "json"]].concat())
 }
 
-fn publish_now(at: &Staged, document: &str) {
+fn publish_now(at: &Fixture, document: &str) {
     at.cluster.publish(&at.environment, "json", document, &["--now", "--reason", "test"]).ok();
 }
 
 /// A command that records its file in `seen`, waits while `hold` exists, and fails on a 9.
 const HELD: &str = r#"cd "$(dirname {})"; ! grep -q 9 {}; s=$?; cat {} >> seen; while [ -e hold ]; do sleep 0.05; done; exit $s"#;
 
-fn read(at: &Staged, name: &str) -> String {
+fn read(at: &Fixture, name: &str) -> String {
     fs::read_to_string(at.path(name)).unwrap_or_default()
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Staged, file, gates, meridian_with, shared};
+use crate::support::{Cluster, Fixture, file, gates, meridian_with, shared};
 
 /// The example that the documentation uses.
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
@@ -180,7 +180,7 @@ fn apply_refuses_plan_of_other_cluster() {
 
 #[test]
 fn plan_refuses_what_apply_would_refuse_midway() {
-    let at = Staged::new("sums", "json", "[1]");
+    let at = Fixture::staged("sums", "json", "[1]");
     at.write("ENV.json", "[2]");
     fs::create_dir(at.path("ENV.lists")).unwrap();
     (0..100).for_each(|number| at.write(&format!("ENV.lists/l{number}.txt"), "u1"));
@@ -208,7 +208,7 @@ fn plan_refuses_what_apply_would_refuse_midway() {
 
 #[test]
 fn token_of_one_project_gets_its_part_of_directory() {
-    let at = Staged::new("team", "json", "[100000000000000000001]");
+    let at = Fixture::staged("team", "json", "[100000000000000000001]");
     let token = at.run("operator create team-ci --role publisher --project team").ok();
     let as_team = |line: &str| format!("{line} --token {}", token.trim());
     fs::create_dir(at.path("rival")).unwrap();

@@ -4,20 +4,20 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::{ManualCluster, Staged};
+use crate::support::{Fixture, ManualCluster};
 
 pub(super) fn shop(price: u32, title: u32) -> Value {
     json!({"cart": {"enabled": true}, "shop": {"price": price, "title": title}})
 }
 
 /// An environment whose source is its directory, at version 1.
-pub(super) fn applied(project: &str) -> Staged {
-    let at = Staged::new(project, "json", &shop(10, 1).to_string());
+pub(super) fn applied(project: &str) -> Fixture {
+    let at = Fixture::staged(project, "json", &shop(10, 1).to_string());
     assert_eq!(commit(&at, shop(10, 1)).run("apply DIR").ok(), "");
     at
 }
 
-pub(super) fn commit(at: &Staged, document: Value) -> &Staged {
+pub(super) fn commit(at: &Fixture, document: Value) -> &Fixture {
     at.write("ENV.json", document);
     at
 }
@@ -27,7 +27,7 @@ fn without_cart(mut document: Value) -> Value {
     document
 }
 
-fn pins(at: &Staged) -> Vec<Value> {
+fn pins(at: &Fixture) -> Vec<Value> {
     let drift: Value = serde_json::from_str(&at.run("drift DIR --output json").stdout).unwrap();
     let all = [&drift["other_pins"], &drift["environments"][0]["pins"], &drift["lists"][0]["pins"]];
     all.into_iter().filter_map(Value::as_array).flatten().map(|pin| pin["id"].clone()).collect()
@@ -163,7 +163,7 @@ fn history_protects_below_state_version_4() {
 #[test]
 fn history_protects_until_document_becomes_source() {
     let name = "a $(b)";
-    let at = Staged::new("first", "json", &json!({name: 1}).to_string());
+    let at = Fixture::staged("first", "json", &json!({name: 1}).to_string());
     at.run("rollout use ENV now").ok();
     at.write(".edit", json!({format!("entry/{name}"): 2}));
     at.run("object set ENV DIR/.edit").ok();

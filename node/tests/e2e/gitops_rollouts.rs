@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Staged, gates};
+use crate::support::{Fixture, gates};
 
 #[test]
 fn gitops_reverted_document_needs_again() {
-    let at = Staged::new("reverted", "json", r#"{"v":1}"#);
+    let at = Fixture::staged("reverted", "json", r#"{"v":1}"#);
     at.write("ENV.json", r#"{"v":3}"#);
     at.write("other.json", at.run("plan DIR --output json").stdout);
     at.write("ENV.json", r#"{"v":2}"#);
@@ -32,7 +32,7 @@ fn gitops_reverted_document_needs_again() {
 
 #[test]
 fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
-    let at = Staged::new("twice", "json", r#"{"v":1}"#);
+    let at = Fixture::staged("twice", "json", r#"{"v":1}"#);
     at.write("fix.json", r#"{"v":3}"#);
     at.write("ENV.json", r#"{"v":2}"#);
     at.run("apply DIR").ok();
@@ -57,7 +57,7 @@ fn gitops_switch_by_hand_stays_until_file_has_it() {
         }
         project.to_string()
     };
-    let at = Staged::new("people", "statsig", &project([true; 3]));
+    let at = Fixture::staged("people", "statsig", &project([true; 3]));
     at.run("rollout use ENV now").ok();
     let apply = |switches| {
         at.write("ENV.statsig.json", project(switches));
@@ -76,7 +76,7 @@ fn gitops_switch_by_hand_stays_until_file_has_it() {
 #[test]
 fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     let document = |v: u8, enabled: bool| json!({"grün": {"enabled": enabled}, "v": v});
-    let at = Staged::new("switch", "json", &document(1, true).to_string());
+    let at = Fixture::staged("switch", "json", &document(1, true).to_string());
     let apply = |v, enabled, flags: &str| {
         at.write("ENV.json", document(v, enabled));
         at.run(&format!("apply DIR{flags}"))
@@ -103,7 +103,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
 fn gitops_recognizes_each_kind_of_change() {
     let (long, message, on) = ("z".repeat(200), "x".repeat(890), json!({"enabled": true}));
     let document = json!({"a": on, "b": {"enabled": false}, "c,→": on, long.clone(): on});
-    let at = Staged::new("kinds", "json", r#"{"a":0}"#);
+    let at = Fixture::staged("kinds", "json", r#"{"a":0}"#);
     at.run("rollout use ENV now").ok();
     at.write("ENV.json", document);
     // An `apply` would become the source, and end the search of the history.
@@ -130,11 +130,11 @@ fn gitops_recognizes_each_kind_of_change() {
 
 #[test]
 fn gitops_policies_saved_on_windows_come_before_configs() {
-    let at = Staged::new("policies", "json", "[1]");
+    let at = Fixture::staged("policies", "json", "[1]");
     at.write("rollouts.toml", "\u{feff}[ours]\r\nstages = ['sollo']\r\n");
     at.run("plan DIR").fails(1, &["rollouts.toml: [ours]", "sollo"]);
     at.write("rollouts.toml", "\u{feff}[ours]\r\nstages = ['solo']\r\nbake = '20m'\r\n");
-    let publisher = at.run("operator create ci --role publisher").ok();
+    let publisher = at.run("operator create policies-ci --role publisher").ok();
     at.says(&format!("apply DIR --token {}", publisher.trim()), 0, &["skipped rollouts.toml"]);
     for (choice, wrong) in [("life = 'ours'", "policies/life"), ("live = 'hours'", "hours")] {
         at.write("policies/project.toml", format!("rollout = {{ {choice} }}"));

@@ -5,10 +5,10 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::gitops_pins::{applied, commit, shop};
-use crate::support::{CommandOutput, Staged, until};
+use crate::support::{CommandOutput, Fixture, until};
 
 /// Runs `meanwhile` once the command has published `PROJECT/free`, which shows that it has checked its plan.
-fn waiting(at: &Staged, line: &str, meanwhile: impl FnOnce()) -> CommandOutput {
+fn waiting(at: &Fixture, line: &str, meanwhile: impl FnOnce()) -> CommandOutput {
     thread::scope(|scope| {
         let apply = scope.spawn(|| at.run(&format!("{line} --wait-for 30s")));
         let free = at.environment.replace("/live", "/free");
@@ -21,14 +21,14 @@ fn waiting(at: &Staged, line: &str, meanwhile: impl FnOnce()) -> CommandOutput {
 }
 
 /// Version 2 is rolling out, and the next commit changes that environment and a new one.
-fn behind_rollout(project: &str) -> Staged {
+fn behind_rollout(project: &str) -> Fixture {
     let at = applied(project);
     commit(&at, shop(11, 1)).run("apply DIR").ok();
     commit(&at, shop(11, 2)).write(&format!("{project}/free.json"), "[1]");
     at
 }
 
-fn await_version(at: &Staged, version: u64) {
+fn await_version(at: &Fixture, version: u64) {
     until("the waiting document is published", || at.cluster.version(&at.environment) == version);
 }
 
@@ -77,7 +77,7 @@ fn wait_lets_queue_go_first_and_keeps_its_change() {
 #[test]
 fn wait_checks_document_against_end_of_rollout() {
     let entries = |count: u32| Value::from_iter((0..count).map(|number| (format!("k{number}"), json!(1))));
-    let at = Staged::new("shrunk", "json", &entries(40).to_string());
+    let at = Fixture::staged("shrunk", "json", &entries(40).to_string());
     commit(&at, entries(20)).run("apply DIR --accept removed,changed --reason closed").ok();
     commit(&at, entries(19)).write("shrunk/free.json", "[1]");
     at.says("plan DIR", 2, &["needs --accept"]);

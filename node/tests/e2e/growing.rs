@@ -13,7 +13,8 @@ const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations");
 /// The manual's machines are `10.1.0.5` to `10.7.0.5`.
 const MACHINES: usize = 7;
 
-/// Added to the founders' `[raft]`, so that a busy machine causes no elections.
+/// Added to the founders' `[raft]`, so that a busy machine causes no elections. `PATIENT_TIMERS` cannot serve here,
+/// because they are variables, and `init --add` copies the settings from a file.
 const SLOW_TIMERS: &str =
     "[raft]\nheartbeat_interval_ms = 400\nelection_timeout_min_ms = 2000\nelection_timeout_max_ms = 2500";
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Staged, gates, http_post_with, until};
+use crate::support::{Fixture, gates, http_post_with, until};
 
 const PUBLISH: &str = "publish ENV DIR/ENV.json --format json";
 
@@ -13,7 +13,7 @@ fn entries(count: usize, value: &Value) -> String {
 #[test]
 fn checks_doubled_document_needs_accept_and_reason() {
     let big = |count| entries(count, &json!("x".repeat(90)));
-    let at = Staged::new("doubled", "json", r#"{"v":1}"#);
+    let at = Fixture::staged("doubled", "json", r#"{"v":1}"#);
     let publish = |flags: &str| at.run(&format!("{PUBLISH} {flags}"));
     at.write("ENV.json", big(2_000));
     let seed = "--now --accept size --reason seed --request-id 67e55044-10b1-426f-9247-bb680e5fe0c8";
@@ -42,7 +42,7 @@ fn checks_doubled_document_needs_accept_and_reason() {
 
 #[test]
 fn checks_spare_switches_and_only_warn_without_policy() {
-    let at = Staged::new("spared", "json", &entries(12, &json!({"enabled": true})));
+    let at = Fixture::staged("spared", "json", &entries(12, &json!({"enabled": true})));
     at.run("flag disable ENV k0 k1 k2 k3 k4 k5 k6 k7 k8 k9 k10 k11 --now --reason INC-1").ok();
     at.run("flag delete ENV k8 k9 k10 k11").fails(5, &["change/removed"]);
     at.run("flag delete ENV k8 k9 k10 k11 --accept removed --reason old").ok();
@@ -54,7 +54,7 @@ fn checks_spare_switches_and_only_warn_without_policy() {
 
 #[test]
 fn checks_name_that_sdk_asked_for_is_in_use() {
-    let at = Staged::new("asked", "statsig", &gates(&[("a", true), ("asked", true), ("unused", true)]));
+    let at = Fixture::staged("asked", "statsig", &gates(&[("a", true), ("asked", true), ("unused", true)]));
     let key = format!("statsig-api-key: {}", at.cluster.key(&at.environment));
     let events = r#"{"events":[{"eventName":"statsig::gate_exposure","metadata":{"gate":"asked","reason":"Network:Recognized"}}]}"#;
     http_post_with(

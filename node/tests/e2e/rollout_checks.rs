@@ -4,25 +4,25 @@ use meridian_proto::admin::rollout_policy::Stage;
 use meridian_proto::admin::{RolloutPolicy, SetRolloutPolicyRequest};
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Staged, admin, bearer, until};
+use crate::support::{CommandOutput, Fixture, admin, bearer, until};
 
 /// An environment with a policy of its own name. The guards are not the subject, and a loaded machine misses its service levels.
-fn under(project: &str, options: &str) -> Staged {
-    let at = Staged::new(project, "json", r#"{"v":1}"#);
+fn under(project: &str, options: &str) -> Fixture {
+    let at = Fixture::staged(project, "json", r#"{"v":1}"#);
     at.run(&format!("rollout policy set {project} {options} --guard service-level=off")).ok();
     at.run(&format!("rollout use ENV {project}")).ok();
     at
 }
 
-fn publish(at: &Staged, value: u64, options: &[&str]) -> CommandOutput {
+fn publish(at: &Fixture, value: u64, options: &[&str]) -> CommandOutput {
     at.cluster.publish(&at.environment, "json", json!({ "v": value }).to_string(), options)
 }
 
-fn check(at: &Staged, name: &str, command: &str, options: &[&str]) -> CommandOutput {
+fn check(at: &Fixture, name: &str, command: &str, options: &[&str]) -> CommandOutput {
     at.cluster.meridian(&[&["rollout", "check", &at.environment, name, "--run", command], options].concat())
 }
 
-fn rollout(at: &Staged) -> Value {
+fn rollout(at: &Fixture) -> Value {
     at.run("rollout status ENV --output json").json()["rollouts"][0].take()
 }
 
@@ -101,7 +101,7 @@ fn failed_check_aborts_and_an_early_success_passes_nothing() {
 
 #[test]
 fn directory_sets_the_additions_and_an_older_client_keeps_them() {
-    let at = Staged::new("added", "json", r#"{"v":1}"#);
+    let at = Fixture::staged("added", "json", r#"{"v":1}"#);
     let policy = |more: &str| format!("[added]\nbake = '1s'\nguard = ['service-level=off']\n{more}");
     at.write("rollouts.toml", policy("stages = ['solo:30m']\nrequire = ['errors']"));
     at.write("added/project.toml", "rollout = { live = 'added' }");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{ManualCluster, Staged, Team};
+use super::support::{Fixture, ManualCluster, Team};
 
 const STOP: &str = "flag stop ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -30,12 +30,12 @@ fn launched(names: &[&str]) -> Value {
     json!({"feature_gates": gates, "dynamic_configs": {}, "layer_configs": {}, "condition_map": {}, "experiment_to_layer": {}})
 }
 
-fn gets(staged: &Staged, country: &str) -> Value {
+fn gets(staged: &Fixture, country: &str) -> Value {
     staged.run(&format!("flag try ENV cart id=u1 country={country} --output json")).json()["published"]["value"]
         .take()
 }
 
-fn publish(staged: &Staged, format: &str, document: &Value) -> String {
+fn publish(staged: &Fixture, format: &str, document: &Value) -> String {
     staged.write("document", document);
     staged
         .run(&format!("publish ENV DIR/document --format {format} --now --reason test --accept removed"))
@@ -57,7 +57,7 @@ fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
         ("stop-feature", "unleash", unleash("release"), "", json!(false)),
         ("stop-brake", "unleash", unleash("kill-switch"), " --value true", json!(true)),
     ] {
-        let staged = Staged::new(project, format, &document.to_string());
+        let staged = Fixture::staged(project, format, &document.to_string());
         let gives = format!("cart gives {value} until `meridian flag enable");
         staged.run(&format!("{STOP}{option}")).says(&[&gives, "before:", "no client"]);
         let repeated = staged.run(STOP).ok();
@@ -76,7 +76,7 @@ fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
 
 #[test]
 fn stub_stands_in_for_a_flag_that_a_document_lacks() {
-    let staged = Staged::new("stop-stub", "statsig", &launched(&["cart", "other"]).to_string());
+    let staged = Fixture::staged("stop-stub", "statsig", &launched(&["cart", "other"]).to_string());
     staged.run(STOP).ok();
     let mut moved = launched(&["cart", "other"]);
     moved["feature_gates"]["cart"]["targetAppIDs"] = json!(["api"]);
@@ -100,14 +100,14 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
 fn stop_refuses_with_the_choices_and_says_what_it_cannot_force() {
     let document =
         flagd(&json!({"small": 1, "off": 0, "large": 9}), &Value::Null).to_string().replace("off", "none");
-    let staged = Staged::new("stop-choices", "flagd", &document);
+    let staged = Fixture::staged("stop-choices", "flagd", &document);
     staged.run("flag stop ENV crat --now --reason test").fails(3, &["flag/cart, flag/other"]);
     staged.run(&format!("{STOP} --value tiny")).fails(1, &["large", "none", "small"]);
     let said = staged.run(STOP).ok();
     assert!(said.lines().next().unwrap().contains("NOT STOPPED") && !said.contains("is stopped"), "{said}");
     staged.run(&format!("{STOP} --value 1")).says(&["cart gives 1"]);
 
-    let staged = Staged::new("stop-inverted", "unleash", &unleash("kill-switch").to_string());
+    let staged = Fixture::staged("stop-inverted", "unleash", &unleash("kill-switch").to_string());
     staged.run(STOP).says(&["stop/inverted", "--value true"]);
 }
 
@@ -194,7 +194,7 @@ fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
 #[test]
 fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
     let file = "stop-git/live.json";
-    let staged = Staged::new("stop-git", "json", &Team::document(10, 1).to_string());
+    let staged = Fixture::staged("stop-git", "json", &Team::document(10, 1).to_string());
     staged.run("rollout use ENV now").ok();
     staged.run(STOP).ok();
     staged.write(file, Team::document(11, 1));

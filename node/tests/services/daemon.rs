@@ -1,7 +1,7 @@
 //! Complete nodes as `meridian serve` runs them, in this process, and a minimal HTTP client.
 
 use std::fmt::Write as _;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,6 +20,12 @@ use tokio::task::JoinHandle;
 
 use crate::client::*;
 use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
+
+/// The system chooses each port on loopback.
+pub(crate) const FREE_PORTS: Listen = {
+    let any = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+    Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None, console: None }
+};
 
 pub(crate) struct Daemon {
     config: Config,
@@ -64,21 +70,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a node per region, each with these settings, and waits for a leader.
     pub(crate) async fn start(regions: &[&str], settings: &[(&str, &str)]) -> Self {
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let bound: Vec<Listeners> = regions
-            .iter()
-            .map(|_| {
-                Listeners::bind(&Listen {
-                    grpc: any,
-                    peer: any,
-                    http: any,
-                    admin: any,
-                    sdk_grpc: None,
-                    console: None,
-                })
-                .unwrap()
-            })
-            .collect();
+        let bound: Vec<Listeners> = regions.iter().map(|_| Listeners::bind(&FREE_PORTS).unwrap()).collect();
         let founders: String = regions
             .iter()
             .zip(&bound)
@@ -95,8 +87,7 @@ impl Cluster {
                 peer: listeners.peer.local_addr().unwrap(),
                 http: listeners.http.local_addr().unwrap(),
                 admin: listeners.admin.local_addr().unwrap(),
-                sdk_grpc: None,
-                console: None,
+                ..FREE_PORTS
             };
             let mut node = Daemon { config, listen, running: None, _data_dir: data_dir };
             node.run(listeners);

@@ -12,7 +12,7 @@ use meridian_proto::relay::{FollowRequest, ProveRequest};
 use tonic::{Code, Status};
 
 use crate::client::*;
-use crate::daemon::{Answer, Cluster, Running, get, until};
+use crate::daemon::{Answer, Cluster, FREE_PORTS, Running, get, until};
 use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
@@ -38,23 +38,12 @@ impl Edge {
     }
 
     pub(crate) fn start_in(region: &str, upstream: &[SocketAddr], settings: &[(&str, &str)]) -> Self {
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listeners = Listeners::bind(&Listen {
-            grpc: any,
-            peer: any,
-            http: any,
-            admin: any,
-            sdk_grpc: None,
-            console: None,
-        })
-        .unwrap();
+        let listeners = Listeners::bind(&FREE_PORTS).unwrap();
         let listen = Listen {
             grpc: listeners.grpc.local_addr().unwrap(),
             http: listeners.http.local_addr().unwrap(),
             admin: listeners.admin.local_addr().unwrap(),
-            peer: any,
-            sdk_grpc: None,
-            console: None,
+            ..FREE_PORTS
         };
         let data_dir = tempfile::tempdir().unwrap();
         let endpoints: Vec<String> = upstream.iter().map(SocketAddr::to_string).collect();

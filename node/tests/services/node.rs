@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::Either;
-use meridian::config::{Limits, Listen};
+use meridian::config::Limits;
 use meridian::grpc::Backend;
 use meridian::http::console;
 use meridian::observability::metrics::{self, Metrics};
@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::{Request, Status, Streaming};
 
 use crate::client::*;
-use crate::daemon::{configuration, founder, until};
+use crate::daemon::{FREE_PORTS, configuration, founder, until};
 
 pub(crate) const OPERATOR: &str = "operator-token";
 pub(crate) const KEY: &str = "secret-abcdefghijklmnop";
@@ -77,16 +77,7 @@ impl Node {
 
     async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {
         let data_dir = tempfile::tempdir().unwrap();
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let bound = Listeners::bind(&Listen {
-            grpc: any,
-            peer: any,
-            http: any,
-            admin: any,
-            sdk_grpc: None,
-            console: None,
-        })
-        .unwrap();
+        let bound = Listeners::bind(&FREE_PORTS).unwrap();
         let (address, http) = (bound.grpc.local_addr().unwrap(), bound.http.local_addr().unwrap());
         let own = founder(1, "here", bound.peer.local_addr().unwrap(), address);
         let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));

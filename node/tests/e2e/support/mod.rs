@@ -6,10 +6,10 @@ mod cluster;
 mod collector;
 mod command;
 mod documents;
+mod fixture;
 mod grpc;
 mod manual_cluster;
 mod process;
-mod staged;
 mod team;
 mod wire;
 
@@ -19,10 +19,10 @@ pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
+pub(crate) use fixture::Fixture;
 pub(crate) use grpc::{admin, bearer, channel, statsig};
 pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN, PATIENT_TIMERS};
 pub(crate) use process::{Process, command, is_alive, signal};
-pub(crate) use staged::Staged;
 pub(crate) use team::Team;
 pub(crate) use wire::{http_exchange, http_get, http_get_with, http_post_with, send_garbage};
 

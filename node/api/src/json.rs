@@ -2,16 +2,16 @@
 
 use meridian_proto::admin::{
     ClusterStatusResponse, Diagnosis, Finding, GetServiceLevelsResponse, ListReferencesResponse, LiveEvent,
-    Rollout,
 };
 use meridian_proto::admin_v2::{
-    CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, RolloutAdditions, TryUserResponse,
-    WriteRequest, WriteResponse,
+    CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, TryUserResponse, WriteRequest,
+    WriteResponse,
 };
 use meridian_proto::config;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::rollouts::DescribedRollout;
 use crate::views;
 
 /// As `meridian status`.
@@ -30,8 +30,8 @@ pub fn event(event: LiveEvent) -> Value {
 }
 
 /// As an item of `meridian rollout status`.
-pub fn rollout(rollout: Rollout, additions: Option<&RolloutAdditions>) -> Value {
-    value(&views::Rollout::new(rollout, additions))
+pub fn rollout(rollout: DescribedRollout) -> Value {
+    value(&views::Rollout::from(rollout))
 }
 
 /// As `meridian object list`.

@@ -8,5 +8,6 @@
 
 pub mod json;
 pub mod provider;
+pub mod rollouts;
 pub mod secret;
 pub mod views;

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_api::json;
+use meridian_api::rollouts::DescribedRollout;
 use meridian_model::{EnvironmentRef, Name, QuotaTarget, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;
@@ -43,9 +44,8 @@ impl Caller {
         let view = self.handle().catalog().view();
         let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
         let described = self.rollouts(&asked).await.unwrap_or_default();
-        let listed = described.base.unwrap_or_default().environments;
         let mut rollouts: BTreeMap<_, _> =
-            listed.into_iter().filter_map(|it| Some((it.environment, it.rollout?))).collect();
+            DescribedRollout::all(&described).map(|it| (it.base.environment.clone(), it)).collect();
         let environments = view
             .directory
             .environments_of(project)
@@ -59,8 +59,7 @@ impl Caller {
                 // A rollout that ends early makes one more version.
                 let is_current =
                     |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
-                let additions = described.rollouts.get(&at.to_string());
-                let rollout = rollouts.remove(name).filter(is_current).map(|it| json::rollout(it, additions));
+                let rollout = rollouts.remove(name).filter(|it| is_current(&it.base)).map(json::rollout);
                 json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
             });
         environments.collect()
@@ -71,12 +70,12 @@ impl Caller {
         let directory = &self.handle().catalog().view().directory;
         let running = directory.running_rollouts().map(|(at, _)| at).filter(|at| self.sees_environment(at));
         let described = self.running_rollouts(directory, running.cloned().collect()).await;
-        let rollouts = described.base.unwrap_or_default().environments.into_iter().filter_map(|listed| {
-            let at = EnvironmentRef::parse(&listed.project, &listed.environment).ok()?;
+        let rollouts = DescribedRollout::all(&described).filter_map(|rollout| {
+            let at = EnvironmentRef::parse(&rollout.base.project, &rollout.base.environment).ok()?;
             Some(json!({
-                "project": listed.project, "environment": listed.environment,
+                "project": at.project.as_str(), "environment": at.environment.as_str(),
                 "may_publish": self.operator.token().may_in(Role::Publisher, &at),
-                "rollout": json::rollout(listed.rollout?, described.rollouts.get(&at.to_string())),
+                "rollout": json::rollout(rollout),
             }))
         });
         let seen = directory.environments().filter(|(at, _)| self.sees_environment(at));

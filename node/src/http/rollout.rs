@@ -11,6 +11,7 @@ use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::routing::post;
 use http_body_util::BodyExt as _;
+use meridian_api::rollouts::DescribedRollout;
 use meridian_model::Role;
 use meridian_model::formats::rule;
 use meridian_proto::admin::change_rollout_request::Action;
@@ -89,9 +90,9 @@ async fn change(
                         Action::Abort if !is_webhook => Some(session.undone_by_abort(&rollout).await),
                         _ => None,
                     };
+                    let rollout = DescribedRollout::new(rollout, additions);
                     let json = move || {
-                        let mut json =
-                            json!({ "rollout": meridian_api::json::rollout(rollout, additions.as_ref()) });
+                        let mut json = json!({ "rollout": meridian_api::json::rollout(rollout) });
                         if let Some(undone) = undone {
                             json["warnings"] =
                                 undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());

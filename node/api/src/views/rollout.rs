@@ -5,6 +5,8 @@ use meridian_proto::admin::rollout::State;
 use meridian_proto::admin_v2::RolloutAdditions;
 use serde::{Serialize, Serializer};
 
+use crate::rollouts::DescribedRollout;
+
 #[derive(Serialize)]
 pub struct Rollout {
     pub project: String,
@@ -45,12 +47,13 @@ pub struct Stage {
     pub bake_ms: u64,
 }
 
-impl Rollout {
-    pub fn new(rollout: admin::Rollout, additions: Option<&RolloutAdditions>) -> Self {
+impl From<DescribedRollout> for Rollout {
+    fn from(described: DescribedRollout) -> Self {
+        let left_ms = described.left_ms();
+        let bake_times_ms = Vec::from_iter(described.bake_times_ms());
+        let RolloutAdditions { required_checks, missing_checks, .. } = described.additions;
+        let rollout = described.base;
         let state = rollout.state();
-        let left_ms = left_ms(&rollout, additions);
-        let bake_times_ms = bake_times_ms(&rollout, additions);
-        let RolloutAdditions { required_checks, missing_checks, .. } = additions.cloned().unwrap_or_default();
         let stage =
             |(admin::rollout::Stage { regions, serves, clients, updated_clients, result }, bake_ms)| Stage {
                 bake_ms,
@@ -84,19 +87,6 @@ impl Rollout {
             missing_checks: if is_running(state) { missing_checks } else { Vec::new() },
         }
     }
-}
-
-/// The bake time of each stage.
-pub fn bake_times_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> Vec<u64> {
-    let own_ms = |index| additions.and_then(|additions| additions.stage_bake_ms.get(index).copied());
-    (0..rollout.stages.len()).map(|index| own_ms(index).unwrap_or(rollout.bake_ms)).collect()
-}
-
-/// The bake time that is left in all stages of a running rollout.
-pub fn left_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> u64 {
-    let coming =
-        bake_times_ms(rollout, additions).into_iter().skip((rollout.stage as usize).saturating_sub(1));
-    coming.fold(0, u64::saturating_add).saturating_sub(rollout.baked_ms)
 }
 
 pub fn is_running(state: State) -> bool {

@@ -3,7 +3,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_api::views::{is_running, left_ms};
+use meridian_api::rollouts::DescribedRollout;
+use meridian_api::views::is_running;
 use meridian_client::proto::admin::limit::Target;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{
@@ -11,7 +12,7 @@ use meridian_client::proto::admin::{
     Quota, Rollout,
 };
 use meridian_client::proto::admin_v2::{
-    self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, RolloutAdditions, Usage,
+    self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, Usage,
 };
 use meridian_client::proto::config::Release;
 use meridian_client::proto::formats::PINS_STATE_VERSION;
@@ -52,7 +53,7 @@ pub(super) struct ClusterState {
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
     /// By `project/environment`.
-    additions: BTreeMap<String, RolloutAdditions>,
+    running: BTreeMap<String, DescribedRollout>,
     /// Releases have origins too.
     pub(super) keeps_pins: bool,
     /// The sources and the numbers of pins, by `project/environment`.
@@ -68,6 +69,8 @@ impl ClusterState {
         let found = get_projects(client, scope).await?;
         let described = found.rollouts.unwrap_or_default();
         let policies = Status::all(&described).map(|it| (it.policy.base.name.clone(), it.policy)).collect();
+        let running = DescribedRollout::all(&described).filter(|it| is_running(it.base.state()));
+        let running = running.map(|it| (it.environment_name(), it)).collect();
         let rollouts = described.base.unwrap_or_default().environments.into_iter();
         let mut projects = BTreeSet::new();
         let mut environments = BTreeMap::new();
@@ -107,7 +110,7 @@ impl ClusterState {
             keeps_pins,
             pinning: pinning.map(|it| (format!("{}/{}", it.project, it.environment), it)).collect(),
             policies,
-            additions: described.rollouts.into_iter().collect(),
+            running,
             rollouts: rollouts
                 .map(|found| (format!("{}/{}", found.project, found.environment), found))
                 .collect(),
@@ -210,15 +213,15 @@ impl ClusterState {
 
     /// Describes the running rollout of an environment.
     pub(super) fn running(&self, name: &str) -> Option<String> {
-        self.running_rollout(name).map(|rollout| position(rollout, self.additions.get(name)))
+        self.running.get(name).map(position)
     }
 
     pub(super) fn running_version(&self, name: &str) -> Option<u64> {
-        self.running_rollout(name).map(|rollout| rollout.version)
+        self.running.get(name).map(|rollout| rollout.base.version)
     }
 
     pub(super) fn running_count(&self) -> usize {
-        self.rollouts.keys().filter_map(|name| self.running_rollout(name)).count()
+        self.running.len()
     }
 
     /// Like [`Self::running`], if the rollout has this document, or had it before a switch.
@@ -261,10 +264,6 @@ impl ClusterState {
         Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"))
     }
 
-    fn running_rollout(&self, name: &str) -> Option<&Rollout> {
-        self.last_rollout(name).filter(|rollout| is_running(rollout.state()))
-    }
-
     fn last_rollout(&self, name: &str) -> Option<&Rollout> {
         self.rollouts.get(name)?.rollout.as_ref()
     }
@@ -294,12 +293,12 @@ async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetPr
 }
 
 /// Describes a running rollout.
-pub(super) fn position(rollout: &Rollout, additions: Option<&RolloutAdditions>) -> String {
-    let Rollout { version, author, stage, stages, hold, .. } = rollout;
-    let progress = match rollout.state() {
+pub(super) fn position(rollout: &DescribedRollout) -> String {
+    let Rollout { version, author, stage, stages, hold, .. } = &rollout.base;
+    let progress = match rollout.base.state() {
         State::Paused => "paused".to_owned(),
         _ if !hold.is_empty() => format!("held: {hold}"),
-        _ => format!("at least {} left", span(left_ms(rollout, additions))),
+        _ => format!("at least {} left", span(rollout.left_ms())),
     };
     format!("version {version}, stage {stage} of {}, {progress}; published by {author}", stages.len())
 }

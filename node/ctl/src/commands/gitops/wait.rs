@@ -7,13 +7,11 @@ use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
-use meridian_api::views::bake_times_ms;
+use meridian_api::rollouts::DescribedRollout;
 use meridian_client::Error;
+use meridian_client::proto::admin::ListRolloutsRequest;
 use meridian_client::proto::admin::rollout::State;
-use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
-use meridian_client::proto::admin_v2::{
-    Cause as PinCause, DescribeRolloutsResponse, HistoryRequest, Origin, RolloutAdditions,
-};
+use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
 use meridian_client::proto::reason;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -110,11 +108,9 @@ pub(super) fn may_retry(applier: &Applier<'_>, work: &mut Work, error: &CommandE
 /// Leaves in `waiters` those that go on waiting.
 async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<(), Stopped> {
     let request = ListRolloutsRequest { running: true, ..Default::default() };
-    let (listed, additions) = match applier.run.client.describe_rollouts(request).await {
+    let described = match applier.run.client.describe_rollouts(request).await {
         Ok(described) if described.base.as_ref().is_some_and(|listed| listed.may_be_stale) => return Ok(()),
-        Ok(DescribeRolloutsResponse { base, rollouts, .. }) => {
-            (base.unwrap_or_default().environments.into_iter(), rollouts)
-        }
+        Ok(described) => described,
         Err(error) if error.is_retryable() => {
             applier.run.output.note(&clean(&format!("still waiting: {error}")));
             return Ok(());
@@ -122,18 +118,18 @@ async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<()
         Err(error) => return applier.failed(Item::default(), error.into()).and(Err(Stopped)),
     };
     let running: BTreeMap<_, _> =
-        listed.filter_map(|it| Some((format!("{}/{}", it.project, it.environment), it.rollout?))).collect();
+        DescribedRollout::all(&described).map(|it| (it.environment_name(), it)).collect();
     let mut result = Ok(());
     let mut is_state_fresh = false;
     for mut waiter in mem::take(waiters) {
         let rollout = running.get(&waiter.at.to_string()).filter(|rollout| match waiter.goal {
             Goal::Idle(_) => true,
-            Goal::Done(version) => (rollout.version..=rollout.newest_version).contains(&version),
+            Goal::Done(version) => rollout.has_version(version),
         });
         let outcome = match (rollout, &mut waiter.goal) {
             _ if result.is_err() => Ok(Outcome::Waits),
             (Some(rollout), _) => {
-                waiter.see(rollout, additions.get(&waiter.at.to_string()), applier);
+                waiter.see(rollout, applier);
                 Ok(Outcome::Waits)
             }
             (None, Goal::Idle(work)) => resume(applier, work, &mut is_state_fresh).await,
@@ -308,16 +304,16 @@ impl Waiter {
         Self { at, goal, began: Instant::now(), bake: None, noted: None, last_seen }
     }
 
-    fn see(&mut self, rollout: &Rollout, additions: Option<&RolloutAdditions>, applier: &Applier<'_>) {
-        self.bake
-            .get_or_insert(bake_times_ms(rollout, additions).into_iter().map(Duration::from_millis).sum());
+    fn see(&mut self, described: &DescribedRollout, applier: &Applier<'_>) {
+        self.bake.get_or_insert(described.total_bake_time());
         let verb = if matches!(self.goal, Goal::Idle(_)) { "waits for" } else { "rolls out" };
-        self.last_seen = format!("it {verb} {}", position(rollout, additions));
+        self.last_seen = format!("it {verb} {}", position(described));
+        let rollout = &described.base;
         let is_held = !rollout.hold.is_empty();
         let step =
             Some(Step { version: rollout.version, state: rollout.state(), stage: rollout.stage, is_held });
         if step != self.noted {
-            applier.run.output.note(&clean(&format!("{} {verb} {}", self.at, position(rollout, additions))));
+            applier.run.output.note(&clean(&format!("{} {verb} {}", self.at, position(described))));
         }
         self.noted = step;
     }

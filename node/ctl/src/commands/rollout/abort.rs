@@ -2,10 +2,11 @@
 
 use std::io::{self, Write};
 
+use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::{FindingView, MetPin, Rollout};
 use meridian_client::Client;
+use meridian_client::proto::admin;
 use meridian_client::proto::admin::rollout::State;
-use meridian_client::proto::admin::{self, ListRolloutsRequest};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, Options};
 use serde::Serialize;
@@ -26,31 +27,25 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
     let response = client.write(write::request(at, What::Abort(abort), options, &step.retry)).await?;
 
     // The abort is committed. A look-up that fails, or finds a later rollout, only shortens the answer.
-    let (project, environment) = at.parts();
-    let listed = client
-        .describe_rollouts(ListRolloutsRequest { project, environment, ..Default::default() })
-        .await
-        .unwrap_or_default();
-    let last = listed.base.and_then(|mut listed| listed.environments.pop()?.rollout);
+    let last = super::status::last_rollout(client, at).await;
     let is_this = |last: &admin::Rollout| {
         last.state() == State::Aborted && step.version.is_none_or(|it| it == last.version)
     };
-    let (headline, rollout) =
-        match last.filter(is_this).map(|last| Rollout::new(last, listed.rollouts.get(&at.to_string()))) {
-            Some(rollout) => (super::status::headline(&rollout), rollout),
-            None => {
-                let (project, environment) = at.parts();
-                let known = admin::Rollout {
-                    project,
-                    environment,
-                    version: step.version.unwrap_or_default(),
-                    state: State::Aborted.into(),
-                    reason: step.reason,
-                    ..Default::default()
-                };
-                (format!("aborted the rollout of {at}"), Rollout::new(known, None))
-            }
-        };
+    let (headline, rollout) = match last.filter(|last| is_this(&last.base)).map(Rollout::from) {
+        Some(rollout) => (super::status::headline(&rollout), rollout),
+        None => {
+            let (project, environment) = at.parts();
+            let known = admin::Rollout {
+                project,
+                environment,
+                version: step.version.unwrap_or_default(),
+                state: State::Aborted.into(),
+                reason: step.reason,
+                ..Default::default()
+            };
+            (format!("aborted the rollout of {at}"), DescribedRollout::new(known, None).into())
+        }
+    };
     output.show(&Aborted {
         headline,
         rollout,

@@ -7,10 +7,10 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use clap::Args;
+use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::is_running;
-use meridian_client::proto::admin::Rollout;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, RolloutAdditions, WriteRequest};
+use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, WriteRequest};
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Res
     // The checker has seen nothing if the rollout was done before it began.
     if waited.reached {
         let seen = wait::poll(client, at, version).await?;
-        seen.rollout.map(|rollout| checker.must_be_required(&rollout, seen.additions)).transpose()?;
+        seen.rollout.map(|rollout| checker.must_be_required(&rollout)).transpose()?;
     }
     waited.show_as(&waited, output)
 }
@@ -104,15 +104,16 @@ impl Checker<'_> {
             // The wait reports what keeps a poll from its answer.
             let seen =
                 wait::poll(self.client, &self.args.environment, self.version).await.unwrap_or_default();
-            if let Some(rollout) = seen.rollout.filter(|rollout| is_running(rollout.state())) {
-                let additions = self.must_be_required(&rollout, seen.additions)?;
-                let (stage, could_pass) = (rollout.stage, additions.has_baked);
+            if let Some(rollout) = seen.rollout.filter(|rollout| is_running(rollout.base.state())) {
+                self.must_be_required(&rollout)?;
+                let stage = rollout.base.stage;
+                let could_pass = rollout.additions.has_baked;
                 let is_due = |last: &Run| {
                     (last.stage, last.could_pass) != (stage, could_pass)
                         || last.ended.elapsed() >= self.args.every
                 };
                 if last.as_ref().is_none_or(is_due) {
-                    self.run_once(&rollout, &additions).await?;
+                    self.run_once(&rollout).await?;
                     last = Some(Run { stage, could_pass, ended: Instant::now() });
                 }
             }
@@ -121,15 +122,11 @@ impl Checker<'_> {
     }
 
     /// A misspelt name would leave the stage waiting.
-    fn must_be_required(
-        &self,
-        rollout: &Rollout,
-        additions: Option<RolloutAdditions>,
-    ) -> Result<RolloutAdditions, CommandError> {
+    fn must_be_required(&self, described: &DescribedRollout) -> Result<(), CommandError> {
         let CheckArgs { environment, name, .. } = self.args;
-        let additions = additions.unwrap_or_default();
+        let DescribedRollout { base: rollout, additions } = described;
         let hint = match additions.required_checks.as_slice() {
-            names if names.iter().any(|it| it == name.as_str()) => return Ok(additions),
+            names if names.iter().any(|it| it == name.as_str()) => return Ok(()),
             [] => format!(
                 "`meridian rollout policy set {} --require {name}` adds it for later rollouts",
                 rollout.policy
@@ -141,7 +138,8 @@ impl Checker<'_> {
         Err(CommandError::new(Kind::NotFound, message).hint(hint))
     }
 
-    async fn run_once(&self, rollout: &Rollout, additions: &RolloutAdditions) -> Result<(), CommandError> {
+    async fn run_once(&self, described: &DescribedRollout) -> Result<(), CommandError> {
+        let DescribedRollout { base: rollout, additions } = described;
         let CheckArgs { name, run, run_timeout, .. } = self.args;
         let values =
             [additions.regions.join(","), rollout.newest_version.to_string(), rollout.stage.to_string()];

@@ -2,11 +2,11 @@
 
 use std::io::{self, Write};
 
+use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::{Rollout, Stage, is_running};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
-use meridian_client::proto::admin_v2::DescribeRolloutsResponse;
 use serde::Serialize;
 
 use super::time_unit::time_unit;
@@ -19,18 +19,15 @@ use crate::view::View;
 
 pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Output) -> Result<(), Exit> {
     let (project, environment) = at.as_ref().map(EnvironmentName::parts).unwrap_or_default();
-    let DescribeRolloutsResponse { base, rollouts: additions, .. } = client
+    let described = client
         .describe_rollouts(ListRolloutsRequest { project, environment, running: at.is_none(), version: 0 })
         .await?;
-    let listed = base.unwrap_or_default();
+    let rollouts = DescribedRollout::all(&described).map(Rollout::from).collect();
+    let listed = described.base.unwrap_or_default();
     if listed.may_be_stale {
         output.note("note: the node cannot reach a leader, so this may be out of date");
     }
     let policy = at.as_ref().map(|_| next_policy(&listed).to_owned());
-    let rollouts = listed.environments.into_iter().filter_map(|it| {
-        Some(Rollout::new(it.rollout?, additions.get(&format!("{}/{}", it.project, it.environment))))
-    });
-    let rollouts = rollouts.collect();
     let environment = match &at {
         Some(at) => environments::glance(client, Some(at)).await.pop(),
         None => None,
@@ -40,12 +37,15 @@ pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Ou
 
 /// Completes the answer to a step, which lacks the additions. The step is committed, so a failed look-up is ignored.
 pub(super) async fn complete(client: &Client, at: &EnvironmentName, answer: admin::Rollout) -> Rollout {
+    let same = last_rollout(client, at).await.filter(|last| last.base.version == answer.version);
+    DescribedRollout::new(answer, same.map(|same| same.additions)).into()
+}
+
+/// `None` also if the look-up fails.
+pub(super) async fn last_rollout(client: &Client, at: &EnvironmentName) -> Option<DescribedRollout> {
     let (project, environment) = at.parts();
     let asked = ListRolloutsRequest { project, environment, ..Default::default() };
-    let described = client.describe_rollouts(asked).await.unwrap_or_default();
-    let last = described.base.and_then(|mut listed| listed.environments.pop()?.rollout);
-    let is_same = last.is_some_and(|last| last.version == answer.version);
-    Rollout::new(answer, described.rollouts.get(&at.to_string()).filter(|_| is_same))
+    DescribedRollout::all(&client.describe_rollouts(asked).await.ok()?).last()
 }
 
 /// The policy that the next publish to the one listed environment follows.
@@ -191,7 +191,7 @@ mod tests {
             ..Default::default()
         };
         check(
-            &Rollout::new(rollout, None),
+            &Rollout::from(DescribedRollout::new(rollout, None)),
             "shop/live version 42, \"new\\nprices\" by ann: stage 2 of 3, 4 of 10 min baked\n\
              STAGE  REGIONS     SERVES  CLIENTS     RESULT\n\
              1      canary      42      14 of 14    good\n\

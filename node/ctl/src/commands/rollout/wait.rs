@@ -7,10 +7,10 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use meridian_api::views::{Rollout, bake_times_ms, is_running, state_name};
+use meridian_api::rollouts::DescribedRollout;
+use meridian_api::views::{Rollout, is_running, state_name};
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
-use meridian_client::proto::admin_v2::RolloutAdditions;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
@@ -153,8 +153,7 @@ impl Wait {
             match poll(client, at, version).await {
                 Ok(seen) => {
                     if let (None, Some(rollout)) = (self.limit, &seen.rollout) {
-                        let bake_times_ms = bake_times_ms(rollout, seen.additions.as_ref());
-                        limit = GRACE + bake_times_ms.into_iter().map(Duration::from_millis).sum();
+                        limit = GRACE + rollout.total_bake_time();
                     }
                     if self.goal.is_reached(&seen.progress)
                         || is_lost(seen.progress.state())
@@ -162,8 +161,9 @@ impl Wait {
                     {
                         return Ok(Waited::new(self.goal, at, version, seen));
                     }
-                    let step = seen.rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
-                    if let Some(rollout) = seen.rollout.filter(|it| step != noted && is_running(it.state())) {
+                    let rollout = seen.rollout.map(|it| it.base);
+                    let step = rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
+                    if let Some(rollout) = rollout.filter(|it| step != noted && is_running(it.state())) {
                         output.note(&clean(&position(rollout)));
                     }
                     noted = step;
@@ -188,28 +188,25 @@ pub(crate) struct Seen {
     pub(crate) progress: RolloutProgress,
     pub(crate) is_rollout_rejected: bool,
     /// The rollout of the version, unless a later one has begun.
-    pub(super) rollout: Option<admin::Rollout>,
-    pub(super) additions: Option<RolloutAdditions>,
+    pub(super) rollout: Option<DescribedRollout>,
     results: Results,
 }
 
 pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
     let (project, environment) = at.parts();
-    let mut described = client
+    let described = client
         .describe_rollouts(ListRolloutsRequest { project, environment, running: false, version })
         .await?;
     let results = Results::of(&described, version);
-    let mut listed = described.base.unwrap_or_default();
-    let rollout = listed.environments.pop().and_then(|it| it.rollout);
-    let rollout = rollout.filter(|it| (it.version..=it.newest_version).contains(&version));
-    let additions = described.rollouts.remove(&at.to_string()).filter(|_| rollout.is_some());
-    let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
-    Ok(Seen { progress, is_rollout_rejected: described.is_rollout_rejected, rollout, additions, results })
+    let rollout = DescribedRollout::all(&described).last().filter(|it| it.has_version(version));
+    let progress =
+        described.base.and_then(|it| it.progress).ok_or(Error::Malformed { missing: "progress" })?;
+    Ok(Seen { progress, is_rollout_rejected: described.is_rollout_rejected, rollout, results })
 }
 
 fn position(rollout: admin::Rollout) -> String {
     let hold = if rollout.hold.is_empty() { String::new() } else { format!("; held: {}", rollout.hold) };
-    super::status::position(&Rollout::new(rollout, None)) + &hold
+    super::status::position(&DescribedRollout::new(rollout, None).into()) + &hold
 }
 
 fn wait_again(at: &EnvironmentName, version: u64) -> String {
@@ -265,7 +262,7 @@ impl Laggard {
 
 impl Waited {
     fn new(goal: Goal, at: &EnvironmentName, version: u64, seen: Seen) -> Self {
-        let Seen { progress, rollout, additions, results, .. } = seen;
+        let Seen { progress, rollout, results, .. } = seen;
         let (reached, state) = (goal.is_reached(&progress), progress.state());
         let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
         // Rounded down, so that 100.0 % means all.
@@ -280,7 +277,8 @@ impl Waited {
             None => "no client has a config stream".to_owned(),
         };
         let ended = rollout
-            .clone()
+            .as_ref()
+            .map(|it| it.base.clone())
             .filter(|it| it.state() == state)
             .map_or_else(|| format!("{}: {reason}", state_name(state)), position);
         let late = |why: String| {
@@ -319,7 +317,7 @@ impl Waited {
             clients,
             updated_clients,
             laggards: laggards.into_iter().map(Laggard::from).collect(),
-            rollout: rollout.map(|rollout| Rollout::new(rollout, additions.as_ref())),
+            rollout: rollout.map(Rollout::from),
         }
     }
 

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use meridian_api::views::Release;
 use meridian_client::proto::config;
 use meridian_client::{Client, Error};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::Configs;
 use super::by_hand::MAX_HISTORY;
@@ -80,18 +80,34 @@ struct Drift {
 struct Drifted {
     project: String,
     environment: String,
-    /// The newest version that matches the directory, if any.
-    directory_version: Option<u64>,
+    #[serde(rename = "directory_version")]
+    published: Published,
     /// The digest of the file, if the environment has no version yet.
     #[serde(skip)]
     first_digest: Option<String>,
-    /// The newest release is the directory's document with the stops in force.
-    #[serde(skip)]
-    differs_by_stops: bool,
     /// The later releases, newest first.
     since: Vec<Release>,
     #[serde(flatten)]
     undoes: Undoes,
+}
+
+/// Where the history has the directory's document. JSON has the version, or `null`.
+#[derive(PartialEq)]
+enum Published {
+    /// The newest version that matches the directory.
+    AsVersion(u64),
+    /// No version matches, but the newest is the directory's document with the stops in force.
+    WithStops,
+    Never,
+}
+
+impl Serialize for Published {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::AsVersion(version) => serializer.serialize_u64(*version),
+            Self::WithStops | Self::Never => serializer.serialize_none(),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -143,7 +159,11 @@ impl Drifted {
         dry_run.stops.extend(kept);
         let mut undoes = Undoes::of(client, state, &candidate, &history, &dry_run).await?;
         undoes.changed_by_hand.take_if(|objects| objects.is_empty());
-        Ok(Some(Self { undoes, differs_by_stops, ..Self::new(at, &digest, *format, history) }))
+        let mut drifted = Self { undoes, ..Self::new(at, &digest, *format, history) };
+        if differs_by_stops && drifted.published == Published::Never {
+            drifted.published = Published::WithStops;
+        }
+        Ok(Some(drifted))
     }
 
     /// Finds the directory's document in a history that is sorted newest first.
@@ -155,34 +175,26 @@ impl Drifted {
     ) -> Self {
         let place =
             history.iter().position(|release| release.digest == digest && release.format == format.number());
-        let directory_version = place.map(|place| history[place].version);
+        let published = place.map_or(Published::Never, |place| Published::AsVersion(history[place].version));
         let first_digest = history.is_empty().then(|| digest.to_owned());
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let (project, environment) = named.parts();
-        Self {
-            project,
-            environment,
-            directory_version,
-            first_digest,
-            differs_by_stops: false,
-            since,
-            undoes: Undoes::default(),
-        }
+        Self { project, environment, published, first_digest, since, undoes: Undoes::default() }
     }
 }
 
 impl View for Drift {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.left_out.lines().iter().try_for_each(|line| writeln!(to, "{line}"))?;
-        for Drifted { project, environment, directory_version, differs_by_stops, since, undoes, .. } in
-            &self.environments
-        {
-            match directory_version {
-                None if *differs_by_stops => {
+        for Drifted { project, environment, published, since, undoes, .. } in &self.environments {
+            match published {
+                Published::WithStops => {
                     writeln!(to, "{project}/{environment}: only stops differ from the directory")?
                 }
-                None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
-                Some(version) => {
+                Published::Never => {
+                    writeln!(to, "{project}/{environment}: what the directory has was never published")?
+                }
+                Published::AsVersion(version) => {
                     writeln!(to, "{project}/{environment}: the directory has version {version}; since then")?;
                 }
             }

@@ -152,9 +152,7 @@ pub(crate) async fn publish(
     let trace = Trace::given_or_new(publish.traceparent);
     connection.options.traceparent = Some(trace.traceparent());
     let client = connection.client()?;
-    let mut document = admin_v2::Document::default();
-    document.format = publish.format.to_string();
-    document.content = input::document(&publish.file, publish.format)?;
+    let document = write::document(publish.format, input::document(&publish.file, publish.format)?);
     // Printed first, because the trace matters most when the publish fails.
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
@@ -172,7 +170,7 @@ pub(crate) async fn publish(
         options.set_mode(Mode::DryRun);
     }
     let at = &publish.environment;
-    let request = write::request(at, What::Document(document), options, &publish.retry);
+    let request = write::request(at, document, options, &publish.retry);
     let response = write::send(&client, request, KEEPS).await.map_err(|error| error.hint_if_missing(at))?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };

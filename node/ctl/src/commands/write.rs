@@ -1,14 +1,16 @@
 //! What the commands that send a write share: its request, and the options and hints about pins.
 
+use bytes::Bytes;
 use clap::Args;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Options, WriteRequest, WriteResponse};
+use meridian_client::proto::admin_v2::{Document, Options, WriteRequest, WriteResponse};
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
 use super::operators;
 use crate::error::CommandError;
 use crate::flags::Retry;
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::text::shell_word;
 
@@ -38,12 +40,26 @@ impl PinArgs {
 }
 
 pub(super) fn request(at: &EnvironmentName, what: What, options: Options, retry: &Retry) -> WriteRequest {
-    let mut request = WriteRequest::default();
-    (request.project, request.environment) = at.parts();
+    let mut request = request_to(at.project.as_str(), at.environment.as_str(), what, options);
     request.request_id = retry.id();
-    request.options = Some(options);
-    request.what = Some(what);
     request
+}
+
+/// Leaves the request id to the client.
+pub(super) fn request_to(project: &str, environment: &str, what: What, options: Options) -> WriteRequest {
+    let mut request = WriteRequest::default();
+    request.project = project.to_owned();
+    request.environment = environment.to_owned();
+    request.what = Some(what);
+    request.options = Some(options);
+    request
+}
+
+pub(super) fn document(format: DocumentFormat, content: Bytes) -> What {
+    let mut document = Document::default();
+    document.format = format.as_str().to_owned();
+    document.content = content;
+    What::Document(document)
 }
 
 /// Sends a document or a rollback. A refusal by pins offers only what the token may do.

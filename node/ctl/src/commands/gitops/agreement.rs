@@ -8,7 +8,7 @@ use meridian_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
 use super::writes;
-use crate::commands::history;
+use crate::commands::{history, write};
 use crate::error::CommandError;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
@@ -55,7 +55,7 @@ impl Subject {
                 let stored = history::release(client, at, *version).await?;
                 let Some(format) = DocumentFormat::from_proto(stored.release.format) else { return Ok(None) };
                 options.expect_version = Some(*version);
-                writes::document(format, stored.document)
+                write::document(format, stored.document)
             }
             Self::List { list, checksum } => {
                 let Ok(checksum) = checksum.parse() else { return Ok(None) };
@@ -65,6 +65,6 @@ impl Subject {
                 What::List(change)
             }
         };
-        Ok(Some(writes::request(at.project.as_str(), at.environment.as_str(), what, options)))
+        Ok(Some(write::request_to(at.project.as_str(), at.environment.as_str(), what, options)))
     }
 }

@@ -22,6 +22,7 @@ use super::undone::{Cause, Item, Ledger, is_about_one_write};
 use super::work::{self, Work};
 use super::{bounds, check, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
+use crate::commands::write;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
@@ -180,7 +181,7 @@ impl Applier<'_> {
             }
             None => self.message.clone(),
         };
-        let request = writes::request(&change.project, &change.environment, What::Abort(abort), options);
+        let request = write::request_to(&change.project, &change.environment, What::Abort(abort), options);
         let version = match self.run.client.write(request).await {
             Ok(response) => response.newest_version,
             Err(error) if writes::is_refused_as(&error, &[reason::ROLLOUT_MOVED, reason::NO_ROLLOUT]) => {

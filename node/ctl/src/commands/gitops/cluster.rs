@@ -22,6 +22,7 @@ use meridian_client::{Client, Error};
 use super::pins::OtherPin;
 use super::token::{Right, Token};
 use super::writes;
+use crate::commands::environments::is_upgrade_needed;
 use crate::commands::rollout::policy::Status;
 use crate::commands::rollout::settings::Definition;
 use crate::error::CommandError;
@@ -271,12 +272,11 @@ impl ClusterState {
 
 /// Lists everything instead if the node is too old, or if the scope is empty.
 async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetProjectsResponse, Error> {
-    let is_old = |error: &Error| writes::is_refused_as(error, &[reason::UPGRADE_NEEDED]);
     if !scope.is_empty() {
         let mut request = GetProjectsRequest::default();
         request.projects = scope.iter().cloned().collect();
         match client.get_projects(request).await {
-            Err(error) if is_old(&error) => {}
+            Err(error) if is_upgrade_needed(&error) => {}
             found => return found,
         }
     }
@@ -286,7 +286,7 @@ async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetPr
     all.projects = client.projects().await?;
     all.limits = client.list_limits().await?.limits;
     all.environments = match client.environments(ListEnvironmentsRequest::default()).await {
-        Err(error) if is_old(&error) => None,
+        Err(error) if is_upgrade_needed(&error) => None,
         listed => Some(listed?),
     };
     Ok(all)

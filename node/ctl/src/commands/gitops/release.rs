@@ -20,8 +20,8 @@ use super::diff::unified;
 use super::overrides::Overrides;
 use super::pins::Stop;
 use super::{policies, writes};
-use crate::commands::history;
 use crate::commands::rollout::settings::Definition;
+use crate::commands::{history, write};
 use crate::error::{CommandError, Kind};
 use crate::findings;
 use crate::format::DocumentFormat;
@@ -273,8 +273,8 @@ pub(super) async fn dry_run(
     options.pace = known.map(|policy| Pace::Policy(policy.base.name.clone()));
     // Each option is added only after its refusal, because it hides what the plan has to report.
     let response = loop {
-        let what = writes::document(candidate.format, candidate.document.clone());
-        match client.write(writes::request(&project, &environment, what, options.clone())).await {
+        let what = write::document(candidate.format, candidate.document.clone());
+        match client.write(write::request_to(&project, &environment, what, options.clone())).await {
             Ok(response) => break response,
             Err(error) if writes::is_refused_as(&error, &[reason::REVERTED_BEFORE]) && !options.again => {
                 options.again = true;

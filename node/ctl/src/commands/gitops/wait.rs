@@ -23,16 +23,11 @@ use super::undone::{Cause, Item, Problem};
 use super::work::Work;
 use super::{check, release};
 use crate::commands::rollout::results::Results;
+use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL};
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;
 use crate::view::View;
-
-/// The default wait beyond the bake times, for elections and short holds.
-const GRACE: Duration = Duration::from_secs(600);
-
-/// Stages move on ticks, which come once a second.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One environment's wait.
 struct Waiter {

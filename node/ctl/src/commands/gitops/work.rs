@@ -18,9 +18,9 @@ use super::release::PlannedRelease;
 use super::token::Right;
 use super::undone::Item;
 use super::writes;
-use crate::commands::history;
 use crate::commands::id_lists::Changed;
 use crate::commands::publish::{Change, ChangeKind};
+use crate::commands::{history, write};
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::view::line;
@@ -178,8 +178,8 @@ async fn publish(applier: &Applier<'_>, release: &PlannedRelease) -> Result<Writ
         let marked = format!("{RECONCILED} {}", options.message);
         marked[..marked.floor_char_boundary(MAX_TEXT_BYTES)].trim_end().clone_into(&mut options.message);
     }
-    let what = writes::document(release.format, release.document.clone().into());
-    let mut request = writes::request(&release.project, &release.environment, what, options);
+    let what = write::document(release.format, release.document.clone().into());
+    let mut request = write::request_to(&release.project, &release.environment, what, options);
     request.request_id.clone_from(&release.request_id);
     applier.run.client.write(request).await.map_err(writes::failed)
 }

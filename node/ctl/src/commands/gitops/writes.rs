@@ -1,35 +1,16 @@
-//! The requests by which files change an environment.
+//! The options and the errors of the writes by which files change an environment.
 
-use bytes::Bytes;
 use meridian_client::Error;
-use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Document, Options, Origin, WriteRequest};
+use meridian_client::proto::admin_v2::{Options, Origin};
 use meridian_client::proto::reason;
 
 use crate::error::CommandError;
-use crate::format::DocumentFormat;
 
 /// The options of a write that makes the files the source of its environment.
 pub(super) fn from_source() -> Options {
     let mut options = Options::default();
     options.set_origin(Origin::Apply);
     options
-}
-
-pub(super) fn request(project: &str, environment: &str, what: What, options: Options) -> WriteRequest {
-    let mut request = WriteRequest::default();
-    request.project = project.to_owned();
-    request.environment = environment.to_owned();
-    request.what = Some(what);
-    request.options = Some(options);
-    request
-}
-
-pub(super) fn document(format: DocumentFormat, content: Bytes) -> What {
-    let mut document = Document::default();
-    document.format = format.as_str().to_owned();
-    document.content = content;
-    What::Document(document)
 }
 
 pub(super) fn is_refused_as(error: &Error, reasons: &[&str]) -> bool {

@@ -8,6 +8,7 @@ use meridian_client::proto::admin_v2::{ListChange, Options, WriteRequest};
 use meridian_client::{Client, Error, IdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::commands::write;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 
@@ -71,12 +72,7 @@ impl Difference {
         change.removed = hex::decode(&self.removed_hashes).map_err(|_| self.damaged())?.into();
         change.replace = self.replace;
         change.expect_checksum = Some(self.expect_checksum.parse().map_err(|_| self.damaged())?);
-        let mut request = WriteRequest::default();
-        request.project = project;
-        request.environment = environment;
-        request.options = Some(options);
-        request.what = Some(What::List(change));
-        Ok(request)
+        Ok(write::request_to(&project, &environment, What::List(change), options))
     }
 
     fn damaged(&self) -> CommandError {

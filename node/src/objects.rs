@@ -12,8 +12,8 @@ pub(crate) mod words;
 
 use std::sync::Arc;
 
+use meridian_flags::objects::{Index, ObjectError, TooManyObjects};
 use meridian_model::facts::ChangedIds;
-use meridian_model::objects::{Index, ObjectError, TooManyObjects};
 use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
 use prometheus_client::metrics::counter::Counter;

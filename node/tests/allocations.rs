@@ -176,7 +176,7 @@ async fn an_unchanged_poll_waits_for_nothing_and_allocates_little() {
 /// condition would grow sixteenfold.
 #[test]
 fn objects_with_shared_condition_take_linear_memory() {
-    use meridian_model::objects::{Change, Index, edit};
+    use meridian_flags::objects::{Change, Index, edit};
     use serde_json::{Value, json};
 
     let allocated = [25, 100, 400].map(|gates| {

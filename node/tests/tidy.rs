@@ -146,7 +146,7 @@ fn handlers_of_sdks_get_documents_only_from_visible() {
 #[test]
 fn only_its_own_modules_name_a_format() {
     const TABLES: [&str; 3] =
-        ["proto/src/documents.rs", "replication/model/src/formats.rs", "node/src/protocols.rs"];
+        ["proto/src/documents.rs", "node/flags/src/formats.rs", "node/src/protocols.rs"];
     const SAMPLES: [&str; 2] = ["node/src/commands/dev/seed.rs", "node/src/commands/bench/objects.rs"];
     const RELEASED_ENUM: &str = "proto/src/formats.rs";
     let sources = [
@@ -155,6 +155,7 @@ fn only_its_own_modules_name_a_format() {
         "replication/model/src",
         "node/src",
         "node/api/src",
+        "node/flags/src",
         "node/client/src",
         "node/ctl/src",
     ];

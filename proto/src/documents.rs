@@ -3,7 +3,7 @@
 //! To add a format:
 //!
 //! 1. Add its row here, and a row for each of its types.
-//! 2. Write its `Dialect` in `replication/model/src/formats/NAME.rs`, and list it in `formats.rs`.
+//! 2. Write its `Dialect` in `node/flags/src/formats/NAME.rs`, and list it in `formats.rs`.
 //! 3. If its SDKs speak their own protocol, write its `Protocol` in `node/src/protocols/NAME.rs`. List that, or
 //!    `None`, in `protocols.rs`.
 //!

@@ -1,9 +1,10 @@
 //! Documents: published, checked, stored, rendered.
 
 use bytes::Bytes;
-use meridian::protocols::{flagd::render as flagd, statsig::render as statsig};
+use meridian::protocols::flagd::render as flagd;
+use meridian::protocols::statsig::render as statsig;
+use meridian_flags::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
-use meridian_model::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::{Document, EnvironmentRef, Format, wire};
 
 /// An accepted document is JSON and round-trips through storage.

@@ -5,10 +5,11 @@
 use meridian_evaluation::flagd::{Engine, Failure, User};
 use meridian_evaluation::trial::{self, Surroundings};
 use meridian_evaluation::{Budget, Context, unleash};
+use meridian_flags::formats;
+use meridian_flags::objects::Index;
 use meridian_fuzz::evaluation::flagd::{LOOPS, OPERATORS, flag_set};
 use meridian_fuzz::evaluation::{self, NEIGHBOUR};
-use meridian_model::objects::Index;
-use meridian_model::{Format, formats};
+use meridian_model::Format;
 use serde_json::{Value, json};
 
 /// tokio's default, which the threads of a node have.

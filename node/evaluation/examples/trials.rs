@@ -9,9 +9,9 @@ use std::time::UNIX_EPOCH;
 
 use meridian_evaluation::Context;
 use meridian_evaluation::trial::{Outcome, Subject, Surroundings};
+use meridian_flags::objects::{Change, Index, edit};
+use meridian_flags::rules::{self, Flag, State, Test};
 use meridian_model::Format;
-use meridian_model::objects::{Change, Index, edit};
-use meridian_model::rules::{self, Flag, State, Test};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

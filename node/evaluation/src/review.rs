@@ -5,9 +5,9 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use meridian_flags::formats::path::Path;
+use meridian_flags::objects::{Id, REST};
 use meridian_model::Format;
-use meridian_model::formats::path::Path;
-use meridian_model::objects::{Id, REST};
 
 use crate::guard::with_stack;
 use crate::{flagd, unleash};

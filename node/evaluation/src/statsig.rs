@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use meridian_model::objects::Type;
+use meridian_flags::objects::Type;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 

@@ -1,14 +1,14 @@
 //! Says what one user gets from one flag, and why.
 //!
-//! The rules are those of [`meridian_model::rules`], in their order. A trial never guesses: where the result depends
+//! The rules are those of [`meridian_flags::rules`], in their order. A trial never guesses: where the result depends
 //! on the application, on chance or on the choice of an SDK, its outcome is [`Outcome::CannotTell`].
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
-use meridian_model::Format;
-use meridian_model::objects::{Index, Shown};
-use meridian_model::rules::{self, Flag};
+use meridian_flags::objects::Index;
+use meridian_flags::rules::{self, Flag};
+use meridian_model::{Format, Shown};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 use meridian_evaluation::trial::{Applies, Kind, Outcome, Surroundings, Trial, TrialError, try_user};
+use meridian_flags::objects::Index;
 use meridian_model::Format;
-use meridian_model::objects::Index;
 use serde_json::{Map, Value, json};
 
 fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<Trial, TrialError> {

@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 
 use axum::Router;
 use clap::{Arg, ArgAction, Command};
-use meridian_model::{audit, formats};
+use meridian_flags::formats;
+use meridian_model::audit;
 use meridian_ratelimit::Limit;
 
 use crate::config::schema::{self, SettingSchema, Unset};

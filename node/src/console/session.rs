@@ -2,7 +2,8 @@
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_client::{Client, Secret};
-use meridian_model::{Format, Role, rules};
+use meridian_flags::rules;
+use meridian_model::{Format, Role};
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;

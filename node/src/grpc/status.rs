@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_model::formats::{Finding, Severity};
+use meridian_flags::formats::{Finding, Severity};
 use meridian_model::share::Shared;
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;

@@ -1,7 +1,7 @@
 //! Conversions between the model and the public contracts.
 
+use meridian_flags::formats::{Finding, Severity};
 use meridian_model::audit::{Hash, Record};
-use meridian_model::formats::{Finding, Severity};
 use meridian_model::{EnvironmentRef, Operator, Release, Role, SdkKey};
 use meridian_proto::{admin, config};
 

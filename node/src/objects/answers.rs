@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_model::objects::{Id, Index};
+use meridian_flags::objects::{Id, Index};
 use meridian_model::{Digest, Format};
 use prost::Message;
 use quick_cache::Weighter;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use meridian_model::objects::{self, Id, Index};
-use meridian_model::rules::{self, Kind};
+use meridian_flags::objects::{self, Id, Index};
+use meridian_flags::rules::{self, Kind};
 use meridian_proto::admin_v2::difference::Side;
 use meridian_proto::admin_v2::{CompareObjectsResponse, Difference, Edit, edit};
 

@@ -5,10 +5,11 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use meridian_model::Document;
-use meridian_model::formats::{Finding, Options};
-use meridian_model::objects::{self, Change, Id, Index, ObjectEdit, ObjectError, Shown};
-use meridian_model::pin::Stops;
+use meridian_flags::formats::{Finding, Options};
+use meridian_flags::objects::{self, Change, Id, Index, ObjectError, edit_between};
+use meridian_flags::pins::Stops;
+use meridian_model::facts::ObjectEdit;
+use meridian_model::{Document, Shown};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
@@ -112,7 +113,7 @@ impl Draft {
             let mut consequence = Consequence::default();
             let differing = self.documents().filter(|edited| edited.old.differs(&edited.new, id)).last();
             let Edited { old, new, .. } = differing.unwrap_or(&self.newest);
-            ObjectEdit::between(old, new, id).as_str().clone_into(&mut consequence.change);
+            edit_between(old, new, id).as_str().clone_into(&mut consequence.change);
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
             }

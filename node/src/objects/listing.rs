@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use meridian_model::facts::ChangedIds;
-use meridian_model::objects::{self, Id, Index, Object, ObjectEdit};
-use meridian_model::rules::{self, Reach};
+use meridian_flags::objects::{self, Id, Index, Object};
+use meridian_flags::rules::{self, Reach};
+use meridian_model::facts::{ChangedIds, ObjectEdit};
 use meridian_model::{Digest, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};
 use meridian_proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse, KindCount, ObjectAdditions};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use meridian_model::objects::{self, Connection, Id, Index, Object, ObjectError, Reference, Shown, Type};
+use meridian_flags::objects::{self, Connection, Id, Index, Object, ObjectError, Reference, Type};
+use meridian_model::Shown;
 use meridian_proto::admin::{
     self, GetObjectsRequest, GetObjectsResponse, ListObjectsRequest, ListObjectsResponse,
     ListReferencesRequest, ListReferencesResponse,

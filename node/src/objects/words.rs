@@ -1,8 +1,9 @@
 //! The rules of objects as the API gives them.
 
 use bytes::Bytes;
-use meridian_model::objects::Index;
-use meridian_model::{Format, rules};
+use meridian_flags::objects::Index;
+use meridian_flags::rules;
+use meridian_model::Format;
 use serde::Serialize;
 
 /// Who gets what in each document. A text is empty if the object is absent or has no rules.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_flags::objects::payload::Selection;
 use meridian_model::bounds::MAX_RELEASES;
-use meridian_model::objects::payload::Selection;
 use meridian_model::{Digest, Document, EnvironmentRef, Release, Targets, Version};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use meridian_flags::formats;
+use meridian_flags::objects::Index;
 use meridian_model::bounds::MAX_TEXT_BYTES;
-use meridian_model::objects::Index;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Mutation, Release, RequestId, Version, formats};
+use meridian_model::{EnvironmentRef, Mutation, Release, RequestId, Version};
 use meridian_proto::admin::ServiceLevel;
 use meridian_proto::raft::uptake_request::Names;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_model::formats::Finding;
-use meridian_model::pin::{Met, Pin};
+use meridian_flags::formats::Finding;
+use meridian_flags::pins::Met;
+use meridian_model::pin::Pin;
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;

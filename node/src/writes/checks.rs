@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use meridian_model::checks::{self, Comparison};
-use meridian_model::formats::change::{self, Content};
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::TooManyObjects;
+use meridian_flags::checks::{self, Comparison};
+use meridian_flags::formats::change::{self, Content};
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::TooManyObjects;
 use meridian_model::rollout::Limits;
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Release};

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use meridian_model::formats::change::Content;
-use meridian_model::objects::{Index, TooManyObjects};
+use meridian_flags::formats::change::Content;
+use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Format, Release};
 use parking_lot::Mutex;

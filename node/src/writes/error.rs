@@ -1,9 +1,9 @@
 //! Why a write was not made, or why its outcome is unknown.
 
-use meridian_model::formats::Finding;
-use meridian_model::objects::{Id, ObjectError, Shown};
-use meridian_model::pin::Met;
-use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Version};
+use meridian_flags::formats::Finding;
+use meridian_flags::objects::{Id, ObjectError};
+use meridian_flags::pins::Met;
+use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
 
 use crate::objects;

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_evaluation::Review;
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
 use meridian_model::Document;
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::{Change, Content, Id, ObjectError, Rewording};
 
 use super::pipeline::Job;
 use super::{Answer, Author, Mode, Pace};

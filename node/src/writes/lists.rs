@@ -1,10 +1,10 @@
 //! Prepares the change of an ID list. A list is not staged, and has no releases.
 
+use meridian_flags::formats::rule;
+use meridian_flags::objects::Type;
 use meridian_model::Mutation;
 use meridian_model::facts::Origin;
-use meridian_model::formats::rule;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
-use meridian_model::objects::Type;
 use meridian_model::pin::Pinned;
 use meridian_replication::reads::catalog::View;
 

@@ -7,12 +7,12 @@ mod document;
 mod list;
 mod looks;
 
-use meridian_model::formats::change::Accepted;
-use meridian_model::formats::{Finding, Severity, rule};
+use meridian_flags::formats::change::Accepted;
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::Id;
 use meridian_model::mirror::{Mirror, Source};
-use meridian_model::objects::{Id, Shown};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Refusal};
+use meridian_model::{EnvironmentRef, Refusal, Shown};
 
 pub(crate) use self::looks::{Look, Looks, Overdue, State};
 use super::pipeline::{Job, MAX_ATTEMPTS, Prepared};

@@ -7,8 +7,8 @@ mod pins;
 mod repeat;
 mod stops;
 
-use meridian_model::formats::Finding;
-use meridian_model::formats::change::{Content, emptied};
+use meridian_flags::formats::Finding;
+use meridian_flags::formats::change::{Content, emptied};
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::Directory;
 use meridian_model::{Format, Mutation, Version};

@@ -4,10 +4,11 @@
 
 pub(super) mod warnings;
 
+use meridian_flags::pins::{Effect, Maker, Met, Ruling, WholeWrite, Write, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::pin::{Cause, Effect, Maker, Met, Numbered, Ruling, WholeWrite, Writer, judge};
+use meridian_model::pin::{self, Cause, Numbered};
 use meridian_model::state::Directory;
-use meridian_model::{Document, EnvironmentRef, pin};
+use meridian_model::{Document, EnvironmentRef};
 use meridian_proto::formats::STOPS_STATE_VERSION;
 use meridian_replication::failpoint::planted;
 
@@ -124,7 +125,7 @@ impl Job<'_> {
             // Only the settled document may go to all regions.
             let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
             let write = WholeWrite { served: &served, sent, makes, maker: &maker, keeps_from, replaces };
-            let ruling = judge(&writer, &pins, pin::Write::Document(write));
+            let ruling = judge(&writer, &pins, Write::Document(write));
             let documents = [ruling.kept.as_deref(), ruling.settled.as_ref()];
             let sealed =
                 documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));

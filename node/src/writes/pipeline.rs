@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_model::command::Amendment;
 use meridian_model::facts::{Facts, Origin};
-use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::queue::QueuedChange;
 use meridian_model::state::Directory;
 use meridian_model::{Mutation, Outcome, Refusal, RequestId, Version};

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::{Id, changed_ids, with_change};
 use meridian_model::facts::Origin;
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::{Id, Shown, changed_ids, with_change};
 use meridian_model::pin::Cause;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::{Directory, PublishPlan};
-use meridian_model::{Document, Mutation, Refusal, Release, Role, Version, wire};
+use meridian_model::{Document, Mutation, Refusal, Release, Role, Shown, Version, wire};
 use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 

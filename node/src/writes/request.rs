@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::Origin;
-use meridian_model::formats::change::Accepted;
 use meridian_model::id_list::{IdHashes, IdListName};
-use meridian_model::mirror;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{Overrides, Signal};
-use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version};
+use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
 use tokio::time::Instant;
 
 use super::WriteError;

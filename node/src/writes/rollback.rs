@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use meridian_flags::pins::Effect as PinEffect;
 use meridian_model::facts::{Origin, Seen};
-use meridian_model::pin::{Cause, Effect as PinEffect, PinMode};
+use meridian_model::pin::{Cause, PinMode};
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Version};

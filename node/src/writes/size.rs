@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use meridian_flags::formats::{Finding, Severity, max_document_bytes, rule};
 use meridian_model::bounds::{
     MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, MAX_STORED_BYTES, SWITCH_ROOM_BYTES,
 };
-use meridian_model::formats::{Finding, Severity, max_document_bytes, rule};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use meridian_model::formats::Finding;
-use meridian_model::objects::{Index, payload};
+use meridian_flags::formats::Finding;
+use meridian_flags::objects::{Index, payload};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format, Targets};
 use meridian_proto::admin::Reached;

@@ -4,10 +4,10 @@ mod properties;
 mod random;
 mod slow_walk;
 
+use meridian_flags::formats::Options;
+use meridian_flags::objects::{Change, Index, ObjectError, TooManyObjects, check, edit, effect};
 use meridian_model::Format;
 use meridian_model::bounds::{MAX_OBJECTS, MAX_REFERENCES};
-use meridian_model::formats::Options;
-use meridian_model::objects::{Change, Index, ObjectError, TooManyObjects, check, edit, effect};
 use serde_json::{Value, json};
 
 fn apply(format: Format, document: &str, id: &str, change: Change) -> Result<String, ObjectError> {

@@ -226,7 +226,7 @@ pub(crate) fn seal(hashes: impl Iterator<Item = Hash>) -> Hash {
 }
 
 /// Truncates to at most `bytes` at a character boundary.
-pub(crate) fn truncate(mut text: String, bytes: usize) -> String {
+pub fn truncate(mut text: String, bytes: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes));
     text
 }

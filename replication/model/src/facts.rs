@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use meridian_proto::documents::Id;
+
 use crate::bounds::{MAX_CHANGED_IDS, MAX_CHANGED_IDS_BYTES};
 use crate::ids::Version;
-use crate::objects::{Id, ObjectEdit};
 use crate::pin::Pin;
 
 /// Travels beside a mutation from state version 4 on. A retry may have other facts than its first attempt.
@@ -25,7 +26,7 @@ pub struct Facts {
     /// The numbers of the queued changes that the release contains.
     pub takes: Vec<u64>,
     pub drops: Vec<DroppedChange>,
-    /// The [order](crate::objects::Index::order) of a mirror's document.
+    /// The [order](meridian_flags::objects::Index::order) of a mirror's document.
     pub order: Option<u64>,
     /// A change has no pin, so a mirror would undo it.
     pub pauses_mirror: bool,
@@ -149,5 +150,30 @@ impl ChangedIds {
 
     pub fn is_complete(&self) -> bool {
         self.first.len() == self.total as usize
+    }
+}
+
+/// What a release did to an object. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectEdit {
+    Set = 0,
+    Added = 1,
+    Deleted = 2,
+    /// Other fields may have changed too.
+    On = 3,
+    Off = 4,
+}
+
+impl ObjectEdit {
+    pub const ALL: [Self; 5] = [Self::Set, Self::Added, Self::Deleted, Self::On, Self::Off];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Set => "set",
+            Self::Added => "added",
+            Self::Deleted => "deleted",
+            Self::On => "on",
+            Self::Off => "off",
+        }
     }
 }

@@ -3,20 +3,18 @@
 //! This crate is internal: its API may change in any release.
 //!
 //! This crate is pure: it has no I/O, clock or randomness. Time enters as data in the commands.
+//! All replicas must get the same state from the same log, so a change of behaviour needs a new state version. Rules that
+//! only the leader applies belong in `node/flags`.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`ids`] | validated names, versions and digests |
 //! | [`document`] | the compressed bytes of a config |
-//! | [`formats`] | validation rules, one file per document format |
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
-//! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
-//! | [`rules`] | the rules of flags in one model for all formats, and their sentences |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
 //! | [`mirror`] | the environments that follow a source outside the cluster |
 //! | [`issuer`] | the issuers whose identity tokens the cluster trusts, and their rules |
 //! | [`deletion`] | deleted environments and projects |
-//! | [`checks`] | the limits on what one publish changes |
 //! | [`bounds`], [`share`] | fixed sizes, and a project's part of them |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
@@ -27,7 +25,6 @@
 #![forbid(unsafe_code)]
 
 pub mod audit;
-pub mod checks;
 pub mod checksum;
 pub mod command;
 pub mod credential;
@@ -35,14 +32,12 @@ pub mod deletion;
 pub mod document;
 pub mod facts;
 pub mod fleet;
-pub mod formats;
 mod holdings;
 pub mod id_list;
 pub mod ids;
 pub mod issuer;
 pub mod mirror;
 mod names;
-pub mod objects;
 pub mod outcome;
 pub mod pin;
 pub mod project;
@@ -50,8 +45,8 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
-pub mod rules;
 pub mod share;
+mod shown;
 pub mod snapshot;
 pub mod state;
 pub mod wire;
@@ -66,4 +61,5 @@ pub use meridian_proto::bounds;
 pub use outcome::{Outcome, Refusal};
 pub use project::{Environment, Project, Release};
 pub use quota::{QuotaOverride, QuotaTarget};
+pub use shown::Shown;
 pub use state::State;

@@ -1,29 +1,19 @@
 //! Pins. A pin says that a value was taken away on purpose, so that it does not return unnoticed (ADR 0028).
 //!
-//! The leader asks [`judge`] about each write. The log only stores the pins.
-
-mod judge;
-mod make;
-mod meet;
-mod stops;
-#[cfg(test)]
-mod tests;
+//! The leader judges each write by the rules in `node/flags`. The log only stores the pins.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-pub use judge::{Named, Ruling, WholeWrite, Write, is_switched_here, judge};
-pub use make::{Maker, NewPins, Step};
-pub use meet::{Effect, Met, Switched, Writer};
-pub use stops::Stops;
+use meridian_proto::documents::{Id, Type};
 
 use crate::bounds::{MAX_PINNED_IDS, MAX_PINS};
 use crate::facts::Origin;
 use crate::id_list::{HASH_BYTES, IdHash};
 use crate::ids::{Digest, Version};
 use crate::mirror::Mirror;
-use crate::objects::{Field, Id, Shown, Type, ValueHash};
+use crate::shown::Shown;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
@@ -103,6 +93,17 @@ pub enum Pinned {
     WholeList,
 }
 
+/// The beginning of the SHA-256 of a value. `None` for an absent value.
+pub type ValueHash = Option<[u8; 16]>;
+
+/// A place in an object, and the value that it had. Paths lead through JSON objects. An array is one field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field {
+    /// Empty for the whole object.
+    pub path: Vec<String>,
+    pub was: ValueHash,
+}
+
 /// The row of an environment that its pins, its queue and its mirror share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pinning {
@@ -165,7 +166,7 @@ impl Pin {
     }
 
     /// Whether it pins a stop for which the object's switch is not enough.
-    fn is_in_rules(&self) -> bool {
+    pub fn is_in_rules(&self) -> bool {
         self.cause == Cause::Off
             && matches!(&self.pinned, Pinned::Object { fields, .. } if !fields.is_empty())
     }
@@ -184,7 +185,9 @@ impl Pin {
         const FIXED_BYTES: usize = 192;
         const FIELD_BYTES: usize = 24;
         let pinned = match &self.pinned {
-            Pinned::Object { fields, .. } => fields.iter().map(|field| FIELD_BYTES + path_bytes(field)).sum(),
+            Pinned::Object { fields, .. } => {
+                fields.iter().map(|field| FIELD_BYTES + field.path_bytes()).sum()
+            }
             Pinned::Ids { added, removed } => (added.len() + removed.len()) * HASH_BYTES,
             Pinned::WholeList => 0,
         };
@@ -267,8 +270,11 @@ impl Pinned {
     }
 }
 
-fn path_bytes(field: &Field) -> usize {
-    /// The tag and the length of a key.
-    const KEY_BYTES: usize = 4;
-    field.path.iter().map(|key| KEY_BYTES + key.len()).sum()
+impl Field {
+    /// At least the length of the encoded path.
+    pub fn path_bytes(&self) -> usize {
+        /// The tag and the length of a key.
+        const KEY_BYTES: usize = 4;
+        self.path.iter().map(|key| KEY_BYTES + key.len()).sum()
+    }
 }

@@ -1,9 +1,9 @@
 //! Changes of objects that wait for the end of a rollout. The leader then makes one release of them.
 
 use bytes::Bytes;
+use meridian_proto::documents::Id;
 
 use crate::ids::{Digest, KeyHash, RequestId, Version};
-use crate::objects::Id;
 use crate::rollout::Overrides;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! flagd's rules, of every operator.
 
 use meridian_evaluation::flagd::{Engine, Failure, User};
+use meridian_flags::objects::Type;
 use meridian_model::Format;
-use meridian_model::objects::Type;
 use serde_json::{Value, json};
 
 use super::{Case, Choices, NEIGHBOUR, budget, must_be_kept, review};

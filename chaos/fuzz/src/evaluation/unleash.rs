@@ -1,8 +1,8 @@
 //! Unleash's features, with every strategy and operator.
 
 use meridian_evaluation::unleash::{Engine, User};
+use meridian_flags::objects::Type;
 use meridian_model::Format;
-use meridian_model::objects::Type;
 use serde_json::{Value, json};
 use unleash_yggdrasil::EngineState;
 

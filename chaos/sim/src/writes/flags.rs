@@ -4,7 +4,7 @@ use anyhow::Result;
 use meridian_chaos::random::Random;
 use meridian_evaluation::trial::{Surroundings, try_user};
 use meridian_model::Format;
-use meridian_model::objects::{Index, Type};
+use meridian_flags::objects::{Index, Type};
 use serde_json::{Map, Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

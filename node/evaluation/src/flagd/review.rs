@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use meridian_model::formats::path::{Path, Quoted};
-use meridian_model::objects::Type;
+use meridian_flags::formats::path::{Path, Quoted};
+use meridian_flags::objects::Type;
 use serde_json::Value;
 
 use super::operators::Hashing;

@@ -1,7 +1,7 @@
 //! Tries a user on a flag or an evaluator. The answer is that of the whole targeting, and its parts explain it.
 
-use meridian_model::objects::{Index, Object, Type};
-use meridian_model::rules::{self, State, Test};
+use meridian_flags::objects::{Index, Object, Type};
+use meridian_flags::rules::{self, State, Test};
 use serde_json::{Value, json};
 
 use super::operators::Hashing;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use meridian_model::objects::{Id, Index, Object, Type};
+use meridian_flags::objects::{Id, Index, Object, Type};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

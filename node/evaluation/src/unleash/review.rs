@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use meridian_model::objects::Type;
+use meridian_flags::objects::Type;
 
 use super::audit::{Audit, Effect, Finding};
 use super::document::{self, Document, Needs};

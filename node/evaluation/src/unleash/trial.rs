@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use meridian_flags::objects::{Index, Object, Type};
 use meridian_model::Format;
-use meridian_model::objects::{Index, Object, Type};
 use serde_json::{Value, json};
 use unleash_yggdrasil::strategy_parsing::normalized_hash;
 

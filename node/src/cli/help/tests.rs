@@ -123,6 +123,7 @@ fn messages_name_only_commands_and_options_that_exist() {
         "client/src",
         "../replication/src",
         "../replication/model/src",
+        "flags/src",
         "../terraform/modules",
     ];
     let named = Vec::from_iter(

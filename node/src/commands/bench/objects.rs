@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use meridian_ctl::{Global, OutputFormat, Table};
-use meridian_model::objects::{self, Change, Index};
+use meridian_flags::objects::{self, Change, Index};
 use meridian_model::{Digest, Document, Format};
 use meridian_proto::admin::{
     ChangeObjectsRequest, GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, ObjectChange,

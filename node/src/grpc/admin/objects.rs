@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_model::objects::Index;
+use meridian_flags::objects::Index;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
 use meridian_proto::admin::{
     GetObjectsRequest, GetObjectsResponse, ListObjectsRequest, ListObjectsResponse, ListReferencesRequest,

@@ -1,6 +1,6 @@
 //! Target applications: bound keys and their payloads.
 
-use meridian_model::objects::payload;
+use meridian_flags::objects::payload;
 use meridian_model::{KeyKind, Refusal, Targets};
 use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest};
 use meridian_proto::config::GetConfigResponse;

@@ -1,6 +1,6 @@
 //! Reads the options of the released calls, whose messages cannot gain fields, from their metadata.
 
-use meridian_model::formats::change::Accepted;
+use meridian_flags::formats::change::Accepted;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 

@@ -1,9 +1,10 @@
 //! Translates the released calls that write. Their answers keep the warnings and the metadata that old clients read.
 
-use meridian_model::formats::change::{self, Accepted};
-use meridian_model::formats::{Finding, Severity, rule};
+use meridian_flags::formats::change::{self, Accepted};
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::pins::Met;
 use meridian_model::id_list::{IdHashes, IdListError};
-use meridian_model::pin::{Cause, Met};
+use meridian_model::pin::Cause;
 use meridian_model::queue::ObjectChange;
 use meridian_model::{EnvironmentRef, Format};
 use meridian_proto::admin::*;

@@ -1,8 +1,9 @@
 //! Maps the errors of writes and of objects to gRPC statuses.
 
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::ObjectError;
-use meridian_model::pin::{Cause, Met};
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::ObjectError;
+use meridian_flags::pins::Met;
+use meridian_model::pin::Cause;
 use tonic::{Code, Status};
 
 use super::{barrier, because, busy, invalid_document, propose, read, refusal, with_findings};

@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
-use meridian_model::formats::STATSIG_ENVELOPE_BYTES;
-use meridian_model::objects::STOP_RECORD;
+use meridian_flags::formats::STATSIG_ENVELOPE_BYTES;
+use meridian_flags::objects::STOP_RECORD;
 use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};

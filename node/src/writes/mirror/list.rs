@@ -1,9 +1,9 @@
 //! Prepares a mirror's change of an ID list, without the ids that are pinned.
 
+use meridian_flags::objects::Type;
 use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListName, IdListRef};
-use meridian_model::objects::Type;
 use meridian_model::pin::Pinned;
 use meridian_model::state::Directory;
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_flags::formats::Options;
+use meridian_flags::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewording};
+use meridian_flags::pins::Stops;
 use meridian_model::facts::Origin;
-use meridian_model::formats::Options;
-use meridian_model::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewording, Shown};
-use meridian_model::pin::{Numbered, Stops};
+use meridian_model::pin::Numbered;
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::state::Directory;
-use meridian_model::{Format, Release, Version};
+use meridian_model::{Format, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
 use serde_json::Value;

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::{Id, Index, ObjectEdit, Shown};
-use meridian_model::pin::{self, Named, Step, judge};
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::{Id, Index, edit_between};
+use meridian_flags::pins::{Named, Step, Write, judge};
+use meridian_model::Shown;
+use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin};
 use meridian_model::state::Directory;
 use meridian_replication::platform::offload;
 
@@ -32,7 +33,7 @@ impl Job<'_> {
         let changed = draft.positions.iter().filter_map(|position| {
             let id = &ids[*position];
             let edited = draft.documents().filter(|edited| edited.old.differs(&edited.new, id)).last()?;
-            Some(ChangedId { id: id.clone(), edit: ObjectEdit::between(&edited.old, &edited.new, id) })
+            Some(ChangedId { id: id.clone(), edit: edit_between(&edited.old, &edited.new, id) })
         });
         let head = directory.environment(&self.write.at).map_or(0, |environment| environment.head);
         facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
@@ -56,7 +57,7 @@ impl Job<'_> {
         // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
         let ruling = offload(move || {
             let steps = Vec::from_iter(documents.iter().map(|[old, new]| Step { old, new }));
-            judge(&writer, &pins, pin::Write::Objects { steps: &steps, named: &named })
+            judge(&writer, &pins, Write::Objects { steps: &steps, named: &named })
         });
         let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
         let verdict = Verdict { facts: Some(facts), ruling, ..Verdict::default() };

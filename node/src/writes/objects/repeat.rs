@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_model::objects::Id;
-use meridian_model::pin::Stops;
+use meridian_flags::objects::Id;
+use meridian_flags::pins::Stops;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
 use meridian_replication::Committed;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::{Change, Id, Index, ObjectError, SafeValue, Stop, is_inverted};
+use meridian_flags::pins::Stops;
+use meridian_model::Shown;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::{Change, Id, Index, ObjectError, SafeValue, Shown, Stop, is_inverted};
-use meridian_model::pin::{Numbered, PinMode, Stops};
+use meridian_model::pin::{Numbered, PinMode};
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::state::Directory;
 use meridian_proto::formats::STOPS_STATE_VERSION;

@@ -1,13 +1,14 @@
 //! Words the warnings about pins.
 
-use meridian_model::EnvironmentRef;
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::Id;
+use meridian_flags::pins::{Effect, Met};
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
-use meridian_model::formats::{Finding, Severity, rule};
-use meridian_model::objects::{Id, Shown};
-use meridian_model::pin::{Cause, Effect, Met, Pin, names};
+use meridian_model::pin::{Cause, Pin, names};
 use meridian_model::rollout::duration_text;
 use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Shown};
 
 use super::MAX_RECORDED_WARNINGS;
 use crate::writes::Answer;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use meridian::objects::answers::Question;
 use meridian::objects::{Objects, Query, QuestionError, Source};
+use meridian_flags::objects::{Change, Id, Index, REST, Type, edit};
 use meridian_model::Digest;
-use meridian_model::objects::{Change, Id, Index, REST, Type, edit};
 use meridian_proto::admin::{GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, Reference};
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fastrand::Rng;
+use meridian_flags::objects::{Change, Id, Index, Type};
 use meridian_model::Format;
-use meridian_model::objects::{Change, Id, Index, Type};
 use serde_json::{Value, json};
 
 /// Few, so that references meet objects, and types share names.

@@ -9,12 +9,11 @@ use prost::Message as _;
 use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
 use super::{DecodeError, array, format_from_proto};
 use crate::command::Amendment;
-use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
+use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin, Seen};
 use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
 use crate::ids::{Digest, KeyHash, RequestId};
 use crate::mirror::{Mirror, MirrorChange, Pause, Source};
-use crate::objects::{Field, ObjectEdit, ValueHash};
-use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning, StopValue};
+use crate::pin::{Cause, Field, Pin, PinMode, Pinned, Pinning, StopValue, ValueHash};
 use crate::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 
 /// The length of facts in a log entry.

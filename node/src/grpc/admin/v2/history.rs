@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_model::facts::ChangedIds;
-use meridian_model::objects::{self, Index, ObjectEdit, ObjectError, ObjectValue};
+use meridian_flags::objects::{self, Index, ObjectError, ObjectValue, edit_between};
+use meridian_model::facts::{ChangedIds, ObjectEdit};
 use meridian_model::pin::names;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Version};
@@ -201,5 +201,5 @@ pub(super) fn entry(release: &Release) -> HistoryEntry {
 fn edit_of(object: &str, old: &Index, new: &Index) -> Option<(ObjectEdit, [String; 2])> {
     let id = objects::resolve(object, |id| old.get(id).or(new.get(id)).is_some()).ok()?;
     let is_changed = old.differs(new, &id) && ObjectValue::of(old, &id) != ObjectValue::of(new, &id);
-    is_changed.then(|| (ObjectEdit::between(old, new, &id), words::before_and_after(old, new, &id)))
+    is_changed.then(|| (edit_between(old, new, &id), words::before_and_after(old, new, &id)))
 }

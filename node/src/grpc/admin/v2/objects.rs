@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_model::objects::{self, Id, Index, REST};
+use meridian_flags::objects::{self, Id, Index, REST};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Role};
 use meridian_proto::admin_v2::{

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_evaluation::trial::{self, Surroundings};
+use meridian_flags::objects::{self, Index};
 use meridian_model::EnvironmentRef;
 use meridian_model::id_list::{ADD, ENTRY_BYTES, IdListRef};
-use meridian_model::objects::{self, Index};
 use meridian_model::state::Directory;
 use meridian_proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
 use serde_json::{Map, Value};

@@ -1,8 +1,9 @@
 //! Converts origins, pins and queued changes from the model to the contract.
 
+use meridian_flags::pins::{Effect, Met};
 use meridian_model::RequestId;
 use meridian_model::facts::Origin;
-use meridian_model::pin::{Cause, Effect, Met, Pin};
+use meridian_model::pin::{Cause, Pin};
 use meridian_model::queue::QueuedChange;
 use meridian_proto::admin_v2 as pb;
 

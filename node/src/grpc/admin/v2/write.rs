@@ -1,12 +1,13 @@
 //! Translates `Write` and its answer.
 
+use meridian_flags::formats::change::Accepted;
+use meridian_flags::formats::rule;
 use meridian_model::Format;
 use meridian_model::facts::Origin;
-use meridian_model::formats::change::Accepted;
-use meridian_model::formats::rule;
 use meridian_model::id_list::IdHashes;
 use meridian_model::queue::{Edit, EditKind, ObjectChange};
-use meridian_proto::admin_v2::{self as pb, WriteRequest, WriteResponse, write_request};
+use meridian_proto::admin_v2 as pb;
+use meridian_proto::admin_v2::{WriteRequest, WriteResponse, write_request};
 use tonic::Status;
 
 use super::{mirrors, wire};

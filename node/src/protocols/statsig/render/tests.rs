@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
-use meridian_model::{Format, formats};
+use meridian_flags::formats;
+use meridian_model::Format;
 
 use super::*;
 

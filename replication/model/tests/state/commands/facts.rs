@@ -1,11 +1,10 @@
 //! Proptest strategies for histories of state version 4: writes with facts, pins and a queue.
 
 use meridian_model::command::Amendment;
-use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
+use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin, Seen};
 use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
-use meridian_model::objects::{Field, ObjectEdit};
-use meridian_model::pin::{Cause, Pin, PinMode, Pinned, StopValue};
+use meridian_model::pin::{Cause, Field, Pin, PinMode, Pinned, StopValue};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};

@@ -1,0 +1,239 @@
+//! Makes the next document from changes of objects. Every byte stays, except in the changed objects and in the
+//! conditions that only they use. The same changes of the same document always give the same bytes.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_model::Shown;
+use meridian_model::document::Format;
+use meridian_proto::documents::ItemKey;
+
+use super::conditions::Conditions;
+use super::scan::is_rest;
+use super::stop::{self, Stop};
+use super::switch::{self, Position};
+use super::text::{Layout, name_of, quoted, splice};
+use super::{Content, Id, Index, ObjectError, REST, Rewording, Type, rewording};
+use crate::formats::json::{Kind, Node, find};
+use crate::formats::{self, Finding, dialect, slips};
+
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// The whole object. `null` deletes it, unless that is its value.
+    Put(Bytes),
+    /// A JSON merge patch. `null` is as in `Put`.
+    Merge(Bytes),
+    /// Switching on also lifts a stop, and so deletes a stub.
+    Switch(bool),
+    /// Stops the object as far as that needs no record, which nodes below state version 5 would not take back.
+    Stop,
+    /// Has no effect on a document that cannot hold the stop.
+    Force(Arc<Stop>),
+    Reword(Rewording),
+    Delete,
+    /// The object as another document has it. Deletes an object that the other document lacks.
+    AsIn(Arc<Index>),
+}
+
+/// The id that a name stands for: itself if it `exists`, or else the only `TYPE/NAME` that does.
+pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectError> {
+    if exists(name) {
+        return Ok(name.into());
+    }
+    let mut ids = Vec::from(Type::NAMED.map(|of_type| of_type.id(name)));
+    ids.retain(|id| &**id != REST && exists(id));
+    match &ids[..] {
+        [] => Err(ObjectError::Unknown(name.to_owned())),
+        [id] => Ok(id.clone()),
+        _ => Err(ObjectError::Ambiguous(ids)),
+    }
+}
+
+impl Change {
+    /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
+    pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
+        let resolved = resolve(name, |id| {
+            let adds = match self {
+                Self::Put(json) => id == name && json.trim_ascii() != b"null" && Type::split(id).is_some(),
+                Self::Reword(Rewording { content: Content::Text(_), .. }) => {
+                    id == name && Type::split(id).is_some()
+                }
+                Self::AsIn(then) => then.get(id).is_some(),
+                Self::Merge(_) | Self::Switch(_) | Self::Stop | Self::Force(_) => false,
+                Self::Reword(_) | Self::Delete => false,
+            };
+            adds || documents.iter().any(|index| index.get(id).is_some())
+        });
+        match (resolved, self, documents.first()) {
+            (Err(ObjectError::Unknown(name)), Self::Stop, Some(newest)) => {
+                Err(ObjectError::UnknownFlag { choices: choices(&name, newest), name })
+            }
+            (resolved, ..) => resolved,
+        }
+    }
+}
+
+/// The objects with a switch. Those whose names begin most like `name` come first.
+fn choices(name: &str, document: &Index) -> Vec<Id> {
+    let wanted = slips::letters(name);
+    let mut flags = Vec::from_iter(document.objects().iter().filter(|object| object.enabled.is_some()));
+    flags.sort_by_cached_key(|flag| {
+        Reverse(
+            slips::letters(flag.name()).iter().zip(&wanted).take_while(|(own, wanted)| own == wanted).count(),
+        )
+    });
+    flags.into_iter().map(|flag| flag.id.clone()).collect()
+}
+
+/// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
+/// deletion of an object that the document lacks has no effect.
+pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectError> {
+    let with_segments = rewording::with_new_segments(index, changes)?;
+    let document = std::str::from_utf8(index.document()).unwrap_or_default();
+    let root = Node::of(document);
+    let (parts, layout, format) = (root.members(), Layout::of(root), index.format());
+    let container = |map: &str| {
+        let present = find(&parts, map).filter(|map| map.kind() != Kind::Null);
+        present.or_else(|| Node::of(dialect(format).empty).member(map)).unwrap_or(Node::of("{}"))
+    };
+    let mut conditions = Conditions::new(index, layout.inner().inner());
+    let (mut top_level, mut maps, mut seen) = (Vec::new(), BTreeMap::<_, Vec<_>>::new(), HashSet::new());
+    for (id, change) in changes {
+        let impossible =
+            |problem: &str| Err(ObjectError::Impossible { id: id.clone(), problem: problem.to_owned() });
+        if !seen.insert(id) {
+            return impossible("the request names it twice: put its changes into one");
+        }
+        let (of_type, name) = Type::split(id).unwrap_or((Type::Rest, ""));
+        let inner = match of_type {
+            Type::Rest => layout,
+            Type::Entry => layout.inner(),
+            _ => layout.inner().inner(),
+        };
+        let old = index.get(id).map(|old| index.source(old));
+        let mut new = match change {
+            Change::Reword(rewording) => {
+                let put = Change::Put(rewording.json(index, with_segments.as_ref(), id)?);
+                let text = changed_text(index, (id, of_type), &put, inner, &mut conditions)?;
+                text.map(|text| rewording.with_switch((id, of_type), old, text, inner)).transpose()?
+            }
+            _ => changed_text(index, (id, of_type), change, inner, &mut conditions)?,
+        };
+        if new.as_deref() == old {
+            continue;
+        } else if root.kind() != Kind::Object {
+            return impossible("the document is not a JSON object: publish it as a whole");
+        } else if of_type != Type::Rest && !format.types().contains(&of_type) {
+            return impossible("a document of this format has no objects of this type");
+        } else if of_type.id(name) != *id {
+            return impossible("the id is longer than 1,024 bytes");
+        }
+        conditions.count(of_type, old, -1);
+        conditions.count(of_type, new.as_deref(), 1);
+        if let Some(map) = of_type.map() {
+            if let (Some(key), Some(item)) = (of_type.item_key(), &new)
+                && container(map).kind() == Kind::Array
+            {
+                new = Some(with_name(id, Node::of(item), key, inner)?);
+            }
+            maps.entry(map).or_default().push((Cow::from(name), new));
+        } else if of_type == Type::Entry {
+            top_level.push((Cow::from(name), new));
+        } else {
+            let rest = Node::of(new.as_deref().unwrap_or_default());
+            let members = rest.members();
+            if rest.kind() != Kind::Object || members.iter().any(|(key, _)| !is_rest(format, key)) {
+                return impossible("it is a JSON object with the top-level members that hold no objects");
+            }
+            // Of two entries with one key, the later one counts.
+            top_level.extend(
+                parts.iter().filter(|(key, _)| is_rest(format, key)).map(|(key, _)| (key.clone(), None)),
+            );
+            top_level.extend(
+                members.iter().map(|(key, value)| (key.to_string().into(), Some(value.text().to_owned()))),
+            );
+        }
+    }
+    maps.extend(dialect(format).conditions.as_ref().map(|shared| (shared.map, conditions.changes())));
+    for (key, values) in maps.into_iter().filter(|(_, values)| !values.is_empty()) {
+        let item_key = format.type_in(key).and_then(Type::item_key);
+        top_level.push((key.into(), Some(layout.inner().set(container(key), item_key, &values))));
+    }
+    if top_level.is_empty() {
+        return Ok(index.document().clone());
+    }
+    Ok(splice(document, [(root, layout.set(root, None, &top_level))]).into())
+}
+
+/// An item of a list, with the name in its id.
+fn with_name(id: &Id, item: Node<'_>, key: ItemKey, layout: Layout<'_>) -> Result<String, ObjectError> {
+    let impossible = |problem| Err(ObjectError::Impossible { id: id.clone(), problem });
+    let (of_type, name) = id.split_once('/').unwrap_or_default();
+    let member = key.member;
+    if name_of(item, key).is_some_and(|given| given != name) {
+        return impossible(format!(
+            "its `{member}` names another {of_type}: change the id too, or leave `{member}` out"
+        ));
+    }
+    if key.is_number && !name.parse::<i64>().is_ok_and(|number| number.to_string() == name) {
+        return impossible(format!("a {of_type} is named by its `{member}`, as in {of_type}/7"));
+    }
+    let name = if key.is_number { name.to_owned() } else { quoted(name) };
+    Ok(layout.merge(Some(item), Node::of(&format!(r#"{{"{member}":{name}}}"#))))
+}
+
+/// The text of an object after a change. `None` if it does not exist then.
+fn changed_text(
+    index: &Index,
+    (id, of_type): (&Id, Type),
+    change: &Change,
+    layout: Layout<'_>,
+    conditions: &mut Conditions<'_>,
+) -> Result<Option<String>, ObjectError> {
+    let object = index.get(id);
+    let old = object.map(|object| Node::of(index.source(object)));
+    Ok(match change {
+        Change::Put(json) | Change::Merge(json) if json.trim_ascii() == b"null" => {
+            old.filter(|old| old.kind() == Kind::Null).map(|old| old.text().to_owned())
+        }
+        Change::Put(json) => {
+            Some(layout.overwrite(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
+        }
+        Change::AsIn(then) => then.get(id).map(|object| conditions.restore(then, object)),
+        Change::Delete => None,
+        // `edit` has turned it into a `Put`.
+        Change::Reword(_) => old.map(|old| old.text().to_owned()),
+        Change::Merge(_) if old.is_none() => None,
+        Change::Merge(json) => {
+            Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
+        }
+        Change::Force(stop) => stop.force(index, id, layout),
+        Change::Switch(_) | Change::Stop => {
+            let Some(old) = old else { return Ok(None) };
+            Position::of(of_type, old).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            let off = || switch::set(of_type, old, false, layout);
+            match change {
+                Change::Switch(true) if stop::is_stub(old) => None,
+                Change::Switch(true) => Some(switch::enabled(of_type, old, layout)),
+                Change::Switch(false) => Some(off()),
+                _ => stop::force(of_type, old, None, layout)
+                    .filter(|forced| !stop::has_record(Node::of(forced)) || stop::has_record(old))
+                    .or_else(|| Some(off())),
+            }
+        }
+    })
+}
+
+fn parse<'a>(id: &str, json: &'a [u8]) -> Result<&'a str, ObjectError> {
+    let report = formats::check(Format::Json, json);
+    let named =
+        |found: &Finding| Finding { path: format!("{}{}", Shown(id), &found.path[1..]), ..found.clone() };
+    if report.is_accepted() {
+        Ok(Node::checked(json).text())
+    } else {
+        Err(ObjectError::Invalid(report.errors().map(named).collect()))
+    }
+}

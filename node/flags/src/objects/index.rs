@@ -1,0 +1,269 @@
+//! Looks up the objects of one document by id, and its references in both directions.
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use meridian_model::bounds::max_derived_bytes;
+use meridian_model::document::Format;
+use meridian_model::ids::Digest;
+use sha2::{Digest as _, Sha256};
+
+use super::scan::{Condition, Scan};
+use super::text::{Layout, splice};
+use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
+use crate::formats::dialect;
+use crate::formats::json::Node;
+
+#[derive(Debug)]
+pub struct Index {
+    format: Format,
+    document: Bytes,
+    /// Sorted by id.
+    objects: Vec<Object>,
+    rest: Object,
+    rest_source: String,
+    /// Sorted by `from`.
+    references: Vec<Reference>,
+    /// Positions in `references`, sorted by `to`.
+    incoming: Vec<usize>,
+    pub(super) conditions: HashMap<Box<str>, Condition>,
+    /// For each id and each `TYPE/*`, the sum of the hashes of its objects and references.
+    stamps: HashMap<Id, u128>,
+    size_bytes: usize,
+}
+
+impl Index {
+    /// Indexes a document that is JSON.
+    pub fn new(format: Format, document: Bytes) -> Result<Self, TooManyObjects> {
+        let Scan { mut objects, mut references, conditions, rest_digest, rest_source, .. } =
+            Scan::new(format, &document)?;
+        objects.sort_by(|a, b| a.id.cmp(&b.id));
+        references.sort_by(|a, b| a.from.cmp(&b.from));
+        let mut incoming = Vec::from_iter(0..references.len());
+        incoming.sort_by_key(|position| &references[*position].to);
+        let digest = Digest(rest_digest.finalize().into());
+        let rest = Object {
+            id: REST.into(),
+            of_type: Type::Rest,
+            kind: REST.into(),
+            digest,
+            enabled: None,
+            is_stopped: false,
+            span: 0..0,
+        };
+        let stamps = stamps(objects.iter().chain([&rest]), &references);
+        /// An entry with its allocations and its share of the tables.
+        const ENTRY_BYTES: usize = 128;
+        let texts = (stamps.keys().map(|id| 2 * id.len()))
+            .chain(references.iter().map(|reference| reference.path.len()))
+            .chain(conditions.keys().map(|key| key.len()));
+        let size_bytes =
+            document.len() + rest_source.len() + texts.map(|bytes| bytes + ENTRY_BYTES).sum::<usize>();
+        Ok(Self {
+            format,
+            document,
+            objects,
+            rest,
+            rest_source,
+            references,
+            incoming,
+            conditions,
+            stamps,
+            size_bytes,
+        })
+    }
+
+    /// The index of a document without objects, from which the first release of an environment is made.
+    pub fn empty(format: Format) -> Self {
+        let document = dialect(format).empty;
+        Self::new(format, (Layout::INDENTED.write(document) + "\n").into()).expect("it has no objects")
+    }
+
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    pub fn document(&self) -> &Bytes {
+        &self.document
+    }
+
+    /// The place of a vendor's document among its others, if the document tells it.
+    pub fn order(&self) -> Option<u64> {
+        let mut path = dialect(self.format).order?.iter();
+        path.try_fold(Node::of(&self.rest_source), |node, key| node.member(key))?.integer()?.try_into().ok()
+    }
+
+    /// An estimate of its memory, with the document.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// All objects but `rest`, sorted by id.
+    pub fn objects(&self) -> &[Object] {
+        &self.objects
+    }
+
+    pub fn get(&self, id: &str) -> Option<&Object> {
+        if id == REST {
+            return Some(&self.rest);
+        }
+        Some(&self.objects[self.objects.binary_search_by_key(&id, |object| &object.id).ok()?])
+    }
+
+    /// The object's text in the document.
+    pub fn source(&self, object: &Object) -> &str {
+        if object.of_type == Type::Rest { &self.rest_source } else { self.slice(&object.span) }
+    }
+
+    /// The object for people: indented, with each condition in its place. A condition stays an id where it
+    /// would make the text longer than a document.
+    pub fn text(&self, object: &Object) -> String {
+        let source = self.source(object);
+        let mut room_bytes = max_derived_bytes(source.len()).saturating_sub(source.len());
+        let conditions = self.condition_places(object.of_type, source).into_iter().filter_map(|place| {
+            let span = &self.conditions.get(&*place.string()?)?.span;
+            room_bytes = room_bytes.checked_sub(span.len())?;
+            Some((place, self.slice(span)))
+        });
+        Layout::INDENTED.write(&splice(source, conditions))
+    }
+
+    pub fn references(&self) -> &[Reference] {
+        &self.references
+    }
+
+    pub fn references_from(&self, id: &str) -> &[Reference] {
+        equal_range(&self.references, id, |reference| &reference.from)
+    }
+
+    /// Sorted by `from`.
+    pub fn references_to<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a Reference> + use<'a> {
+        let positions = equal_range(&self.incoming, id, |position| &self.references[*position].to);
+        positions.iter().map(|position| &self.references[*position])
+    }
+
+    /// The references to these ids, to the objects that make them, and so on. The nearest come first.
+    pub fn indirectly_to<'a>(
+        &'a self,
+        ids: &[&'a str],
+        takes: impl Fn(&Reference) -> bool,
+    ) -> Vec<&'a Reference> {
+        reach(ids, |id| self.references_to(id).filter(|found| takes(found)), |found| &found.from)
+    }
+
+    /// The other direction of [`Self::indirectly_to`].
+    pub fn indirectly_from<'a>(
+        &'a self,
+        ids: &[&'a str],
+        takes: impl Fn(&Reference) -> bool,
+    ) -> Vec<&'a Reference> {
+        reach(ids, |id| self.references_from(id).iter().filter(|found| takes(found)), |found| &found.to)
+    }
+
+    /// The names of the applications that an object is for.
+    pub fn targets<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.references_from(id).iter().filter_map(|reference| reference.to.strip_prefix("target/"))
+    }
+
+    /// The references that lead to nothing, and did not in `old`.
+    pub fn newly_dangling<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a Reference> {
+        let ends = |reference: &'a Reference| (&reference.from, reference.connection, &reference.to);
+        let known: HashSet<_> = old.dangling().map(ends).collect();
+        self.dangling().filter(move |reference| !known.contains(&ends(reference)))
+    }
+
+    /// The sorted ids of the objects that only one index has, or that have another digest.
+    pub fn differing<'a>(&'a self, other: &'a Self) -> Vec<&'a Id> {
+        let ids = self.objects.iter().chain(&other.objects).chain([&self.rest]).map(|object| &object.id);
+        BTreeSet::from_iter(ids.filter(|id| self.differs(other, id))).into_iter().collect()
+    }
+
+    pub fn differs(&self, other: &Self, id: &str) -> bool {
+        self.get(id).map(|object| object.digest) != other.get(id).map(|object| object.digest)
+    }
+
+    /// A hash of the mentioned objects and of the references from and to them. Two indexes give the same one
+    /// exactly if they agree in these. `TYPE/*` mentions all ids of a type.
+    pub fn stamp(&self, mentions: &[Id]) -> u128 {
+        mentions.iter().filter_map(|id| self.stamps.get(id)).fold(0, |sum, stamp| sum.wrapping_add(*stamp))
+    }
+
+    /// The keys of `condition_map` that an object names, once for each place.
+    pub(crate) fn conditions_of(&self, object: &Object) -> Vec<Cow<'_, str>> {
+        self.condition_places(object.of_type, self.source(object))
+            .into_iter()
+            .filter_map(Node::string)
+            .collect()
+    }
+
+    /// The text of an entry of `condition_map`.
+    pub(crate) fn condition(&self, key: &str) -> Option<&str> {
+        Some(self.slice(&self.conditions.get(key)?.span))
+    }
+
+    /// The items of the lists of conditions in an object's text, in its order.
+    pub(super) fn condition_places<'t>(&self, of_type: Type, json: &'t str) -> Vec<Node<'t>> {
+        let conditions = dialect(self.format).conditions.as_ref();
+        conditions.map_or_else(Vec::new, |conditions| (conditions.places)(of_type, Node::of(json)))
+    }
+
+    pub(super) fn slice(&self, span: &Range<usize>) -> &str {
+        Node::checked(&self.document[span.clone()]).text()
+    }
+
+    fn dangling(&self) -> impl Iterator<Item = &Reference> {
+        self.references.iter().filter(|reference| {
+            !matches!(reference.connection, Connection::For | Connection::List)
+                && self.get(&reference.to).is_none()
+        })
+    }
+}
+
+fn stamps<'a>(objects: impl Iterator<Item = &'a Object>, references: &[Reference]) -> HashMap<Id, u128> {
+    let hash = |parts: &[&[u8]]| {
+        // UTF-8 never has this byte.
+        let hash =
+            parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part).chain_update([0xff]));
+        u128::from_le_bytes(*hash.finalize().first_chunk().expect("SHA-256 has 32 bytes"))
+    };
+    let (mut by_id, mut by_type) = (HashMap::<Id, u128>::new(), [0_u128; Type::NAMED.len()]);
+    let mut add = |id: &Id, hash: u128| {
+        let of_type = Type::split(id).map(|(of_type, _)| &mut by_type[of_type as usize]);
+        for sum in of_type.into_iter().chain([by_id.entry(id.clone()).or_default()]) {
+            *sum = sum.wrapping_add(hash);
+        }
+    };
+    objects.for_each(|object| add(&object.id, hash(&[object.id.as_bytes(), &object.digest.0])));
+    for Reference { from, connection, to, path } in references {
+        let hash = hash(&[from.as_bytes(), &[*connection as u8], to.as_bytes(), path.as_bytes()]);
+        add(from, hash);
+        add(to, hash);
+    }
+    by_id.extend(Type::NAMED.map(|of_type| (of_type.id("*"), by_type[of_type as usize])));
+    by_id
+}
+
+fn equal_range<'a, T>(sorted: &'a [T], id: &str, key: impl Fn(&'a T) -> &'a Id) -> &'a [T] {
+    let first = sorted.binary_search_by(|item| (**key(item)).cmp(id).then(std::cmp::Ordering::Greater));
+    let from_first = &sorted[first.unwrap_or_else(|first| first)..];
+    &from_first[..from_first.iter().take_while(|item| &**key(item) == id).count()]
+}
+
+/// A breadth-first search that visits each id once, so cycles end.
+fn reach<'a, I: Iterator<Item = &'a Reference>>(
+    ids: &[&'a str],
+    step: impl Fn(&'a str) -> I,
+    other_end: impl Fn(&'a Reference) -> &'a Id,
+) -> Vec<&'a Reference> {
+    let mut seen: HashSet<&str> = ids.iter().copied().collect();
+    let (mut found, mut done) = (Vec::from_iter(ids.iter().flat_map(|id| step(id))), 0);
+    while let Some(id) = found.get(done).map(|reference| &**other_end(reference)) {
+        if seen.insert(id) {
+            found.extend(step(id));
+        }
+        done += 1;
+    }
+    found
+}

@@ -1,0 +1,208 @@
+//! Compares objects by their values, field by field. Layout, the order of keys and the ids of conditions do not count.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use meridian_model::facts::{ChangedId, ObjectEdit};
+use meridian_model::ids::Digest;
+use meridian_model::pin::{Field, ValueHash};
+
+use super::text::{Layout, canonical, rewrite};
+use super::{Id, Index, Type, switch};
+use crate::formats::dialect;
+use crate::formats::json::{Kind, Node};
+
+/// Deeper values count as one field, because each level reads its text again.
+const MAX_FIELD_DEPTH: usize = 8;
+
+/// The text that one comparison of documents reads. Shared conditions can make the objects far longer than their
+/// document, and an emergency change must not wait for that.
+const MAX_COMPARED_BYTES: usize = 64 << 20;
+
+/// The canonical JSON of an object, with its conditions in place. `None` if the document lacks it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ObjectValue(Option<String>);
+
+impl ObjectValue {
+    pub fn of(index: &Index, id: &str) -> Self {
+        let Some(object) = index.get(id) else { return Self(None) };
+        let ignored = (dialect(index.format()).volatile)(object.of_type);
+        let text = index.text(object);
+        let root = Node::of(&text);
+        if root.kind() != Kind::Object {
+            return Self(Some(canonical(&text)));
+        }
+        let kept = rewrite(root, |key, value| (!ignored.contains(&key)).then(|| value.text().into()), &[]);
+        Self(Some(canonical(&kept)))
+    }
+
+    /// The same object with its switch on.
+    pub fn switched_on(&self, id: &str) -> Self {
+        let of_type =
+            Type::split(id).map(|(of_type, _)| of_type).filter(|of_type| of_type.switch().is_some());
+        let (Some(object), Some(of_type)) = (self.root(), of_type) else { return Self(None) };
+        Self(Some(canonical(&switch::enabled(of_type, object, Layout::default()))))
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, String::len)
+    }
+
+    pub fn digest(&self) -> Option<Digest> {
+        self.0.as_ref().map(|text| Digest::of(text.as_bytes()))
+    }
+
+    pub fn hash_at(&self, path: &[String]) -> ValueHash {
+        hash(path.iter().try_fold(self.root()?, |node, key| node.member(key)))
+    }
+
+    /// The fields that have another value in `new`, with their values in this object.
+    pub fn fields_changed_in(&self, new: &Self) -> Vec<Field> {
+        let mut fields = Vec::new();
+        visit([self.root(), new.root(), None], &mut Vec::new(), &mut |path, [was, ..]| {
+            fields.push(Field { path: path.to_vec(), was: hash(was) });
+        });
+        fields
+    }
+
+    /// Whether this object has any of the values that the change from `old` to `new` brought.
+    fn has_change(&self, old: &Self, new: &Self) -> bool {
+        let mut has_change = false;
+        visit([old.root(), new.root(), self.root()], &mut Vec::new(), &mut |_, [_, brought, own]| {
+            has_change |= brought.map(Node::text) == own.map(Node::text);
+        });
+        has_change
+    }
+
+    fn root(&self) -> Option<Node<'_>> {
+        self.0.as_deref().map(Node::of)
+    }
+}
+
+/// What a release did to an object that differs between the two documents.
+pub fn edit_between(old: &Index, new: &Index, id: &str) -> ObjectEdit {
+    let (Some(before), Some(after)) = (old.get(id), new.get(id)) else {
+        return if new.get(id).is_some() { ObjectEdit::Added } else { ObjectEdit::Deleted };
+    };
+    match after.enabled {
+        Some(true) if before.enabled != Some(true) => ObjectEdit::On,
+        Some(false) if before.enabled != Some(false) || before.is_stopped != after.is_stopped => {
+            ObjectEdit::Off
+        }
+        Some(_) | None => ObjectEdit::Set,
+    }
+}
+
+/// The objects whose values differ, sorted by id. Past a bound on the work, a difference of the texts suffices.
+pub fn changed_ids(old: &Index, new: &Index) -> Vec<ChangedId> {
+    let mut compared_bytes = 0;
+    let changed = old.differing(new).into_iter().filter(|id| {
+        if compared_bytes > MAX_COMPARED_BYTES || old.get(id).is_none() || new.get(id).is_none() {
+            return true;
+        }
+        let before = ObjectValue::of(old, id);
+        let after = ObjectValue::of(new, id);
+        compared_bytes += before.size_bytes() + after.size_bytes();
+        before != after
+    });
+    changed.map(|id| ChangedId { id: id.clone(), edit: edit_between(old, new, id) }).collect()
+}
+
+/// Those of the `changed` objects in which `document` has a part of the change from `old` to `new`. Past a bound on the
+/// work, each object counts.
+pub fn with_change(document: &Index, old: &Index, new: &Index, changed: &[ChangedId]) -> Vec<Id> {
+    let mut compared_bytes = 0;
+    let ids = changed.iter().map(|changed| &changed.id).filter(|id| {
+        if compared_bytes > MAX_COMPARED_BYTES {
+            return true;
+        }
+        let [own, before, after] = [document, old, new].map(|index| ObjectValue::of(index, id));
+        compared_bytes += own.size_bytes() + before.size_bytes() + after.size_bytes();
+        own.has_change(&before, &after)
+    });
+    ids.cloned().collect()
+}
+
+/// The values at one path of an old object, a new one, and a third one that is only looked at.
+type Values<'a> = [Option<Node<'a>>; 3];
+
+/// Calls `found` for each field in which the old and the new object differ.
+fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[String], Values<'_>)) {
+    let [old, new, _] = values;
+    if old.map(Node::text) == new.map(Node::text) {
+        return;
+    }
+    let is_object = |value: Option<Node<'_>>| value.is_some_and(|value| value.kind() == Kind::Object);
+    if !is_object(old) || !is_object(new) || path.len() == MAX_FIELD_DEPTH {
+        return found(path, values);
+    }
+    let mut members = BTreeMap::<Cow<'_, str>, Values<'_>>::new();
+    for (position, value) in values.into_iter().enumerate() {
+        for (key, member) in value.into_iter().flat_map(Node::members) {
+            members.entry(key).or_default()[position] = Some(member);
+        }
+    }
+    for (key, values) in members {
+        path.push(key.into_owned());
+        visit(values, path, found);
+        path.pop();
+    }
+}
+
+fn hash(value: Option<Node<'_>>) -> ValueHash {
+    Digest::of(value?.text().as_bytes()).0.first_chunk().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use meridian_model::document::Format;
+
+    fn index(format: Format, document: &str) -> Index {
+        Index::new(format, document.to_owned().into()).unwrap()
+    }
+
+    fn paths(old: &str, new: &str) -> Vec<String> {
+        let [old, new] = [old, new].map(|text| ObjectValue::of(&index(Format::Json, text), "entry/a"));
+        old.fields_changed_in(&new).iter().map(|field| field.path.join(".")).collect()
+    }
+
+    #[test]
+    fn fields_are_the_changed_paths_through_objects() {
+        for (old, new, expected) in [
+            (r#"{"a":{"x":1,"y":{"z":2}}}"#, r#"{ "a": {"y": {"z": 2}, "x": 1} }"#, &[][..]),
+            (r#"{"a":{"x":1,"y":{"z":2}}}"#, r#"{"a":{"y":{"z":3},"w":0}}"#, &["w", "x", "y.z"]),
+            (r#"{"a":{"x":[{"k":1}]}}"#, r#"{"a":{"x":[{"k":2}]}}"#, &["x"]),
+            (r#"{"a":90071992547409931}"#, r#"{"a":90071992547409932}"#, &[""]),
+            ("{}", r#"{"a":{"x":1}}"#, &[""]),
+        ] {
+            assert_eq!(paths(old, new), expected, "{old} to {new}");
+        }
+    }
+
+    #[test]
+    fn statsig_object_ignores_time_checksum_and_ids_of_conditions() {
+        let project = |time: u32, key: &str, country: &str| {
+            let gate = format!(r#"{{"checksum":"{time}","rules":[{{"conditions":["{key}"]}}]}}"#);
+            let conditions = format!(r#"{{"{key}":{{"targetValue":"{country}"}}}}"#);
+            let text =
+                format!(r#"{{"time":{time},"feature_gates":{{"g":{gate}}},"condition_map":{conditions}}}"#);
+            index(Format::Statsig, &text)
+        };
+        assert_eq!(changed_ids(&project(1, "c1", "DE"), &project(2, "c2", "DE")), []);
+        let changed = changed_ids(&project(1, "c1", "DE"), &project(2, "c1", "FR"));
+        assert_eq!(changed, [ChangedId { id: "gate/g".into(), edit: ObjectEdit::Set }]);
+    }
+
+    #[test]
+    fn document_has_change_only_with_a_value_that_it_brought() {
+        let shop =
+            |price, title| index(Format::Json, &format!(r#"{{"shop":{{"price":{price},"title":{title}}}}}"#));
+        let (old, new) = (shop(10, 1), shop(0, 1));
+        for (price, title, has_change) in [(0, 1, true), (0, 2, true), (10, 2, false), (12, 1, false)] {
+            let found = with_change(&shop(price, title), &old, &new, &changed_ids(&old, &new));
+            assert_eq!(!found.is_empty(), has_change, "{price}, {title}");
+        }
+    }
+}

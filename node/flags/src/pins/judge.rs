@@ -1,0 +1,359 @@
+//! Decides what a write does to the pins of its environment, and what they do to the write. This blocks, and is pure.
+//!
+//! Stops come first, because they change the document. `meet` then has the rules of the other pins.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use meridian_model::bounds::MAX_PINS;
+use meridian_model::facts::{ChangedId, Origin};
+use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
+use meridian_model::queue::Intent;
+
+use super::stops::{Stops, held};
+use super::{Effect, Maker, Met, NewPins, Step, Switched, Writer};
+use crate::formats::Options;
+use crate::objects::{self, Change, Id, Index, SafeValue, Stop, changed_ids, is_inverted};
+
+/// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
+/// the switch on.
+const KEEP_ROUNDS: usize = 3;
+
+pub enum Write<'a> {
+    Document(WholeWrite<'a>),
+    /// The documents have the stops that the write does not lift.
+    Objects {
+        steps: &'a [Step<'a>],
+        named: &'a [Named],
+    },
+}
+
+/// A publish, a rollback, an abort or a revert.
+pub struct WholeWrite<'a> {
+    /// The settled document if a rollout runs, and the newest. Empty if they cannot be read.
+    pub served: &'a [Arc<Index>],
+    /// `None` if it has no index.
+    pub sent: Option<Arc<Index>>,
+    /// The cause of the pins that the write makes, if it makes any.
+    pub makes: Option<Cause>,
+    pub maker: &'a Maker,
+    /// The document that a kept object comes from.
+    pub keeps_from: Option<&'a Arc<Index>>,
+    /// The write replaces the running rollout, so all regions first get the settled document.
+    pub replaces: bool,
+}
+
+/// An object that a write names.
+pub struct Named {
+    pub id: Id,
+    pub intent: Intent,
+    pub maker: Maker,
+}
+
+#[derive(Default)]
+pub struct Ruling {
+    pub met: Vec<Met>,
+    pub new: NewPins,
+    /// The document to release instead of the sent one.
+    pub kept: Option<Arc<Index>>,
+    /// The settled document with the stops of the rollout that the write replaces.
+    pub settled: Option<Index>,
+    /// How the released document differs from the newest one, if the two were compared.
+    pub changed: Option<Vec<ChangedId>>,
+    /// The objects that the write would switch on, and that a mirror keeps off.
+    pub off_at_source: Vec<Id>,
+    /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the
+    /// right of `--over`.
+    pub guarded: Option<Arc<Pin>>,
+}
+
+/// `pins` are all pins of the environment, oldest first.
+pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
+    let mut ruling = match write {
+        Write::Document(write) => judge_document(writer, pins, &write),
+        Write::Objects { steps, named } => judge_objects(writer, pins, steps, named),
+    };
+    // A reminder says nothing that the pin itself says too.
+    let told = BTreeSet::from_iter(
+        ruling.met.iter().filter(|met| !met.pin.is_reminder).map(|met| met.pin.id.clone()),
+    );
+    for met in ruling.met.iter_mut().filter(|met| met.pin.is_reminder && told.contains(&met.pin.id)) {
+        met.effect = Effect::Adopted;
+    }
+    ruling
+}
+
+fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) -> Ruling {
+    let (stops, others): (Vec<_>, Vec<_>) = pins.iter().cloned().partition(|(_, pin)| pin.stop.is_some());
+    let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
+    let Some(sent) = &write.sent else {
+        let binding = writer.binding_stops(&stops).into_iter().filter(|_| !writer.takes_rollout_back());
+        let met = binding.map(|(number, pin)| Met {
+            number,
+            effect: if writer.overrides(&pin) { Effect::Overridden } else { Effect::Stops },
+            pin,
+        });
+        return Ruling { met: met.collect(), ..Ruling::default() };
+    };
+
+    let (mut met_stops, in_force) = meet_stops(writer, &stops, &served, sent);
+    let mut next = in_force.force(sent).map_or_else(|| sent.clone(), Arc::new);
+    for met in met_stops.iter_mut().filter(|met| met.effect == Effect::Kept) {
+        if in_force.get(&met.pin.id).is_none_or(|stop| !stop.holds_in(&next, &met.pin.id)) {
+            met.effect = Effect::Stops;
+        }
+    }
+    let mut met = meet_and_keep(writer, &others, write, &mut next);
+    // The files have not adopted what a stop has put in.
+    met.retain(|met| met.effect != Effect::Adopted || in_force.get(&met.pin.id).is_none());
+
+    let mut ruling = Ruling::default();
+    if writer.origin == Origin::Abort {
+        ruling.guarded = guarded(writer, met_stops.iter().filter(|met| met.effect == Effect::Undone));
+    }
+    if writer.follows_mirror()
+        && let Some(newest) = served.last()
+    {
+        // Off wins over what a pin keeps, too.
+        let (off, pins) = if writer.origin == Origin::Mirror { (&**sent, &[][..]) } else { (*newest, pins) };
+        ruling.off_at_source = switched_on(off, &next, pins);
+        let switch = |id: &Id| {
+            let is_stopped = off.get(id).is_some_and(|object| object.is_stopped);
+            (id.clone(), if is_stopped { Change::Stop } else { Change::Switch(false) })
+        };
+        let switches = ruling.off_at_source.iter().filter(|_| writer.repairs()).map(switch);
+        next = edited(&next, &Vec::from_iter(switches)).map_or(next, Arc::new);
+    }
+    // An object that is kept as it was may lack a stop that has not passed its stages.
+    next = in_force.force(&next).map_or(next, Arc::new);
+    met.extend(met_stops);
+    met.sort_by_key(|met| met.number);
+
+    if let Some(newest) = served.last() {
+        let changed = changed_ids(newest, &next);
+        let mut ids = BTreeSet::from_iter(changed.iter().map(|changed| changed.id.clone()));
+        if let [settled, _] = served[..] {
+            let is_pinned = write.makes.is_some() || writer.reminds(write.maker);
+            ids.extend(is_pinned.then(|| changed_ids(settled, &next)).into_iter().flatten().map(|it| it.id));
+            ruling.settled = write.replaces.then(|| in_force.force(settled)).flatten();
+        }
+        let steps = Vec::from_iter(served.iter().map(|old| Step { old, new: &next }));
+        for id in &ids {
+            match write.makes {
+                Some(cause) => ruling.new.add_fields(write.maker, cause, id, &steps),
+                None if writer.reminds(write.maker) => ruling.new.add_reminder(write.maker, id, &steps),
+                None => {}
+            }
+        }
+        ruling.changed = Some(changed);
+    }
+    if writer.has_stops && writer.origin != Origin::Mirror {
+        let has_reminder = |id: &Id| pins.iter().any(|(_, pin)| pin.is_reminder && pin.id == *id);
+        let is_off = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(false));
+        let adopted = met.iter().filter(|met| met.effect == Effect::Adopted).map(|met| &met.pin);
+        let switches = adopted.filter(|pin| pin.is_emergency && pin.has_switch() && is_off(&pin.id));
+        switches.filter(|pin| !has_reminder(&pin.id)).for_each(|pin| ruling.new.remember(pin));
+    }
+    Ruling { met, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
+}
+
+/// What a document does to each stop, and the stops that stay.
+fn meet_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<Met>, Stops) {
+    let as_switches = writer.meet_document(pins, served, sent);
+    let mode = writer.pinning.mode;
+    let (mut met, mut in_force) = (Vec::new(), Stops::default());
+    for (number, pin) in pins {
+        let as_switch = as_switches.iter().find(|met| met.number == *number).map(|met| met.effect);
+        let stop = served.iter().rev().find_map(|document| held(document, pin));
+        // If the served documents cannot be read, the flag's own safe value may be the pinned one.
+        let stop = stop.or_else(|| {
+            let own = Stop::new(sent, &pin.id, None).ok().flatten().filter(|_| served.is_empty())?;
+            (own.value.digest() == pin.stop.as_ref()?.value).then(|| Arc::new(own))
+        });
+        let holds = stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
+        let effect = match mode {
+            // No region has it: it came with a rollout whose abort could not compare the documents.
+            _ if stop.is_none() && !served.is_empty() => Some(Effect::Adopted),
+            _ if writer.overrides(pin) => Some(Effect::Overridden),
+            _ if holds && writer.origin == Origin::Mirror => Some(Effect::Adopted),
+            // The settled document lacks only a stop that came with this rollout.
+            _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
+            PinMode::Warn if holds || !writer.keeps => as_switch,
+            _ if holds => None,
+            PinMode::Strict if as_switch == Some(Effect::Stops) && !writer.repairs() => as_switch,
+            PinMode::Default | PinMode::Strict | PinMode::Warn => Some(Effect::Kept),
+        };
+        if effect == Some(Effect::Kept) || effect.is_none() && holds {
+            in_force.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
+        }
+        met.extend(effect.map(|effect| Met { number: *number, pin: pin.clone(), effect }));
+    }
+    (met, in_force)
+}
+
+/// Meets the pins that are no stops. A write that repairs gets their state into its document, instead of being refused.
+fn meet_and_keep(
+    writer: &Writer,
+    pins: &[Numbered],
+    write: &WholeWrite<'_>,
+    next: &mut Arc<Index>,
+) -> Vec<Met> {
+    let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
+    let mut met = writer.meet_document(pins, &served, next);
+    let mut stopping = Vec::new();
+    for _ in 0..if writer.repairs() { KEEP_ROUNDS } else { 0 } {
+        let Some(kept) = keep(&met, write.keeps_from, next) else { break };
+        *next = Arc::new(kept);
+        stopping.extend(met.into_iter().filter(|met| met.effect == Effect::Stops));
+        met = writer.meet_document(pins, &served, next);
+    }
+    // The files have not adopted what the leader has put in.
+    let kept_ids = BTreeSet::from_iter(stopping.iter().map(|met| met.pin.id.clone()));
+    met.retain(|met| met.effect != Effect::Adopted || !kept_ids.contains(&met.pin.id));
+    // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
+    let numbers = BTreeSet::from_iter(stopping.iter().map(|met| met.number));
+    met.retain(|met| {
+        met.effect == Effect::Stops || met.pin.cause != Cause::ByHand || !numbers.contains(&met.number)
+    });
+    let kept = stopping.into_iter().map(|met| Met { effect: Effect::Kept, ..met });
+    // What the changed document does to a pin comes last, and so wins.
+    BTreeMap::from_iter(kept.chain(met).map(|met| (met.number, met))).into_values().collect()
+}
+
+/// The document with the state of each pin that stops it. `None` if no pin does, or if that gives no valid document.
+fn keep(met: &[Met], from: Option<&Arc<Index>>, next: &Index) -> Option<Index> {
+    let stopping = Vec::from_iter(met.iter().filter(|met| met.effect == Effect::Stops).map(|met| &met.pin));
+    let ids: BTreeSet<&Id> = stopping.iter().map(|pin| &pin.id).collect();
+    let changes = ids.into_iter().map(|id| {
+        let is_switch = stopping.iter().all(|pin| pin.id != *id || pin.cause == Cause::Off)
+            && next.get(id).is_some_and(|object| object.enabled.is_some());
+        let is_in_rules = stopping.iter().any(|pin| pin.id == *id && pin.is_in_rules());
+        let off = if is_in_rules { Change::Stop } else { Change::Switch(false) };
+        let change = if is_switch { off } else { Change::AsIn(from?.clone()) };
+        Some((id.clone(), change))
+    });
+    edited(next, &changes.collect::<Option<Vec<_>>>()?)
+}
+
+/// `None` without changes, or if they give no valid document.
+fn edited(next: &Index, changes: &[(Id, Change)]) -> Option<Index> {
+    if changes.is_empty() {
+        return None;
+    }
+    let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
+    let (kept, _warnings) =
+        objects::check(next, changes, objects::edit(next, changes).ok()?, options).ok()?;
+    Some(kept)
+}
+
+fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named]) -> Ruling {
+    let with_intent = |intents: &[Intent]| -> BTreeSet<Id> {
+        named.iter().filter(|named| intents.contains(&named.intent)).map(|named| named.id.clone()).collect()
+    };
+    let switched =
+        Switched { on: with_intent(&[Intent::On]), off: with_intent(&[Intent::Off, Intent::Stop]) };
+    let stops = writer.binding_stops(pins);
+    let others = pins.iter().filter(|(number, _)| stops.iter().all(|(stop, _)| stop != number));
+    let met = writer.meet_objects(&Vec::from_iter(others.cloned()), steps, &switched);
+    let mut ruling = Ruling { met, ..Ruling::default() };
+
+    let by_id = BTreeMap::from_iter(named.iter().map(|named| (&named.id, named)));
+    for (number, pin) in stops {
+        let is_lost =
+            || steps.iter().any(|step| held(step.old, &pin).is_some() && held(step.new, &pin).is_none());
+        let effect = match by_id.get(&pin.id) {
+            // The running rollout lifts it, and some regions still have it.
+            Some(named) if pin.ends_with.is_some() && !named.maker.is_emergency && !is_lost() => continue,
+            Some(named) if named.intent.lifts() || writer.overrides(&pin) => Effect::Overridden,
+            Some(named) if named.intent == Intent::Stop && is_lost() => Effect::Overridden,
+            _ if is_lost() => Effect::Stops,
+            Some(named) if named.intent != Intent::Stop && pin.ends_with.is_none() => Effect::Kept,
+            _ => continue,
+        };
+        ruling.met.push(Met { number, pin, effect });
+    }
+    ruling.guarded = guarded(writer, ruling.met.iter().filter(|met| met.effect.ends_pin()));
+
+    pin_objects(writer, pins, steps, named, &mut ruling);
+    if writer.follows_mirror()
+        && let Some(Step { old, new }) = steps.last()
+    {
+        ruling.off_at_source = switched_on(old, new, pins);
+        for pin in ruling.new.pins.iter_mut().filter(|pin| pin.cause == Cause::Off) {
+            let was_off = old.get(&pin.id).is_some_and(|object| object.enabled == Some(false));
+            pin.was_off_at_source = was_off && !is_switched_here(&pin.id, pins);
+        }
+    }
+    ruling
+}
+
+/// The first of the `undone` kill switches that a colleague has made, and that binds the writer.
+fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a Met>) -> Option<Arc<Pin>> {
+    let mut switches = undone.map(|met| &met.pin).filter(|pin| pin.cause == Cause::Off);
+    switches.find(|pin| pin.principal != writer.principal && writer.is_guarded(pin)).cloned()
+}
+
+/// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
+fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named], ruling: &mut Ruling) {
+    let kept = ruling.met.iter().filter(|met| met.effect == Effect::Kept).map(|met| met.pin.id.clone());
+    let kept = BTreeSet::from_iter(kept);
+    let mut room = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
+    let mut named = Vec::from_iter(named);
+    named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));
+    for Named { id, intent, maker } in named {
+        let is_changed = steps.iter().any(|step| step.old.differs(step.new, id));
+        let own = pins.iter().filter(|(_, pin)| {
+            pin.id == *id && pin.cause == Cause::Off && !pin.is_reminder && pin.principal == maker.principal
+        });
+        // A flag that is off already gets a pin too, unless the operator has made one that is as strong.
+        let is_pinned = |as_stop: bool| {
+            let mut own = own.clone().filter(|(_, pin)| pin.stop.is_some() || !as_stop);
+            !is_changed && own.any(|(_, pin)| pin.is_emergency >= maker.is_emergency)
+        };
+        let value = (*intent == Intent::Stop && writer.has_stops).then(|| one_value(id, steps)).flatten();
+        match (intent, value) {
+            (_, Some(_)) if is_pinned(true) => {}
+            (_, Some(_)) if room == 0 => ruling.new.left_out.push(id.clone()),
+            (_, Some(value)) => {
+                room -= 1;
+                ruling.new.add_switch(maker, id, Some(&value), steps);
+                let upgraded = own.filter(|(number, _)| ruling.met.iter().all(|met| met.number != *number));
+                let upgraded = upgraded.map(|(number, pin)| Met {
+                    number: *number,
+                    pin: pin.clone(),
+                    effect: Effect::Adopted,
+                });
+                let upgraded = Vec::from_iter(upgraded.filter(|_| ruling.new.left_out.last() != Some(id)));
+                ruling.met.extend(upgraded);
+            }
+            (Intent::Stop | Intent::Off, None) if is_pinned(false) || kept.contains(id) => {}
+            (Intent::Stop | Intent::Off, None) => ruling.new.add_switch(maker, id, None, steps),
+            _ if !is_changed => {}
+            _ if writer.pinning.source.is_some() => ruling.new.add_fields(maker, Cause::ByHand, id, steps),
+            _ if writer.reminds(maker) => ruling.new.add_reminder(maker, id, steps),
+            _ => {}
+        }
+    }
+}
+
+/// The value that all users get after these steps, if that is the same in each document of the flag's format.
+fn one_value(id: &Id, steps: &[Step<'_>]) -> Option<SafeValue> {
+    let mut values =
+        steps.iter().filter(|step| step.new.get(id).is_some()).map(|step| SafeValue::of(step.new, id));
+    let first = values.next()??;
+    values.all(|other| other.is_some_and(|other| other.json == first.json)).then_some(first)
+}
+
+/// Whether an operator, and not the mirror, has set the switch of an object.
+pub fn is_switched_here(id: &Id, pins: &[Numbered]) -> bool {
+    pins.iter()
+        .any(|(_, pin)| pin.id == *id && pin.has_switch() && !pin.was_off_at_source && !pin.is_reminder)
+}
+
+/// The objects that are off in `off`, and on in `next`. An operator may switch on what an operator has switched off, and
+/// an object for which on is the safe side.
+fn switched_on(off: &Index, next: &Index, pins: &[Numbered]) -> Vec<Id> {
+    let is_on = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(true));
+    let ids = off.objects().iter().filter(|object| object.enabled == Some(false)).map(|object| &object.id);
+    ids.filter(|id| is_on(id) && !is_switched_here(id, pins) && !is_inverted(off, id)).cloned().collect()
+}

@@ -1,0 +1,184 @@
+//! One model of the rules of flags and segments, read from and written to each format (ADR 0037).
+//!
+//! The document stays the source of truth. [`write`] changes only what differs from what [`read`] gave, so salts, ids
+//! and unknown members stay. What the model cannot express is a custom condition or a custom rule, which keeps its JSON.
+
+mod check;
+mod copy;
+pub(crate) mod countries;
+pub(crate) mod grammar;
+mod operator;
+mod types;
+mod warnings;
+pub(crate) mod words;
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+pub use check::{Problem, Refused};
+pub use copy::{Copied, adopt, alike, copy, counterpart};
+pub use grammar::Abilities;
+pub use operator::{Operator, Takes};
+pub use types::{Case, Condition, Flag, Kind, Part, Reach, Rule, State, Test, ValueType, Variant};
+pub(crate) use warnings::warnings;
+
+use grammar::{Grammar, Source, Writing};
+use meridian_model::Shown;
+use meridian_model::bounds::max_derived_bytes;
+use meridian_model::document::Format;
+use words::Words;
+
+use crate::formats::dialect;
+use crate::formats::json::Node;
+use crate::objects::text::Layout;
+use crate::objects::{Index, Type, stop};
+
+/// The shared conditions that [`brief`] reads for one object. Thousands of objects may share a long one.
+const MAX_BRIEF_SHARED_BYTES: usize = 8 << 10;
+
+/// What a list shows of a flag or segment.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Brief {
+    pub kind: Kind,
+    pub name: String,
+    pub description: String,
+    pub value_type: ValueType,
+    pub state: State,
+    pub summary: String,
+    pub reach: Option<Reach>,
+    /// Whether it has a custom rule or condition.
+    pub is_custom: bool,
+}
+
+/// What users get before and after a change. `None` where the object does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct BeforeAfter {
+    pub before: Option<String>,
+    pub after: Option<String>,
+}
+
+/// What rules of this format can express. `None` if it has no rules.
+pub fn abilities(format: Format) -> Option<Abilities> {
+    Some(dialect(format).rules?.abilities)
+}
+
+/// The rules of an object with their sentences. `None` if it does not exist, or has no rules.
+pub fn read(index: &Index, id: &str) -> Option<Flag> {
+    let mut flag = stored(index, id)?;
+    words::fill(index, dialect(index.format()).rules?, &mut flag);
+    Some(flag)
+}
+
+/// Like [`read`], for a row of a list.
+pub fn brief(index: &Index, id: &str) -> Option<Brief> {
+    let grammar = dialect(index.format()).rules?;
+    let flag = parse(index, id, index.source(index.get(id)?), MAX_BRIEF_SHARED_BYTES)?;
+    let (summary, reach) = Words::short(index, grammar, &flag).summary();
+    let is_custom = flag.is_custom();
+    let Flag { kind, name, description, value_type, state, .. } = flag;
+    Some(Brief { kind, name, description, value_type, state, summary, reach, is_custom })
+}
+
+/// Longer than the summaries, so that a change of a late rule or of a long list shows. `None` without rules.
+pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfter> {
+    let [before, after] = [old, new].map(|index| {
+        let flag = stored(index, id)?;
+        Some(Words::long(index, dialect(index.format()).rules?, &flag).summary().0)
+    });
+    (before.is_some() || after.is_some()).then_some(BeforeAfter { before, after })
+}
+
+/// A new flag or segment for [`write`]. It is active, and has no rules.
+pub fn blank(index: &Index, name: &str, kind: Kind, value_type: ValueType) -> Result<Flag, Refused> {
+    let grammar = grammar(index)?;
+    let value_type = if kind == Kind::Segment { ValueType::Boolean } else { value_type };
+    check::name(index, grammar, name, kind, value_type)?;
+    let id = (grammar.id)(index, name, kind, value_type).to_string();
+    let flag = Flag { id, name: name.to_owned(), kind, value_type, ..Flag::default() };
+    let text = (grammar.blank)(&flag, "");
+    let mut flag = parse(index, &flag.id, &text, 0).ok_or_else(|| no_rules(&flag.id))?;
+    flag.rules.clear();
+    words::fill(index, grammar, &mut flag);
+    Ok(flag)
+}
+
+/// The JSON for [`Change::Put`](crate::objects::Change::Put), which adds the object if `index` lacks it. The switch
+/// and the stop stay as `index` has them. New salts and ids derive from `seed`.
+pub fn write(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused> {
+    let grammar = grammar(index)?;
+    let existing = index.get(&flag.id).map(|object| index.source(object));
+    let text = match existing {
+        Some(text) => text.to_owned(),
+        None => {
+            let id = blank(index, &flag.name, flag.kind, flag.value_type)?.id;
+            if id != flag.id && !grammar::is_numbered(&flag.id) {
+                return Err(Refused::at("id", format!("this name and type have the id {}", Shown(&id))));
+            }
+            (grammar.blank)(flag, &grammar::salt(seed, &flag.id, "object"))
+        }
+    };
+    let own = without_record(&flag.id, &text);
+    let old = parse(index, &flag.id, &own, max_derived_bytes(text.len()));
+    let old = old.ok_or_else(|| no_rules(&flag.id))?;
+    let new = (grammar.restate)(&old, check::tidy(flag));
+    if existing.is_some() && new.is_unchanged(&old) {
+        return Ok(text.into());
+    }
+    let writing = Writing::new(&own, &old, &new, seed);
+    check::flag(index, grammar, &writing)?;
+    let written = (grammar.write)(&writing);
+    Ok(match Type::split(&flag.id).filter(|_| own != text) {
+        Some((of_type, _)) => {
+            stop::as_in(of_type, Node::of(&text), Node::of(&written), Layout::default()).into()
+        }
+        None => written.into(),
+    })
+}
+
+/// The text of an object as its author wrote it, if a stop has replaced members of it.
+fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
+    match Type::split(id).filter(|_| stop::has_record(Node::of(text))) {
+        Some((of_type, _)) => stop::lift(of_type, Node::of(text), Layout::default()).into(),
+        None => text.into(),
+    }
+}
+
+fn grammar(index: &Index) -> Result<&'static Grammar, Refused> {
+    let format = index.format();
+    let refusal = || Refused::at("", format!("the format {format} has no rules: change the JSON instead"));
+    dialect(format).rules.ok_or_else(refusal)
+}
+
+fn no_rules(id: &str) -> Refused {
+    Refused::at("id", format!("{} has no rules: change its JSON instead", Shown(id)))
+}
+
+/// The rules of an object, without sentences.
+fn stored(index: &Index, id: &str) -> Option<Flag> {
+    let text = index.source(index.get(id)?);
+    parse(index, id, text, max_derived_bytes(text.len()))
+}
+
+fn parse(index: &Index, id: &str, text: &str, shared_bytes: usize) -> Option<Flag> {
+    let (of_type, name) = Type::split(id).filter(|(of_type, _)| index.format().types().contains(of_type))?;
+    let own = without_record(id, text);
+    let source = Source::new(index, of_type, name, &own, shared_bytes)?;
+    let mut flag = (dialect(index.format()).rules?.read)(&source)?;
+    flag.id = id.to_owned();
+    flag.targets = index.targets(id).map(str::to_owned).collect();
+    grammar::number_rules(&mut flag.rules);
+    let stopping = stop::stopping(of_type).filter(|_| own != text);
+    if let Some(value) = stopping.and_then(|stopping| (stopping.gives)(Node::of(text))) {
+        flag.state = State::Stopped;
+        flag.rules.iter_mut().for_each(|rule| rule.applies_while_off = false);
+        flag.facts.while_inactive = Some(stop::ADDED_VARIANT.to_owned());
+        flag.facts.stop_value = Some(value.json);
+        flag.facts.caveat.clear();
+        flag.facts.is_blocked = false;
+    }
+    Some(flag)
+}

@@ -1,0 +1,192 @@
+//! Compares objects of two environments by their rules, and copies them. Salts, targets and switches belong to the
+//! environment: they are not a difference, and a copy keeps those of the destination.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bytes::Bytes;
+use meridian_model::Shown;
+use meridian_model::bounds::max_derived_bytes;
+
+use super::grammar::{Grammar, is_numbered};
+use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored, without_record};
+use crate::formats::dialect;
+use crate::formats::json::Node;
+use crate::objects::text::canonical;
+use crate::objects::{Id, Index, ObjectValue, Type};
+
+/// All ids are those of the destination.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Copied {
+    /// The JSON of each object that is missing or differs.
+    pub changes: Vec<(Id, Bytes)>,
+    /// The missing segments that come along. They are among the changes.
+    pub brought: Vec<Id>,
+    /// The objects that the copies use, and that differ in the destination. They stay as they are.
+    pub differing: Vec<Id>,
+}
+
+/// The id that an object of `from` has in `to`. Numbered segments are paired by their names, because two
+/// environments count by themselves.
+pub fn counterpart(from: &Index, to: &Index, id: &str) -> Option<Id> {
+    let same_id = to.get(id).map(|object| object.id.clone());
+    let Some(grammar) = dialect(to.format()).rules.filter(|_| is_numbered(id)) else { return same_id };
+    let name = |index| (grammar.segment)(index, id).map(|(_, name)| name);
+    let is_unnamed = |index| name(index).as_deref() == Type::split(id).map(|(_, number)| number);
+    if name(from) == name(to) || is_unnamed(from) || is_unnamed(to) {
+        return same_id;
+    }
+    segment_named(to, grammar, &name(from)?)
+}
+
+/// Whether a copy of this object of `from` would leave its counterpart in `to` as it is.
+pub fn alike(from: &Index, to: &Index, id: &str) -> bool {
+    let Some(other) = counterpart(from, to, id) else { return false };
+    // A missing segment must not equal the one that has its number there.
+    let missing = |id: &str| Type::split(id).map_or(id.into(), |(of_type, _)| of_type.id("null"));
+    let renumber = |id: &str| match counterpart(from, to, id) {
+        Some(other) => other,
+        None if to.get(id).is_some() => missing(id),
+        None => id.into(),
+    };
+    let has_numbers = from.references_from(id).iter().any(|reference| is_numbered(&reference.to));
+    if !has_numbers && *other == *id && !from.differs(to, id) {
+        return true;
+    }
+    let (Some(source), Some(destination)) = (stored(from, id), stored(to, &other)) else {
+        return ObjectValue::of(from, id) == ObjectValue::of(to, &other);
+    };
+    let is_same_text = || {
+        let copied = adopt(to, &other, export(from, id, &renumber)?.as_bytes()).ok()?;
+        Some(canonical(Node::checked(&copied).text()) == canonical(&to.text(to.get(&other)?)))
+    };
+    meaning(&source, &renumber) == meaning(&destination, &|id| id.into()) || is_same_text() == Some(true)
+}
+
+/// Copies objects with the segments that the destination lacks. A new object has the switch of its source.
+pub fn copy(from: &Index, to: &Index, ids: &[Id]) -> Result<Copied, Refused> {
+    let refuse = |text: String| Err(Refused::at("", text));
+    if from.format() != to.format() {
+        return refuse(format!("the formats differ: {} and {}", from.format(), to.format()));
+    } else if let Some(id) = ids.iter().find(|id| from.get(id).is_none()) {
+        return refuse(format!("the source has no object {}", Shown(id)));
+    }
+    let mut seen = HashSet::new();
+    let mut wanted: Vec<_> = ids.iter().filter(|id| seen.insert(*id)).collect();
+    let named = wanted.len();
+    let mut copied = Copied::default();
+    let mut done = 0;
+    while let Some(id) = wanted.get(done).copied() {
+        done += 1;
+        for needed in from.references_from(id).iter().filter(|it| it.connection.follows()).map(|it| &it.to) {
+            if !seen.insert(needed) {
+                continue;
+            }
+            let is_segment = || stored(from, needed).is_some_and(|flag| flag.kind == Kind::Segment);
+            match counterpart(from, to, needed) {
+                Some(_) if alike(from, to, needed) => {}
+                Some(other) => copied.differing.push(other),
+                None if is_segment() => wanted.push(needed),
+                None => {
+                    let (id, needed) = (Shown(id), Shown(needed));
+                    return refuse(format!("{id} needs {needed}, which the destination lacks: copy both"));
+                }
+            }
+        }
+    }
+    let places = places(from, to, &wanted);
+    let renumber =
+        |id: &str| places.get(id).cloned().or_else(|| counterpart(from, to, id)).unwrap_or_else(|| id.into());
+    for (position, id) in wanted.into_iter().enumerate().filter(|(_, id)| !alike(from, to, id)) {
+        let place = renumber(id);
+        let text = export(from, id, &renumber).unwrap_or_default();
+        copied.changes.push((place.clone(), adopt(to, &place, text.as_bytes())?));
+        copied.brought.extend((position >= named).then_some(place));
+    }
+    Ok(copied)
+}
+
+/// The JSON of a copied object, with the salts, targets and switch that this id has in `to`.
+pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
+    if let Some(why) = check::not_json(json) {
+        return Err(Refused::at("", why));
+    }
+    let source = Node::checked(json);
+    let adopted = || {
+        let (grammar, object) = (dialect(to.format()).rules?, to.get(id)?);
+        let copy = parse(to, id, source.text(), max_derived_bytes(json.len()))?;
+        let pairs = pair_rules(&copy.rules, &stored(to, id)?.rules);
+        let present = to.text(object);
+        let [source, present] = [source.text(), &present].map(|text| without_record(id, text));
+        Some((grammar.adopt)(object.of_type, Node::of(&source), Node::of(&present), &pairs))
+    };
+    Ok(adopted().unwrap_or_else(|| source.text().to_owned()).into())
+}
+
+pub(super) fn segment_named(index: &Index, grammar: &Grammar, name: &str) -> Option<Id> {
+    let usual = (grammar.id)(index, name, Kind::Segment, ValueType::Boolean);
+    if !is_numbered(&usual) {
+        return index.get(&usual).map(|_| usual);
+    }
+    let mut ids = index.objects().iter().map(|object| &object.id).filter(|id| is_numbered(id));
+    ids.find(|id| (grammar.segment)(index, id).is_some_and(|(_, found)| found == name)).cloned()
+}
+
+/// New numbers for the missing segments whose own numbers are taken.
+fn places<'a>(from: &Index, to: &Index, wanted: &[&'a Id]) -> BTreeMap<&'a str, Id> {
+    let ids = from.objects().iter().chain(to.objects()).map(|object| &object.id).filter(|id| is_numbered(id));
+    let highest = ids.filter_map(|id| Type::split(id)?.1.parse::<i32>().ok()).max().unwrap_or(0);
+    let displaced = wanted.iter().filter(|id| to.get(id).is_some() && counterpart(from, to, id).is_none());
+    let numbered = displaced.zip(i64::from(highest) + 1..);
+    numbered.filter_map(|(id, number)| Some((&***id, Type::split(id)?.0.id(&number.to_string())))).collect()
+}
+
+fn export(from: &Index, id: &str, renumber: &dyn Fn(&str) -> Id) -> Option<String> {
+    let text = from.text(from.get(id)?);
+    Some(match dialect(from.format()).rules {
+        Some(grammar) => (grammar.renumber)(id, Node::of(&text), renumber),
+        None => text,
+    })
+}
+
+/// For each copied rule, the position of the stored one whose salt it takes: that with its id, or else with its
+/// conditions, or else at its position. Users thus keep a feature when its share grows.
+fn pair_rules(copied: &[Rule], stored: &[Rule]) -> Vec<Option<usize>> {
+    /// Bounds the search, which takes quadratic time. Later rules are paired by position.
+    const MAX_SEARCHED: usize = 200;
+    let tests: [fn(&Rule, &Rule) -> bool; 2] =
+        [|a, b| a.id == b.id && !a.id.starts_with('#'), Rule::has_conditions_of];
+    let mut pairs = vec![None; copied.len()];
+    let mut taken = HashSet::new();
+    for is_same in tests {
+        for (rule, pair) in
+            copied.iter().zip(&mut pairs).take(MAX_SEARCHED).filter(|(_, pair)| pair.is_none())
+        {
+            let mut positions = 0..stored.len().min(MAX_SEARCHED);
+            *pair = positions.find(|position| is_same(rule, &stored[*position]) && taken.insert(*position));
+        }
+    }
+    for (position, pair) in pairs.iter_mut().enumerate().take(stored.len()) {
+        *pair = pair.or_else(|| taken.insert(position).then_some(position));
+    }
+    pairs
+}
+
+/// All that a copy brings, as a text that only serves to compare.
+fn meaning(flag: &Flag, renumber: &dyn Fn(&str) -> Id) -> String {
+    let variant = |name: &str| flag.value(name).map(|value| (name.to_owned(), canonical(value)));
+    let variants: BTreeMap<_, _> = flag.variants.iter().filter_map(|it| variant(&it.name)).collect();
+    let test = |test: &Test| match test {
+        Test::Custom { json } => Test::Custom { json: canonical(json) },
+        Test::Segment { segment, negated } => {
+            Test::Segment { segment: renumber(segment).to_string(), negated: *negated }
+        }
+        Test::Attribute { .. } => test.clone(),
+    };
+    let rules = flag.rules.iter().map(|rule| {
+        let tests: Vec<_> = rule.conditions.iter().map(|it| (test(&it.test), it.holds_if_missing)).collect();
+        (tests, rule.parts(), rule.custom.as_deref().map(canonical), &rule.by, &rule.detail)
+    });
+    let rules: Vec<_> = rules.collect();
+    format!("{:?}", (&flag.description, variants, rules, &flag.otherwise, &flag.facts.detail))
+}

@@ -1,0 +1,358 @@
+//! The sentences about rules. The console and the command show the same ones.
+//!
+//! A summary lists the rules in their order. `; else` joins them where the first rule that fits decides, and `; also`
+//! where users outside of a share go on to the next rule.
+
+use meridian_model::Shown;
+
+use super::grammar::{Grammar, is_numbered};
+use super::{Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, countries};
+use crate::formats::json::Node;
+use crate::formats::path::Quoted;
+use crate::objects::Index;
+
+const CODE_DEFAULT: &str = "the default in the code";
+
+/// A longer value is cut, or called by the name of its variant.
+const MAX_VALUE_BYTES: usize = 40;
+
+/// A longer segment is called by its number, because each flag that uses it would read it for its name.
+const MAX_NAMED_SEGMENT_BYTES: usize = 128 << 10;
+
+/// Gives a flag that was just read its sentences.
+pub(super) fn fill(index: &Index, grammar: &Grammar, flag: &mut Flag) {
+    let (summary, reach) = Words::short(index, grammar, flag).summary();
+    let words = Words::long(index, grammar, flag);
+    let mut rules = flag.rules.clone();
+    let mut is_reached = true;
+    for rule in &mut rules {
+        rule.sentence = words.rule(rule);
+        if !is_reached {
+            rule.sentence += " No user gets this far.";
+        }
+        is_reached &= !words.is_last(rule);
+        for condition in &mut rule.conditions {
+            condition.sentence = words.clause(condition);
+        }
+    }
+    let otherwise = words.label(flag.otherwise.as_deref());
+    let otherwise_sentence = match (flag.kind, rules.is_empty()) {
+        _ if !is_reached => "The rules decide for everybody.".to_owned(),
+        (Kind::Segment, true) if otherwise == "off" => "Nobody is in the segment.".to_owned(),
+        (Kind::Segment, false) if otherwise == "off" => "Nobody else is in the segment.".to_owned(),
+        (_, true) => format!("Everybody gets {otherwise}."),
+        (_, false) => format!("Everybody else gets {otherwise}."),
+    };
+    let state = words.state();
+    if flag.kind == Kind::Flag {
+        flag.code = (grammar.code)(flag);
+    }
+    flag.notes.splice(0..0, state);
+    *flag = Flag { rules, summary, reach, otherwise_sentence, ..std::mem::take(flag) };
+}
+
+pub(super) struct Words<'a> {
+    index: &'a Index,
+    grammar: &'a Grammar,
+    flag: &'a Flag,
+    /// Whether the words must fit into a row of a list.
+    is_short: bool,
+}
+
+impl<'a> Words<'a> {
+    pub(super) fn short(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
+        Self { index, grammar, flag, is_short: true }
+    }
+
+    pub(super) fn long(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
+        Self { index, grammar, flag, is_short: false }
+    }
+
+    /// Which users get what, with the switch considered.
+    pub(super) fn summary(&self) -> (String, Option<Reach>) {
+        let (flag, facts) = (self.flag, &self.flag.facts);
+        let is_active = flag.state == State::Active;
+        let otherwise = if is_active { &flag.otherwise } else { &facts.while_inactive }.as_deref();
+        let mut rules = Vec::new();
+        for rule in
+            flag.rules.iter().filter(|rule| !facts.is_blocked && (is_active || rule.applies_while_off))
+        {
+            rules.push(rule);
+            if self.is_last(rule) {
+                break;
+            }
+        }
+        let (mut text, mut reach) =
+            match (facts.headline.as_deref().filter(|_| is_active && self.is_short), self.is_on(otherwise)) {
+                (Some(headline), _) => (headline.to_owned(), None),
+                (None, Some(is_on)) => self.who_is_on(&rules, is_on),
+                (None, None) => (self.who_gets_what(&rules, otherwise), None),
+            };
+        if !is_active {
+            let is_launched = flag.state == State::Off && self.is_on(otherwise) == Some(true);
+            text += if otherwise.is_some() && !is_launched { " (stopped)" } else { " (disabled)" };
+        }
+        if !facts.caveat.is_empty() {
+            text += &facts.caveat;
+            reach = reach.map(|reach| if facts.is_blocked { reach } else { Reach::Some });
+        }
+        (text, reach)
+    }
+
+    fn who_is_on(&self, rules: &[&Rule], otherwise: bool) -> (String, Option<Reach>) {
+        let falls_through = self.grammar.abilities.falls_through;
+        let share = |rule: &Rule| {
+            let parts = rule.parts().into_iter().filter(|part| self.is_on(Some(&part.gives)) == Some(true));
+            let share = parts.map(|part| part.share).sum::<f64>() + if otherwise { rule.rest() } else { 0.0 };
+            rule.custom.is_none().then_some((share * 1e6).round() / 1e6)
+        };
+        let mut steps: Vec<_> = rules.iter().map(|rule| (share(rule), Some(*rule))).collect();
+        if !rules.last().is_some_and(|rule| self.is_last(rule)) {
+            steps.push((Some(if otherwise { 100.0 } else { 0.0 }), None));
+        }
+        // A step says nothing if it gives what all users after it get.
+        let last = steps.last().and_then(|(share, _)| *share).filter(|share| [0.0, 100.0].contains(share));
+        while let [.., (before, _), _] = steps[..]
+            && last.is_some()
+            && (before == last || falls_through && last == Some(100.0))
+        {
+            steps.remove(steps.len() - 2);
+        }
+        match (steps.len(), last) {
+            (1, Some(0.0)) => return ("nobody".to_owned(), Some(Reach::Nobody)),
+            (1, Some(_)) => return ("everybody".to_owned(), Some(Reach::Everybody)),
+            (_, Some(0.0)) => steps.truncate(steps.len() - 1),
+            _ => {}
+        }
+        steps.retain(|(share, _)| !falls_through || *share != Some(0.0));
+        let phrases = steps.iter().map(|(share, rule)| {
+            let whom = rule.map(|rule| self.whom(rule)).unwrap_or_default();
+            match share {
+                None => rule.map(|rule| custom(rule).to_owned() + &for_users(&whom)).unwrap_or_default(),
+                Some(0.0) => format!("nobody{whom}"),
+                Some(100.0) => format!("everybody{whom}"),
+                Some(share) => format!("{share} %{}{whom}", rule.map(by).unwrap_or_default()),
+            }
+        });
+        (self.join(phrases, if falls_through { "; also " } else { "; else " }, "rules"), Some(Reach::Some))
+    }
+
+    fn who_gets_what(&self, rules: &[&Rule], otherwise: Option<&str>) -> String {
+        // The last rules say nothing if they give what all other users get.
+        let is_idle = |rule: &Rule| {
+            rule.custom.is_none()
+                && rule.parts().iter().all(|part| part.share == 0.0 || Some(&*part.gives) == otherwise)
+        };
+        let rules = &rules[..rules.iter().rposition(|rule| !is_idle(rule)).map_or(0, |last| last + 1)];
+        let phrases = rules.iter().map(|rule| {
+            let whom = self.whom(rule);
+            match &self.parts(rule, otherwise)[..] {
+                _ if rule.custom.is_some() => custom(rule).to_owned() + &for_users(&whom),
+                [(_, label)] => label.clone() + &for_users(&whom),
+                parts => {
+                    let parts = parts.iter().map(|(share, label)| format!("{label} for {share} %"));
+                    format!("{}{}{whom}", self.join(parts, ", ", "parts"), by(rule))
+                }
+            }
+        });
+        let mut text = self.join(phrases, "; else ", "rules");
+        if !rules.last().is_some_and(|rule| self.is_last(rule)) {
+            text += if rules.is_empty() { "" } else { "; else " };
+            text += &self.label(otherwise);
+        }
+        text
+    }
+
+    fn rule(&self, rule: &Rule) -> String {
+        let is_segment = self.flag.kind == Kind::Segment;
+        let clauses = self.join(rule.conditions.iter().map(|it| self.clause(it)), " and ", "conditions");
+        let result = if rule.custom.is_some() {
+            format!("{} decides", custom(rule))
+        } else if rule.share == 100.0 {
+            let who = if clauses.is_empty() { "everybody" } else { "the user" };
+            match &*self.label(Some(&rule.gives)) {
+                "on" if is_segment => format!("{who} is in the segment"),
+                label => format!("{who} gets {label}"),
+            }
+        } else {
+            let parts = rule.parts().into_iter();
+            let parts = parts.map(|part| format!("{} % get {}", part.share, self.label(Some(&part.gives))));
+            let rest = match rule.rest() {
+                0.0 => String::new(),
+                rest if self.grammar.abilities.falls_through => {
+                    format!(", and the other {rest} % go on to what follows")
+                }
+                rest => {
+                    format!(", and the other {rest} % get {}", self.label(self.flag.otherwise.as_deref()))
+                }
+            };
+            format!("{}{rest}{}", self.join(parts, ", ", "parts"), by(rule))
+        };
+        if clauses.is_empty() {
+            // Each result begins with a word of ours, or with a digit.
+            format!("{}{}.", result[..1].to_uppercase(), &result[1..])
+        } else {
+            format!("If {clauses}, {result}.")
+        }
+    }
+
+    fn state(&self) -> Option<String> {
+        let flag = self.flag;
+        let gets = self.label(flag.facts.while_inactive.as_deref());
+        let state = match flag.state {
+            State::Active => return None,
+            State::Off => "switched off",
+            State::Stopped => "stopped",
+        };
+        Some(if flag.rules.iter().any(|rule| rule.applies_while_off) {
+            format!("It is {state}, so only the rules of its holdouts apply, and everybody else gets {gets}.")
+        } else {
+            format!("It is {state}, so its rules do not apply, and everybody gets {gets}.")
+        })
+    }
+
+    /// Whether no user goes on to the next rule.
+    fn is_last(&self, rule: &Rule) -> bool {
+        let is_total = rule.custom.is_none() && rule.share == 100.0;
+        rule.conditions.is_empty() && (is_total || !self.grammar.abilities.falls_through)
+    }
+
+    /// The shares and labels of the parts that have users.
+    fn parts(&self, rule: &Rule, otherwise: Option<&str>) -> Vec<(f64, String)> {
+        let parts = rule.parts().into_iter().map(|part| (part.share, self.label(Some(&part.gives))));
+        parts.chain([(rule.rest(), self.label(otherwise))]).filter(|(share, _)| *share > 0.0).collect()
+    }
+
+    /// The conditions as they follow `10 %`, with a space before them.
+    fn whom(&self, rule: &Rule) -> String {
+        let phrases = rule.conditions.iter().map(|condition| match &condition.test {
+            Test::Attribute { attribute, operator, values, .. }
+                if attribute == countries::ATTRIBUTE && !values.is_empty() =>
+            {
+                match operator {
+                    Operator::IsOneOf => format!("in {}", self.values(values, " or ")),
+                    Operator::IsNoneOf => format!("outside {}", self.values(values, " and ")),
+                    _ => format!("whose {}", self.clause(condition)),
+                }
+            }
+            Test::Attribute { .. } => format!("whose {}", self.clause(condition)),
+            Test::Segment { segment, negated } => match (self.segment(segment), negated) {
+                ((Kind::Segment, name), false) => format!("in segment {name}"),
+                ((Kind::Segment, name), true) => format!("outside segment {name}"),
+                ((Kind::Flag, name), _) => format!("with {name} {}", if *negated { "off" } else { "on" }),
+            },
+            Test::Custom { .. } => format!("if {}", self.clause(condition)),
+        });
+        let text = self.join(phrases, " and ", "conditions");
+        if text.is_empty() { text } else { format!(" {text}") }
+    }
+
+    fn clause(&self, condition: &Condition) -> String {
+        match &condition.test {
+            Test::Attribute { attribute, operator, values, case } => {
+                let verb = match operator {
+                    Operator::IsOneOf => "is",
+                    Operator::IsNoneOf => "is not",
+                    _ if attribute.ends_with("ersion") => operator.words().trim_end_matches(" version"),
+                    _ => operator.words(),
+                };
+                let object = match operator.takes() {
+                    Takes::Nothing => String::new(),
+                    _ if values.is_empty() => " a value of an empty list".to_owned(),
+                    _ => format!(" {}", self.values(values, " or ")),
+                };
+                let remark = match case {
+                    Some(Case::Exact) => " (in exactly this case)",
+                    Some(Case::Ignored) => " (in any case)",
+                    None if condition.holds_if_missing => " (or missing)",
+                    None => "",
+                };
+                format!("{} {verb}{object}{remark}", word(attribute))
+            }
+            Test::Segment { segment, negated } => match self.segment(segment) {
+                (Kind::Segment, name) => {
+                    format!("the user is {}in segment {name}", if *negated { "not " } else { "" })
+                }
+                (Kind::Flag, name) => {
+                    format!("{name} is {} for the user", if *negated { "off" } else { "on" })
+                }
+            },
+            // The reader may have words for it.
+            Test::Custom { .. } if !condition.sentence.is_empty() => condition.sentence.clone(),
+            Test::Custom { .. } => "a custom condition holds".to_owned(),
+        }
+    }
+
+    fn segment(&self, id: &str) -> (Kind, String) {
+        let key = || word(id.split_once('/').map_or(id, |(_, key)| key));
+        if is_numbered(id) && self.index.get(id).is_some_and(|it| it.span.len() > MAX_NAMED_SEGMENT_BYTES) {
+            return (Kind::Segment, key());
+        }
+        match (self.grammar.segment)(self.index, id) {
+            Some((kind, name)) => (kind, word(&name)),
+            None => (Kind::Segment, format!("{} (which does not exist)", key())),
+        }
+    }
+
+    fn is_on(&self, variant: Option<&str>) -> Option<bool> {
+        self.flag.value(variant?)?.parse().ok()
+    }
+
+    fn label(&self, variant: Option<&str>) -> String {
+        let Some(name) = variant else { return CODE_DEFAULT.to_owned() };
+        let value = self.flag.value(name).unwrap_or_default();
+        match (self.is_on(variant), self.flag.value_type) {
+            (Some(is_on), _) => if is_on { "on" } else { "off" }.to_owned(),
+            (None, ValueType::Text) if let Some(text) = Node::of(value).string() => Quoted(&text).to_string(),
+            _ if self.grammar.abilities.names_variants && !(1..=MAX_VALUE_BYTES).contains(&value.len()) => {
+                format!("variant {}", word(name))
+            }
+            _ if self.is_short && value.len() > MAX_VALUE_BYTES => {
+                format!("{}…", Shown(&value[..value.floor_char_boundary(MAX_VALUE_BYTES)]))
+            }
+            _ => Shown(value).to_string(),
+        }
+    }
+
+    /// As in `a, b or c`.
+    fn values(&self, values: &[String], last: &str) -> String {
+        let (named, others) = values.split_at(self.shown(values.len()));
+        let mut shown: Vec<_> = named.iter().map(|value| word(value)).collect();
+        shown.extend((!others.is_empty()).then(|| format!("{} more", others.len())));
+        let end = shown.pop().unwrap_or_default();
+        if shown.is_empty() { end } else { [shown.join(", "), end].join(last) }
+    }
+
+    fn join(&self, phrases: impl ExactSizeIterator<Item = String>, between: &str, noun: &str) -> String {
+        let shown = self.shown(phrases.len());
+        let counted = (shown < phrases.len()).then(|| format!("{} more {noun}", phrases.len() - shown));
+        phrases.take(shown).chain(counted).collect::<Vec<_>>().join(between)
+    }
+
+    /// How many of so many items are named. One more takes no more room than its count.
+    fn shown(&self, count: usize) -> usize {
+        let most = if self.is_short { 3 } else { 20 };
+        if count > most + 1 { most } else { count }
+    }
+}
+
+/// A user's text in a sentence. It has quotes unless it is one plain word.
+pub(crate) fn word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "@._-+:$/".contains(c);
+    let is_short = (1..=MAX_VALUE_BYTES).contains(&text.len());
+    if is_short && text.chars().all(is_plain) { text.to_owned() } else { Quoted(text).to_string() }
+}
+
+/// What decides in a custom rule. The reader may have words for it.
+fn custom(rule: &Rule) -> &str {
+    if rule.sentence.is_empty() { "a custom rule" } else { &rule.sentence }
+}
+
+/// The conditions as they follow a value.
+fn for_users(whom: &str) -> String {
+    if whom.is_empty() || whom.starts_with(" if ") { whom.to_owned() } else { format!(" for users{whom}") }
+}
+
+fn by(rule: &Rule) -> String {
+    rule.by.as_deref().map(|unit| format!(" (by {})", word(unit))).unwrap_or_default()
+}

@@ -381,7 +381,7 @@ chaos-rollouts *ARGS:
 # Replay the simulated fleets against the counters and the judge of rollouts, with 200 seeds each.
 [group("chaos")]
 guards-replay:
-    cargo test -p meridian --lib rollout::replay -- --ignored --nocapture --test-threads 1
+    cargo test -p meridian-control --lib rollout::replay -- --ignored --nocapture --test-threads 1
 
 # Statsig's and flagd's Python SDKs under faults. Two minutes. Needs PyPI.
 [group("chaos")]

@@ -1,4 +1,4 @@
-//! Embeds the commit for `meridian --version`, the pages for `meridian help TOPIC`, and the console's files.
+//! Embeds the commit for `meridian --version`, and the pages for `meridian help TOPIC`.
 
 use std::error::Error;
 use std::process::Command;
@@ -13,8 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let commit = git(&["log", "-1", "--format=%h of %cs"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=MERIDIAN_COMMIT={commit}");
-    embed_pages()?;
-    embed_console()
+    embed_pages()
 }
 
 fn embed_pages() -> Result<(), Box<dyn Error>> {
@@ -31,23 +30,6 @@ fn embed_pages() -> Result<(), Box<dyn Error>> {
     }
     pages.sort();
     Ok(fs::write(env::var("OUT_DIR")? + "/pages.rs", format!("&{pages:?}"))?)
-}
-
-fn embed_console() -> Result<(), Box<dyn Error>> {
-    const ROOT: &str = "src/http/console/";
-    println!("cargo::rerun-if-changed={ROOT}");
-    let mut files = Vec::new();
-    for folder in ["", "flags/"] {
-        for entry in fs::read_dir(format!("{ROOT}{folder}"))? {
-            let name = format!("{folder}{}", entry?.file_name().to_string_lossy());
-            if [".html", ".css", ".js", ".svg"].iter().any(|suffix| name.ends_with(suffix)) {
-                let text = fs::read_to_string(format!("{ROOT}{name}"))?;
-                files.push((name, text));
-            }
-        }
-    }
-    files.sort();
-    Ok(fs::write(env::var("OUT_DIR")? + "/console.rs", format!("&{files:?}"))?)
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

@@ -1,89 +1,23 @@
-//! The Meridian daemon and its commands. A module imports only modules below it in this table.
+//! The `meridian` program: [`server`] starts and stops members, edges and agents, and [`commands`] has the local tools.
 //!
-//! | module | role |
-//! |---|---|
-//! | [`commands`] | command-line tools: `dev`, `init`, `bench`, `doctor` and others |
-//! | [`server`] | startup and shutdown of members, edges and agents |
-//! | [`protocols`] | the protocols of foreign SDKs |
-//! | [`http`] | HTTP routes for configs, events, health and metrics |
-//! | [`console`] | the feed of the console, and the admin calls of its HTTP routes |
-//! | [`grpc`] | the native API, the admin API and the services for edges and agents |
-//! | [`rollout`] | the controller of rollouts, and its guards |
-//! | [`writes`] | the one way by which documents, objects and ID lists change |
-//! | [`reads`] | access, consistency and streams, for all protocols |
-//! | `intake` | batches of SDK events, from their arrival to their counts |
-//! | `uptake` | what the clients of this node do with each version |
-//! | [`events`] | SDK events and the activity of projects |
-//! | [`backup`] | scheduled and manual backups |
-//! | [`admission`] | load shedding, quotas and the byte budget |
-//! | `reviews` | the flags of each document that nodes cannot evaluate |
-//! | `workers` | threads for evaluations and reviews, shared by projects |
-//! | `shares` | what each operator and project holds of a bounded resource |
-//! | `identity` | identity tokens of people and pipelines, and the calls to their issuers |
-//! | [`auth`] | SDK keys and operator tokens |
-//! | [`observability`] | metrics, traces, service levels and host status |
-//! | [`listener`] | connections and their limits |
-//! | [`lifecycle`] | serving state and health |
-//! | [`objects`] | indexes of documents, and kept answers about their objects |
-//! | [`render`] | content codings, patches and their cache |
-//! | `counters` | keeps events, service levels and last uses across restarts |
-//! | [`config`] | settings |
-//! | [`tls`] | certificates and key files |
-//! | `when_woken` | polls a future only after it has woken its task |
+//! This crate is internal: applications use `meridian-client`. The re-exports keep its released paths.
+//!
+//! Each commit compiles this crate again, because it embeds the commit and the manual. Keep it small.
 
 #![forbid(unsafe_code)]
 
-pub mod admission;
-pub mod auth;
-pub mod backup;
 pub mod commands;
-pub mod config;
-pub mod console;
-mod counters;
-pub mod events;
-pub mod grpc;
 pub mod http;
-mod identity;
-mod intake;
-pub mod lifecycle;
-pub mod listener;
-pub mod objects;
-pub mod observability;
-pub mod protocols;
-pub mod reads;
-pub mod render;
-mod reviews;
-pub mod rollout;
 pub mod server;
-mod shares;
-pub mod tls;
-mod uptake;
-mod when_woken;
-mod workers;
-pub mod writes;
 
-fn millis(duration: std::time::Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
-}
+pub use meridian_control::{backup, console, rollout, writes};
+pub use meridian_serve::{
+    admission, auth, config, events, lifecycle, listener, objects, observability, protocols, reads, render,
+    tls,
+};
 
-/// Unix time in milliseconds.
-fn now_ms() -> u64 {
-    millis(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())
-}
-
-/// An interval that does not catch up on missed ticks.
-fn ticks(period: std::time::Duration) -> tokio::time::Interval {
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    ticks
-}
-
-/// Options of a cache that is bounded by bytes. It has few shards, because an entry must fit into one.
-fn cache_options(capacity_bytes: u64) -> quick_cache::Options {
-    /// Only sizes the first allocation.
-    const EXPECTED_ITEMS: usize = 256;
-    const SHARDS: usize = 4;
-    let mut options = quick_cache::OptionsBuilder::new();
-    options.shards(SHARDS).estimated_items_capacity(EXPECTED_ITEMS).weight_capacity(capacity_bytes);
-    options.build().expect("capacity, expected items and shards are all given")
+/// The services of the gRPC port.
+pub mod grpc {
+    pub use meridian_control::admin::{Admin, permission, service};
+    pub use meridian_serve::grpc::*;
 }

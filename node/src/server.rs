@@ -26,7 +26,8 @@ use crate::backup;
 use crate::config::Config;
 #[cfg(not(feature = "simulation"))]
 use crate::config::Listen;
-use crate::counters;
+use meridian_serve::counters;
+
 use crate::events::peer_activity;
 use crate::observability::{host_status, slo, telemetry};
 use crate::reads::streams::Streams;

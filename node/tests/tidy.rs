@@ -85,7 +85,7 @@ fn imports(src: &str) -> BTreeSet<(String, String)> {
 
 #[test]
 fn top_level_modules_have_no_import_cycle() {
-    for src in ["node/src", "replication/src"] {
+    for src in ["node/serve/src", "node/control/src", "replication/src"] {
         let mut imports = imports(src);
         assert!(imports.len() > 10, "the imports of {src} were not found");
         // An import on a cycle has both a predecessor and a successor.
@@ -135,7 +135,7 @@ fn comments_and_docs_name_the_actor() {
 #[test]
 fn handlers_of_sdks_get_documents_only_from_visible() {
     for path in ["protocols", "http/config", "http/config.rs", "grpc/config.rs", "grpc/watch.rs"] {
-        for (path, source) in files(Path::new("node/src").join(path), ".rs") {
+        for (path, source) in files(Path::new("node/serve/src").join(path), ".rs") {
             let code = code(&source).replace(".served()", "");
             assert!(!code.contains(".served(") && !code.contains(".document("), "{}", path.display());
         }
@@ -146,7 +146,7 @@ fn handlers_of_sdks_get_documents_only_from_visible() {
 #[test]
 fn only_its_own_modules_name_a_format() {
     const TABLES: [&str; 3] =
-        ["proto/src/documents.rs", "node/flags/src/formats.rs", "node/src/protocols.rs"];
+        ["proto/src/documents.rs", "node/flags/src/formats.rs", "node/serve/src/protocols.rs"];
     const SAMPLES: [&str; 2] = ["node/src/commands/dev/seed.rs", "node/src/commands/bench/objects.rs"];
     const RELEASED_ENUM: &str = "proto/src/formats.rs";
     let sources = [
@@ -156,6 +156,8 @@ fn only_its_own_modules_name_a_format() {
         "node/src",
         "node/api/src",
         "node/flags/src",
+        "node/serve/src",
+        "node/control/src",
         "node/client/src",
         "node/ctl/src",
     ];

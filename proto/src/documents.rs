@@ -4,7 +4,7 @@
 //!
 //! 1. Add its row here, and a row for each of its types.
 //! 2. Write its `Dialect` in `node/flags/src/formats/NAME.rs`, and list it in `formats.rs`.
-//! 3. If its SDKs speak their own protocol, write its `Protocol` in `node/src/protocols/NAME.rs`. List that, or
+//! 3. If its SDKs speak their own protocol, write its `Protocol` in `node/serve/src/protocols/NAME.rs`. List that, or
 //!    `None`, in `protocols.rs`.
 //!
 //! No other code names a format, which `node/tests/tidy.rs` checks.
@@ -334,6 +334,6 @@ mod tests {
     fn console_knows_every_switch() {
         let is_unusual = |of_type: &Type| of_type.switch().is_some_and(|it| Some(it) != Type::Entry.switch());
         let unusual = Vec::from_iter(Type::NAMED.into_iter().filter(is_unusual));
-        assert_eq!(unusual, [Type::Flag], "add the switch to node/src/http/console/flags/text.js");
+        assert_eq!(unusual, [Type::Flag], "add the switch to node/control/page/flags/text.js");
     }
 }

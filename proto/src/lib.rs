@@ -86,3 +86,6 @@ pub mod flagd {
 
 /// The serialized `FileDescriptorSet` of all contracts, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");
+
+/// Begins the token of a sign-in. Lets a node say that a sign-in has ended, although it keeps nothing of that token.
+pub const SIGN_IN_PREFIX: &str = "signin-";

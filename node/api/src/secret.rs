@@ -1,6 +1,7 @@
 //! Generates SDK keys and tokens.
 
 use meridian_client::Secret;
+use meridian_proto::SIGN_IN_PREFIX;
 
 /// 32 characters of 62 hold 190 random bits.
 const CHARACTERS: usize = 32;
@@ -9,9 +10,6 @@ const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn
 
 /// Bytes from this value on are discarded to avoid modulo bias.
 const UNBIASED: u8 = 248;
-
-/// Lets a node say that a sign-in has ended, although it keeps nothing of that token.
-pub const SIGN_IN_PREFIX: &str = "signin-";
 
 /// Selects the prefix, which helps people and secret scanners. SDK keys use `secret-`, because Statsig's SDKs
 /// log their key and mask only the text after that prefix.

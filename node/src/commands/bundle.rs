@@ -11,10 +11,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use meridian_client::bundle::{Bundle, PublicKey};
+use meridian_serve::millis;
 use rcgen::{KeyPair, PKCS_ED25519};
 use serde_json::json;
 
-use crate::millis;
 use crate::tls::validity::about;
 
 #[derive(Debug, Subcommand)]

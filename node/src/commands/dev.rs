@@ -121,7 +121,7 @@ async fn supervise(
 
     let mut poller = Poller::new(dir)?;
     let mut previous = Board::default();
-    let mut ticks = crate::ticks(REFRESH_INTERVAL);
+    let mut ticks = meridian_serve::ticks(REFRESH_INTERVAL);
     loop {
         out.flush()?;
         ticks.tick().await;

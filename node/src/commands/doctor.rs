@@ -38,7 +38,7 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
         vitals: &vitals,
         certificate_lives_ms: &certificate_lives_ms,
     };
-    diagnoses.extend(diagnose(&[told], crate::now_ms()));
+    diagnoses.extend(diagnose(&[told], meridian_serve::now_ms()));
     sort_by_severity(&mut diagnoses);
     diagnoses
 }

@@ -75,7 +75,7 @@ pub fn spawn(
             let healthz = health::routes().with_state(node.health.clone());
             let calls = console::routes();
             let router = routes().with_state(node).merge(healthz).merge(calls.with_state(console));
-            let Ok(()) = listener::serve(listener, router, options, stopping).await;
+            let Ok(()) = listener::serve_router(listener, router, options, stopping).await;
             io::Result::Ok(())
         };
         let served = served.await;
@@ -98,6 +98,13 @@ pub(crate) fn routes() -> Router<Node> {
         .route("/slo", get(levels))
         .route("/runbooks/{page}", get(runbooks::page))
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
+}
+
+/// The routes of `listen.console`. Each of them needs a token, or tells nothing about the cluster but its issuers and health.
+pub(crate) fn console_alone(source: console::Source, health: Health) -> Router {
+    let router = console::routes().route("/", get(|| async { console::to_console() }));
+    let router = router.route("/runbooks/{page}", get(runbooks::page)).with_state(source);
+    router.merge(health::routes().with_state(health))
 }
 
 /// Redirects browsers to the console. Other clients get a list of paths.

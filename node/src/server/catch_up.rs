@@ -11,7 +11,7 @@ use crate::lifecycle::{Health, HealthError};
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn log(health: Health, stopping: CancellationToken) -> Result<(), Infallible> {
-    let mut ticks = crate::ticks(INTERVAL);
+    let mut ticks = meridian_serve::ticks(INTERVAL);
     let mut logged = None;
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         match health.ready() {

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use meridian_replication::platform;
+use meridian_serve::intake::Intake;
+use meridian_serve::reviews::Reviews;
+use meridian_serve::uptake::Uptake;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic_health::server::HealthReporter;
 
@@ -18,7 +21,6 @@ use crate::grpc::{self, Backend};
 use crate::http::cors::Cors;
 use crate::http::heads::Heads;
 use crate::http::routes::Routes;
-use crate::intake::Intake;
 use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::objects::Objects;
@@ -31,10 +33,8 @@ use crate::reads::evaluations::Evaluations;
 use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
-use crate::reviews::Reviews;
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
-use crate::uptake::Uptake;
 use crate::writes::Writes;
 use crate::{http, protocols, rollout};
 
@@ -151,8 +151,8 @@ impl Frontend {
             service: ServingState::default(),
             ..self.options(config, "console", http::PROTOCOL, &config.network.console, places, tls)
         };
-        let router = http::console::alone(console.clone(), self.health.clone());
-        let serving = listener::serve(adopted(listener)?, router, options, tasks.stopping().clone());
+        let router = http::admin::console_alone(console.clone(), self.health.clone());
+        let serving = listener::serve_router(adopted(listener)?, router, options, tasks.stopping().clone());
         tasks.spawn("console listener", Policy::Essential, serving);
         Ok(())
     }
@@ -204,8 +204,8 @@ impl Frontend {
             requests: self.requests.clone(),
             uptake,
             agents: Agents::default(),
-            evaluations: Evaluations::new(),
-            reviews: Reviews::new(),
+            evaluations: Evaluations::default(),
+            reviews: Reviews::default(),
             replica,
         })
     }
@@ -241,14 +241,14 @@ impl Frontend {
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
         let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
         let service = grpc::service(services.clone(), admin).context("cannot serve grpc")?;
-        let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
+        let serving = service.serve(adopted(grpc_listener)?, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
         if let Some(sdk_listener) = sdk_listener {
             let (ip_filter, tls) = (&config.network.sdk_grpc, self.tls.grpc());
             let options =
                 self.options(config, "sdk_grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
             let service = grpc::sdk_service(services.clone()).context("cannot serve grpc")?;
-            let serving = listener::serve(adopted(sdk_listener)?, service, options, stopping.clone());
+            let serving = service.serve(adopted(sdk_listener)?, options, stopping.clone());
             tasks.spawn("sdk grpc listener", Policy::Essential, serving);
         }
 
@@ -287,7 +287,7 @@ impl Frontend {
         let service = http::routes::Service::new(configs, others, Cors::new(&config.http.allowed_origins));
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
-        let serving = listener::serve(adopted(http_listener)?, service, options, stopping.clone());
+        let serving = service.serve(adopted(http_listener)?, options, stopping.clone());
         tasks.spawn("http listener", Policy::Essential, serving);
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());

@@ -101,5 +101,5 @@ export async function start(binary, executablePath, screenshots) {
 
 function fromDisk(route) {
   const name = new URL(route.request().url()).pathname.replace(/^\/console\/(files\/\w+\/)?/, "") || "console.html";
-  return route.fulfill({ path: fileURLToPath(new URL(`../../src/http/console/${name}`, import.meta.url)) });
+  return route.fulfill({ path: fileURLToPath(new URL(`../../control/page/${name}`, import.meta.url)) });
 }

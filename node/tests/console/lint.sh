@@ -10,7 +10,7 @@ tools=$target/console-lint
 reason=$(install_packages npm "$tools" typescript@7.1.2 eslint@10.17.0 @eslint/js@10.0.1 prettier@3.10.3) || skip "$reason"
 PATH=$tools/node_modules/.bin:$PATH
 
-cd "$here/../../src/http/console"
+cd "$here/../../control/page"
 modules=(flags.js flags/*.js)
 prettier --print-width 140 --object-wrap collapse --log-level warn "$mode" "${modules[@]}"
 # The modules that both pages share have `@ts-nocheck`.

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { requestBody, shareOf, unsendable } from "../../src/http/console/flags/changes.js";
-import { countries, countryCode } from "../../src/http/console/flags/countries.js";
-import { isProduction } from "../../src/http/console/flags/environment.js";
-import { tabsOf } from "../../src/http/console/flags/kinds.js";
-import { changedLines, folded } from "../../src/http/console/flags/lines.js";
+import { requestBody, shareOf, unsendable } from "../../control/page/flags/changes.js";
+import { countries, countryCode } from "../../control/page/flags/countries.js";
+import { isProduction } from "../../control/page/flags/environment.js";
+import { tabsOf } from "../../control/page/flags/kinds.js";
+import { changedLines, folded } from "../../control/page/flags/lines.js";
 
 test("a request keeps the numbers and the order of a text", () => {
   const text = '{"z": 12345678901234567890, "10": 1.0}';

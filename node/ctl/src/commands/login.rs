@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use meridian_api::secret::SIGN_IN_PREFIX;
+use meridian_client::proto::SIGN_IN_PREFIX;
 use meridian_client::proto::admin_v2::SignOutRequest;
 use meridian_client::{Client, Error, Options, Secret};
 use serde::Serialize;

@@ -124,6 +124,9 @@ fn messages_name_only_commands_and_options_that_exist() {
         "../replication/src",
         "../replication/model/src",
         "flags/src",
+        "serve/src",
+        "control/src",
+        "control/page",
         "../terraform/modules",
     ];
     let named = Vec::from_iter(

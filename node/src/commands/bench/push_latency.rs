@@ -74,7 +74,7 @@ impl RegionWatchers {
     ) -> BTreeMap<String, Pushed> {
         let sent = Mutex::new(BTreeMap::new());
         let publishing = async {
-            let mut ticks = crate::ticks(PUBLISH_INTERVAL);
+            let mut ticks = meridian_serve::ticks(PUBLISH_INTERVAL);
             for number in 0.. {
                 if ticks.tick().await >= time.end {
                     return;

@@ -1,7 +1,7 @@
 //! Finds what Server Core reads, but for which a legacy SDK refuses the whole project.
 //!
 //! The facts are from the source of the SDKs for Go, Ruby, Java and .NET. Each message says whether nodes mend the
-//! cause in what they serve, so it must agree with `node/src/protocols/statsig`.
+//! cause in what they serve, so it must agree with `node/serve/src/protocols/statsig`.
 
 use super::project::CONDITIONS;
 use crate::formats::json::{Kind, Members, Node};

@@ -1,0 +1,190 @@
+//! The status and service levels of the whole cluster.
+
+use meridian_model::EnvironmentRef;
+use meridian_proto::admin::diagnosis::Severity;
+use meridian_proto::admin::{Answers, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, Node};
+use meridian_replication::{ListedMember, NodeReport, NodeStatus};
+use meridian_serve::observability::diagnosis::sort_by_severity;
+use meridian_serve::observability::slo;
+
+use super::caller::Caller;
+use super::{drill, fleet, members};
+use crate::rollout;
+
+mod cluster_checks;
+mod member_checks;
+
+use cluster_checks::ClusterFacts;
+
+/// The status before it is cut to what a caller may read, so that the consoles of all callers can share it.
+#[derive(Clone)]
+pub(crate) struct WholeStatus {
+    without_holds: ClusterStatusResponse,
+    holds: Vec<(EnvironmentRef, Diagnosis)>,
+}
+
+impl Caller {
+    /// Works on a node that is not ready too, because operators need it most then.
+    pub(crate) async fn cluster_status(&self) -> ClusterStatusResponse {
+        self.visible_status(self.whole_status().await)
+    }
+
+    pub(crate) fn visible_status(&self, whole: WholeStatus) -> ClusterStatusResponse {
+        let mut status = whole.without_holds;
+        // Not among the problems, because one held rollout must not stop a rolling restart.
+        let holds = whole.holds.into_iter().filter(|(at, _)| self.sees_environment(at));
+        status.diagnoses.extend(holds.map(|(_, hold)| hold));
+        sort_by_severity(&mut status.diagnoses);
+        status
+    }
+
+    pub(crate) async fn whole_status(&self) -> WholeStatus {
+        let (reports, holds) = tokio::join!(self.handle().cluster(), rollout::long_holds(self.handle()));
+        let view = self.handle().catalog().view();
+        let fleet = view.directory.fleet();
+        let seen =
+            ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
+        let mut diagnoses = cluster_checks::diagnoses(&seen);
+        let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+        let problems = findings.map(|it| it.seen.clone()).collect();
+        diagnoses.extend(member_checks::diagnoses(&reports, meridian_serve::now_ms()));
+        let without_holds = ClusterStatusResponse {
+            cluster_id: self.handle().cluster_id().to_owned(),
+            answered_by: self.handle().node_id(),
+            nodes: nodes(&reports),
+            problems,
+            placement: Some(fleet::placement(fleet.placement())),
+            diagnoses,
+        };
+        WholeStatus { without_holds, holds }
+    }
+
+    /// Leaves out the projects that the caller may not read.
+    pub(super) async fn service_levels(&self) -> GetServiceLevelsResponse {
+        let mut told = slo::of_cluster(self.handle()).await;
+        let whole = self.operator.of_whole_cluster();
+        told.levels.retain(|level| {
+            let project = level.project.as_str();
+            whole || project.is_empty() || project.parse().is_ok_and(|project| self.sees(&project))
+        });
+        told
+    }
+}
+
+/// Picks the newest term, because a partitioned leader still reports that it leads.
+fn leader(reports: &[NodeReport]) -> Option<&NodeStatus> {
+    let answers = reports.iter().filter_map(|report| report.status.as_ref().ok());
+    answers.filter(|status| leads(status)).max_by_key(|status| status.term)
+}
+
+/// Sorted by id.
+fn nodes(reports: &[NodeReport]) -> Vec<Node> {
+    let answers = reports.iter().filter_map(|report| report.status.as_ref().ok());
+    let longest_log = answers.map(|status| status.last_index).max().unwrap_or(0);
+    let leader = leader(reports).map(|status| status.node_id);
+    let mut nodes: Vec<Node> = reports.iter().map(|report| node(report, leader, longest_log)).collect();
+    nodes.sort_by_key(|node| node.id);
+    nodes
+}
+
+fn leads(status: &NodeStatus) -> bool {
+    status.leader == status.node_id
+}
+
+fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
+    let NodeReport { node_id, member, voter, .. } = report.clone();
+    let listed = members::node(&ListedMember { node_id, member, voter });
+    let known = Node { is_leader: leader == Some(node_id), ..listed };
+    let status = match &report.status {
+        Ok(status) => status,
+        Err(problem) => return Node { problem: problem.clone(), ..known },
+    };
+    let problem = match (status.ready, status.leader) {
+        _ if !status.read_only.is_empty() => format!("read-only: {}", status.read_only),
+        (false, _) => status.problem.clone(),
+        (true, 0) => "knows no leader: changes wait, reads are served".to_owned(),
+        (true, _) => String::new(),
+    };
+    Node {
+        term: status.term,
+        applied_index: status.applied_index,
+        lag: longest_log.saturating_sub(status.applied_index),
+        fresh_as_of_ms: status.fresh_as_of_ms,
+        healthy: problem.is_empty(),
+        pid: status.pid,
+        problem,
+        state_digest: hex::encode(&status.state_digest),
+        state_index: status.state_index,
+        software_version: status.software_version.clone(),
+        staleness_ms: status.staleness_ms,
+        service: status.service.cast_signed(),
+        streams: status.streams,
+        answers: Some(Answers {
+            good: status.answers_good,
+            failed: status.answers_failed,
+            window_ms: status.answers_window_ms,
+        }),
+        drill: status.drill.as_ref().map(drill::to_proto),
+        vitals: status.vitals.clone(),
+        clock_ahead_ms: report.clock_ahead_ms,
+        ..known
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_replication::{Member, ServiceState};
+
+    use super::*;
+
+    pub(super) fn answered(node_id: u64, leader: Option<u64>, term: u64, applied_index: u64) -> NodeReport {
+        let status = NodeStatus {
+            node_id,
+            term,
+            leader: leader.unwrap_or(0),
+            last_index: applied_index + 1,
+            applied_index,
+            ready: true,
+            state_index: applied_index,
+            software_version: "1".to_owned(),
+            service: ServiceState::Serving as u32,
+            ..NodeStatus::default()
+        };
+        let member = Member::default();
+        NodeReport { node_id, member, voter: true, status: Ok(status), clock_ahead_ms: None }
+    }
+
+    #[test]
+    fn status_derives_health_lag_and_leader_from_reports() {
+        let silent =
+            NodeReport { status: Err("no answer within 500 ms".to_owned()), ..answered(4, None, 0, 0) };
+        let mut behind = answered(5, Some(1), 3, 40);
+        let status = behind.status.as_mut().unwrap();
+        (status.ready, status.problem) = (false, "catching up: applied 40 of 100".to_owned());
+        let reports = [
+            silent,
+            behind,
+            answered(3, None, 3, 90),
+            answered(2, Some(2), 2, 80),
+            answered(1, Some(1), 3, 100),
+        ];
+
+        let shown: Vec<_> = nodes(&reports)
+            .into_iter()
+            .map(|node| (node.id, node.is_leader, node.healthy, node.lag, node.problem))
+            .collect();
+
+        let problem = |text: &str| text.to_owned();
+        assert_eq!(
+            shown,
+            [
+                (1, true, true, 1, problem("")),
+                (2, false, true, 21, problem("")),
+                (3, false, false, 11, problem("knows no leader: changes wait, reads are served")),
+                (4, false, false, 0, problem("no answer within 500 ms")),
+                (5, false, false, 61, problem("catching up: applied 40 of 100")),
+            ]
+        );
+    }
+}

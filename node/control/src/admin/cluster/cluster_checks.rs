@@ -1,0 +1,374 @@
+//! Diagnoses the cluster as a whole from the reports of its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use meridian_proto::admin::Diagnosis;
+use meridian_replication::{NodeReport, NodeStatus};
+use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
+
+/// A leader that has not heard from a majority for this long cannot commit. It exceeds any sensible election
+/// timeout.
+const MAX_QUORUM_AGE: Duration = Duration::from_secs(2);
+
+/// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
+/// half of the status timeout.
+const MAX_CLOCK_SKEW_MS: u64 = 1_000;
+
+/// From this skew on, credentials and certificates expire at noticeably wrong times.
+const HARMFUL_CLOCK_SKEW_MS: u64 = 60_000;
+
+/// A sync that takes this long uses up much of the deadline of a publish.
+const SLOW_SYNC_MS: u64 = 2_000;
+
+/// A sync that takes this long can prevent an election, because a vote is synced before it is granted.
+const SLOW_VOTE_SYNC_MS: u64 = 100;
+
+pub(super) struct ClusterFacts<'a> {
+    pub(super) reports: &'a [NodeReport],
+    /// The leader of the newest term, if any node leads.
+    pub(super) leader: Option<&'a NodeStatus>,
+    /// Nodes that are out of service.
+    pub(super) drained: BTreeSet<u64>,
+}
+
+/// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
+pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    [differences(seen), disks(seen), quorum(seen), drills(seen), leadership(seen), clocks(seen), votes(seen)]
+        .concat()
+}
+
+/// Equal index means equal state (invariant I3).
+fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let mut states: BTreeMap<u64, BTreeMap<&[u8], Vec<u64>>> = BTreeMap::new();
+    for status in seen.reports.iter().filter_map(|report| report.status.as_ref().ok()) {
+        let at_index = states.entry(status.state_index).or_default();
+        at_index.entry(&status.state_digest).or_default().push(status.node_id);
+    }
+    states.retain(|index, digests| *index > 0 && digests.len() > 1);
+    let described = states.into_iter().map(|(index, digests)| {
+        let groups: Vec<String> = digests.values().map(|nodes| list(nodes)).collect();
+        Subject::State.needs_human(
+            format!(
+                "corruption: at revision {index} the state of node {} differs; stop publishing, and rebuild the minority \
+                 from an empty data directory",
+                groups.join(" and that of node ")
+            ),
+            "take a backup first, from a node of the majority",
+        )
+    });
+    problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ in what they hold")))
+}
+
+fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    const MEND: &str = "free space or mend the disk; the node tries again by itself";
+    let slow_ms = if seen.leader.is_some() { SLOW_SYNC_MS } else { SLOW_VOTE_SYNC_MS };
+    let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
+    let findings =
+        answers.filter_map(|NodeStatus { node_id, read_only, snapshot_postponed, sync_ms, .. }| {
+            if !read_only.is_empty() {
+                Some(Subject::Disk.needs_human(format!("node {node_id} is read-only: {read_only}"), MEND))
+            } else if !snapshot_postponed.is_empty() {
+                let seen = format!("node {node_id} postpones its snapshot: {snapshot_postponed}");
+                Some(Subject::Disk.needs_human(seen, MEND))
+            } else {
+                let seen = format!("the disk of node {node_id} is slow: a sync takes {sync_ms} ms");
+                (*sync_ms >= slow_ms)
+                    .then(|| Subject::Disk.warning(seen, "give the node a faster disk of its own"))
+            }
+        });
+    findings.collect()
+}
+
+fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let voters = seen.reports.iter().filter(|report| report.voter);
+    let (answering, silent): (Vec<&NodeReport>, Vec<&NodeReport>) =
+        voters.partition(|report| report.status.as_ref().is_ok_and(|status| status.read_only.is_empty()));
+    let (answering, silent) = (answering.len(), Vec::from_iter(silent.iter().map(|it| it.node_id)));
+    let voters = answering + silent.len();
+    let majority = voters / 2 + 1;
+    let verb = if silent.len() == 1 { "does" } else { "do" };
+    let running = seen.reports.iter().filter(|report| report.voter && report.status.is_ok()).count();
+    vec![if answering <= majority && running > answering {
+        Subject::Quorum.needs_human(
+            format!("only {answering} of {voters} voters can write, {majority} are needed to publish"),
+            "mend the disks of the read-only nodes; they take part again by themselves",
+        )
+    } else if answering < majority {
+        Subject::Quorum.needs_human(
+            format!(
+                "quorum lost: {answering} of {voters} voters answer, {majority} are needed to publish; node {} {verb} not",
+                list(&silent)
+            ),
+            "bring one of them back with its disk; if the disks of a majority are gone for good, follow the runbook",
+        )
+    } else if answering == majority && !silent.is_empty() {
+        Subject::Quorum.needs_human(
+            format!("no further voter may be lost: node {} {verb} not answer", list(&silent)),
+            "start it again, or give its vote to another node: `meridian member replace OLD NEW`",
+        )
+    } else {
+        Subject::Quorum.ok(format!("{answering} of {voters} voters answer, {majority} are needed to publish"))
+    }]
+}
+
+/// Reports drills, so that operators do not take them for faults.
+fn drills(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
+    let cuts = answers.filter_map(|status| {
+        let drill = status.drill.as_ref()?;
+        (!drill.cut_from.is_empty()).then(|| {
+            let seen = format!(
+                "a drill of {} cuts node {} off from node {}: it ends in {} s unless it is renewed",
+                drill.operator,
+                status.node_id,
+                list(&drill.cut_from),
+                drill.ends_in_ms.div_ceil(1_000)
+            );
+            Subject::Drill.warning(seen, "wait for its end, or ask that operator")
+        })
+    });
+    cuts.collect()
+}
+
+fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    const LOOK: &str =
+        "see whether a majority of the voters runs, and whether they reach each other's peer listeners";
+    let Some(leader) = seen.leader else {
+        let seen = "no node leads: nothing can be published until one is elected";
+        return vec![Subject::Leader.needs_human(seen, LOOK)];
+    };
+    let id = leader.node_id;
+    vec![if let Some(age) =
+        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > MAX_QUORUM_AGE)
+    {
+        let seen = format!(
+            "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
+            age.as_secs()
+        );
+        Subject::Leader.needs_human(seen, LOOK)
+    } else if seen.drained.contains(&id) {
+        Subject::Leader.needs_human(
+            format!("node {id} is drained and leads all the same: no voter that is in service can take over"),
+            "put a voter back into service, `meridian undrain NODE`, before this node is stopped",
+        )
+    } else {
+        Subject::Leader.ok(format!("node {id} leads in term {}", leader.term))
+    }]
+}
+
+/// Compares each clock with the leader's.
+fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let clock_of = |node_id| {
+        let report = seen.reports.iter().find(|report| report.node_id == node_id);
+        report.and_then(|report| report.clock_ahead_ms)
+    };
+    let Some((leader, leads)) = seen.leader.and_then(|it| Some((it.node_id, clock_of(it.node_id)?))) else {
+        return Vec::new();
+    };
+    let ahead = seen.reports.iter().filter_map(|report| {
+        let ahead_ms = report.clock_ahead_ms?.saturating_sub(leads);
+        Some((report.node_id, ahead_ms))
+    });
+    let ahead: Vec<(u64, i64)> = ahead.collect();
+    let findings = ahead.iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > MAX_CLOCK_SKEW_MS);
+    let findings = findings.map(|(node_id, ahead_ms)| {
+        let apart_ms = ahead_ms.unsigned_abs();
+        let seen = format!(
+            "the clock of node {node_id} is {} s {} the clock of node {leader}, which leads",
+            apart_ms / 1_000,
+            if *ahead_ms > 0 { "ahead of" } else { "behind" },
+        );
+        let advice =
+            "see whether chrony, ntpd or systemd-timesyncd runs on both machines, and reaches its servers";
+        match apart_ms {
+            HARMFUL_CLOCK_SKEW_MS.. => Subject::Clocks.needs_human(seen, advice),
+            _ => Subject::Clocks.warning(seen, advice),
+        }
+    });
+    problems_or(findings.collect(), || {
+        let most = ahead.iter().map(|(_, ahead_ms)| ahead_ms.unsigned_abs()).max()?;
+        Some(Subject::Clocks.ok(format!("at most {most} ms from the leader's")))
+    })
+}
+
+/// How the votes are spread.
+fn votes(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let mut regions: BTreeMap<&str, usize> = BTreeMap::new();
+    for report in seen.reports.iter().filter(|report| report.voter) {
+        *regions.entry(&report.member.region).or_default() += 1;
+    }
+    let voters: usize = regions.values().sum();
+    let mut findings = Vec::new();
+    if voters > 0 && voters.is_multiple_of(2) {
+        findings.push(Subject::Votes.warning(
+            format!(
+                "{voters} voters are an even number: they tolerate no more failures than {} do",
+                voters - 1
+            ),
+            "give one more node a vote with `meridian member promote NODE`, or take one away with `meridian member demote NODE`",
+        ));
+    }
+    let majorities = regions.iter().filter(|(_, votes)| voters > 2 && 2 * **votes > voters);
+    findings.extend(majorities.map(|(region, votes)| {
+        let told =
+            format!("region {region} holds {votes} of {voters} votes: without it nothing can be published");
+        // A single region is a choice. With nodes in other regions, the votes are misplaced.
+        match seen.reports.iter().any(|report| report.member.region != **region) {
+            true => Subject::Votes.needs_human(
+                told,
+                "spread the votes over three regions, so that any one may go: `meridian member promote`, `demote`, `replace`",
+            ),
+            false => Subject::Votes.warning(told, "add nodes in two more regions if its loss is to be survived"),
+        }
+    }));
+    problems_or(findings, || {
+        let spread = regions.iter().map(|(region, votes)| format!("{region} {votes}"));
+        Some(Subject::Votes.ok(spread.collect::<Vec<_>>().join(", ")))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_proto::admin::diagnosis::Severity;
+    use meridian_proto::raft::Drill;
+    use meridian_replication::Member;
+
+    use super::super::tests::answered;
+    use super::*;
+
+    /// Three voters in three regions, of which the first leads, and all is well.
+    fn healthy() -> Vec<NodeReport> {
+        let node = |(node_id, region): (u64, &str)| {
+            let mut report = answered(node_id, Some(1), 3, 90);
+            report.member = Member { region: region.to_owned(), ..Member::default() };
+            report.clock_ahead_ms = Some(5);
+            report
+        };
+        [(1, "a"), (2, "b"), (3, "c")].into_iter().map(node).collect()
+    }
+
+    fn silence(report: &mut NodeReport) {
+        report.status = Err("no answer".to_owned());
+    }
+
+    /// `expected` lists the problems, with `!` for `NeedsHuman`.
+    fn check(change: impl FnOnce(&mut Vec<NodeReport>), drained: &[u64], expected: &[&str]) {
+        let mut reports = healthy();
+        change(&mut reports);
+        let leads = |status: &&NodeStatus| status.leader == status.node_id;
+        let leader = reports.iter().filter_map(|report| report.status.as_ref().ok()).find(leads);
+        let drained = drained.iter().copied().collect();
+        let mut found = diagnoses(&ClusterFacts { reports: &reports, leader, drained });
+        found.retain(|found| found.severity() != Severity::Ok);
+        assert_eq!(found.len(), expected.len(), "{found:#?} instead of {expected:#?}");
+        for (found, expected) in found.iter().zip(expected) {
+            let severity = if expected.starts_with('!') { Severity::NeedsHuman } else { Severity::Warning };
+            assert_eq!(found.severity(), severity, "{found:?}");
+            assert!(found.seen.contains(expected.trim_start_matches('!')), "{found:?}: {expected:?}");
+            assert!(!found.advice.is_empty() && !found.runbook.is_empty(), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn cluster_checks_report_each_problem() {
+        let status =
+            |report: &mut NodeReport, change: fn(&mut NodeStatus)| change(report.status.as_mut().unwrap());
+        check(|_| {}, &[], &[]);
+        check(
+            |nodes| silence(&mut nodes[2]),
+            &[],
+            &["!no further voter may be lost: node 3 does not answer"],
+        );
+        check(
+            |nodes| nodes[1..].iter_mut().for_each(silence),
+            &[],
+            &["!quorum lost: 1 of 3 voters answer, 2 are needed to publish; node 2, 3 do not"],
+        );
+        check(
+            |nodes| nodes.iter_mut().for_each(|node| status(node, |status| status.leader = 0)),
+            &[],
+            &["!no node leads"],
+        );
+        check(
+            |nodes| status(&mut nodes[0], |status| status.quorum_age_ms = Some(9_000)),
+            &[],
+            &["!no majority has answered it for 9 s"],
+        );
+        check(|_| {}, &[1], &["!node 1 is drained and leads all the same"]);
+        check(
+            |nodes| status(&mut nodes[1], |status| status.read_only = "full".into()),
+            &[],
+            &["!node 2 is read-only: full", "!only 2 of 3 voters can write"],
+        );
+        check(
+            |nodes| status(&mut nodes[1], |status| status.snapshot_postponed = "full".into()),
+            &[],
+            &["!node 2 postpones its snapshot: full"],
+        );
+        check(|nodes| status(&mut nodes[1], |status| status.sync_ms = 2_000), &[], &["node 2 is slow"]);
+        check(|_| {}, &[2], &[]);
+        check(
+            |nodes| status(&mut nodes[1], |status| status.state_digest = vec![1; 16].into()),
+            &[],
+            &["!corruption: at revision 90 the state of node 1, 3 and that of node 2 differs"],
+        );
+        check(
+            |nodes| {
+                status(&mut nodes[1], |status| {
+                    status.state_digest = vec![1; 16].into();
+                    status.state_index = 91;
+                });
+            },
+            &[],
+            &[],
+        );
+        check(
+            |nodes| {
+                status(&mut nodes[1], |status| {
+                    let drill = Drill { operator: "ann".into(), cut_from: [1, 3].into(), ..Drill::default() };
+                    status.drill = Some(Drill { ends_in_ms: 3_200, ..drill });
+                });
+            },
+            &[],
+            &["a drill of ann cuts node 2 off from node 1, 3: it ends in 4 s"],
+        );
+        check(|nodes| drop(nodes.pop()), &[], &["2 voters are an even number"]);
+        check(|nodes| nodes[1].member.region = "a".to_owned(), &[], &["!region a holds 2 of 3 votes"]);
+        check(
+            |nodes| {
+                nodes[1].member.region = "a".to_owned();
+                nodes[2].member.region = "a".to_owned();
+            },
+            &[],
+            &["region a holds 3 of 3 votes"],
+        );
+        for (ahead_ms, says) in [
+            (3_600_000, "!the clock of node 2 is 3600 s ahead of the clock of node 1"),
+            (-3_600_000, "!the clock of node 2 is 3600 s behind the clock of node 1"),
+            (2_500, "the clock of node 2 is 2 s ahead of the clock of node 1"),
+        ] {
+            check(|nodes| nodes[1].clock_ahead_ms = Some(5 + ahead_ms), &[], &[says]);
+        }
+        check(|nodes| nodes[1].clock_ahead_ms = None, &[], &[]);
+    }
+
+    #[test]
+    fn cluster_checks_list_healthy_subjects() {
+        let reports = healthy();
+        let leader = reports[0].status.as_ref().ok();
+        let found = diagnoses(&ClusterFacts { reports: &reports, leader, drained: BTreeSet::new() });
+        let found: Vec<_> = found.iter().map(|it| (it.subject.as_str(), it.seen.as_str())).collect();
+        assert_eq!(
+            found,
+            [
+                ("state", "no two nodes differ in what they hold"),
+                ("quorum", "3 of 3 voters answer, 2 are needed to publish"),
+                ("leader", "node 1 leads in term 3"),
+                ("clocks", "at most 0 ms from the leader's"),
+                ("votes", "a 1, b 1, c 1"),
+            ]
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! Lists and reinstates expired keys and tokens.
+
+use meridian_model::credential::ExpiredCredential;
+use meridian_model::{Mutation, Refusal};
+use meridian_proto::admin::{ListExpiredRequest, ListExpiredResponse, ReinstateRequest, ReinstateResponse};
+use meridian_serve::grpc::lookup;
+use tonic::Status;
+
+use super::caller::Caller;
+use super::change::validity;
+use crate::{status, wire};
+
+/// A token with 64 projects takes up to 5 KB, and a response at most 4 MiB.
+const PAGE_SIZE: usize = 500;
+
+impl Caller {
+    pub(super) fn list_expired(&self, request: &ListExpiredRequest) -> Result<ListExpiredResponse, Status> {
+        let after = (!request.after_id.is_empty()).then(|| lookup::id(&request.after_id)).transpose()?;
+        let (view, mut page) = (self.view()?, ListExpiredResponse::default());
+        for expired in view.directory.expired(after) {
+            match expired {
+                ExpiredCredential::Key(key, _) => {
+                    page.keys.extend(self.sees_environment(&key.environment).then(|| wire::sdk_key(key)));
+                }
+                ExpiredCredential::Operator(token) => {
+                    page.operators.extend(self.sees_token(token).then(|| wire::operator(token, false)));
+                }
+            }
+            if page.keys.len() + page.operators.len() == PAGE_SIZE {
+                page.next_after_id = expired.hash().id().to_string();
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    pub(super) async fn reinstate(&self, request: ReinstateRequest) -> Result<ReinstateResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let (id, valid_for_ms) = (lookup::id(&request.id)?, validity(request.valid_for_ms)?);
+        self.check_leader()?;
+        let before = &self.view()?.directory;
+        // Version 1 keeps no expired credentials, and the proposal would raise it in vain.
+        if before.state_version() < 2 {
+            return Err(status::refusal(&Refusal::NotExpired(id.to_string())));
+        }
+        if before.known_key(id).is_none() {
+            self.within_own_validity(valid_for_ms)?;
+            self.must_be_renewable("reinstate a token")?;
+        }
+        change.commit(Mutation::Reinstate { id, valid_for_ms }).await?;
+        let after = &self.handle().catalog().view().directory;
+        let of_key = after.key_by_id(id).and_then(|key| key.expires_at_ms);
+        Ok(ReinstateResponse { expires_at_ms: of_key.or_else(|| after.operator_by_id(id)?.expires_at_ms) })
+    }
+}

@@ -1,0 +1,130 @@
+//! Projects and their environments.
+
+use std::time::Duration;
+
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Mutation, Name};
+use meridian_proto::admin::{
+    CreateEnvironmentRequest, CreateEnvironmentResponse, CreateProjectRequest, CreateProjectResponse,
+    Environment, ListProjectsResponse, Project,
+};
+use meridian_replication::failpoint::planted;
+use meridian_serve::grpc::lookup;
+use tonic::Status;
+
+use super::caller::Caller;
+
+/// Asks each member for its version. With the commit it stays below the time of a client's attempt.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Caller {
+    pub(super) async fn create_project(
+        &self,
+        request: CreateProjectRequest,
+    ) -> Result<CreateProjectResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let project = lookup::name("project", &request.project)?;
+        change.commit(Mutation::CreateProject { project: project.clone() }).await?;
+        let view = self.handle().catalog().view();
+        // A cluster with its first project has no earlier release to go back to. An older member keeps it as it is.
+        // The planted bug exists only in state version 1.
+        if view.directory.project_count() == 1 && !planted("expire-on-jump") {
+            let _ = self.handle().raise_state_version(self.time_left().min(RAISE_TIMEOUT)).await;
+        }
+        let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
+        let created = Project { name: project.to_string(), created_at_ms, environments: Vec::new() };
+        Ok(CreateProjectResponse { project: Some(created) })
+    }
+
+    pub(super) async fn create_environment(
+        &self,
+        request: CreateEnvironmentRequest,
+    ) -> Result<CreateEnvironmentResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        change.commit(Mutation::CreateEnvironment { environment: at.clone() }).await?;
+        let created = environment(&self.handle().catalog().view().directory, &at);
+        Ok(CreateEnvironmentResponse { environment: Some(created) })
+    }
+
+    pub(super) fn list_projects(&self) -> Result<ListProjectsResponse, Status> {
+        let directory = &self.view()?.directory;
+        let projects = projects(directory, |name| self.sees_within(name), |at| self.sees_environment(at));
+        Ok(ListProjectsResponse { projects })
+    }
+}
+
+/// Lists the visible projects with their environments, sorted by name.
+fn projects(
+    directory: &Directory,
+    seen: impl Fn(&Name) -> bool,
+    seen_in: impl Fn(&EnvironmentRef) -> bool,
+) -> Vec<Project> {
+    directory
+        .projects()
+        .map(|(name, _)| name)
+        .filter(|name| seen(name))
+        .filter_map(|name| project(directory, name, &seen_in))
+        .collect()
+}
+
+pub(super) fn project(
+    directory: &Directory,
+    name: &Name,
+    seen_in: impl Fn(&EnvironmentRef) -> bool,
+) -> Option<Project> {
+    let environments = directory.environments_of(name).filter(|(at, _)| seen_in(at));
+    Some(Project {
+        name: name.to_string(),
+        created_at_ms: directory.project(name)?.created_at_ms,
+        environments: environments.map(|(at, _)| environment(directory, at)).collect(),
+    })
+}
+
+fn environment(directory: &Directory, at: &EnvironmentRef) -> Environment {
+    let name = at.environment.to_string();
+    let Some(known) = directory.environment(at) else { return Environment { name, ..Default::default() } };
+    let newest = directory.release(at, known.head);
+    Environment {
+        name,
+        created_at_ms: known.created_at_ms,
+        version: known.head,
+        format: newest.map_or(0, |release| release.format.number()),
+        digest: newest.map(|release| release.digest.to_string()).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Shop;
+
+    #[test]
+    fn project_list_groups_visible_environments() {
+        let mut shop = Shop::default();
+        for project in ["blog", "empty", "shop", "wiki"] {
+            shop.project(project);
+        }
+        for (project, environment) in [("shop", "live"), ("shop", "test"), ("blog", "live"), ("wiki", "live")]
+        {
+            shop.environment(project, environment);
+        }
+        shop.publish("shop", "test", "{}");
+        let listed: Vec<_> = projects(&shop.directory(), |name| name.as_str() != "wiki", |_| true)
+            .into_iter()
+            .map(|project| {
+                let environments = project.environments.iter().map(|e| (e.name.clone(), e.version, e.format));
+                (project.name, environments.collect::<Vec<_>>())
+            })
+            .collect();
+        let environment = |name: &str, version, format| (name.to_owned(), version, format);
+        assert_eq!(
+            listed,
+            [
+                ("blog".to_owned(), vec![environment("live", 0, 0)]),
+                ("empty".to_owned(), vec![]),
+                ("shop".to_owned(), vec![environment("live", 0, 0), environment("test", 1, 1)]),
+            ]
+        );
+    }
+}

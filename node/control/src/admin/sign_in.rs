@@ -1,0 +1,144 @@
+//! `meridian.admin.v2.SignInService`: exchanges an identity token for an operator token.
+//!
+//! These calls need no credential. A refused sign-in never reaches the log, so strangers cannot write to the
+//! audit log.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_model::bounds::MAX_PROJECTS_PER_OPERATOR;
+use meridian_model::credential::parse_secret;
+use meridian_model::issuer::SignIn;
+use meridian_model::{Mutation, Outcome, Refusal};
+use meridian_proto::admin_v2::sign_in_service_server::SignInService;
+use meridian_proto::admin_v2::{ListSignInsRequest, ListSignInsResponse, SignInRequest, SignInResponse};
+use meridian_replication::Handle;
+use meridian_replication::reads::catalog::View;
+use meridian_serve::auth::{self, Reason};
+use meridian_serve::grpc::lookup;
+use tonic::{Request, Response, Status};
+
+use super::Admin;
+use super::change::parse_request_id;
+use super::v2::{check_revision, issuers, tokens};
+use crate::identity::IdentityError;
+use crate::status;
+
+/// Covers an election.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[tonic::async_trait]
+impl SignInService for Admin {
+    async fn list_sign_ins(
+        &self,
+        request: Request<ListSignInsRequest>,
+    ) -> Result<Response<ListSignInsResponse>, Status> {
+        check_revision(request.get_ref().needs)?;
+        let mut response = ListSignInsResponse::default();
+        for (name, issuer) in self.public_view()?.directory.issuers() {
+            let mut public = issuers::issuer_to_proto(name, issuer);
+            public.contact.clear();
+            public.consoles.clear();
+            response.issuers.push(public);
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn sign_in(&self, request: Request<SignInRequest>) -> Result<Response<SignInResponse>, Status> {
+        check_revision(request.get_ref().needs)?;
+        let origin = auth::origin(request.extensions());
+        self.exchange(request.into_inner(), origin).await.map(Response::new)
+    }
+}
+
+impl Admin {
+    /// The view for a request without a token. Its handler may use only the issuers.
+    pub(crate) fn public_view(&self) -> Result<Arc<View>, Status> {
+        self.shared.access.ready()?;
+        Ok(self.shared.handle.catalog().view())
+    }
+
+    pub fn handle(&self) -> &Handle {
+        &self.shared.handle
+    }
+
+    pub(crate) async fn exchange(
+        &self,
+        request: SignInRequest,
+        origin: Option<SocketAddr>,
+    ) -> Result<SignInResponse, Status> {
+        let (handle, auth) = (self.handle(), &self.shared.access.auth);
+        let id = parse_request_id(&request.request_id)?;
+        let (hash, prefix) =
+            parse_secret(&request.token).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let asked = (!request.rule.is_empty()).then(|| lookup::name("rule", &request.rule)).transpose()?;
+        handle.check_leader().map_err(|error| status::propose(&error, id))?;
+
+        let view = self.public_view()?;
+        let identity = self.shared.issuers.verify(&view.directory, request.identity_token.trim()).await;
+        let identity = identity.inspect_err(|error| {
+            if matches!(error, IdentityError::Refused(_)) {
+                auth.denials().note(Reason::Unknown, origin, Some(error));
+            }
+        })?;
+        let name = identity.claims.name();
+        let rules = identity.rules(&view.directory, asked.as_ref()).map_err(|why| {
+            auth.denials().note(Reason::Role, origin, Some(&name));
+            Status::permission_denied(why)
+        })?;
+
+        let _slot = self
+            .shared
+            .sign_ins
+            .try_acquire()
+            .map_err(|_| status::busy("too many sign-ins are under way"))?;
+        let mut response = SignInResponse::default();
+        response.issuer = identity.issuer_name.to_string();
+        response.rules = rules.keys().map(ToString::to_string).collect();
+        let actor = auth::actor(&name, hash.id());
+        let address = origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
+        let sign_in = SignIn {
+            hash,
+            prefix,
+            name,
+            subject: identity.subject,
+            issuer_name: identity.issuer_name,
+            issuer: Arc::unwrap_or_clone(identity.issuer),
+            rules,
+        };
+        if sign_in.grant().is_some_and(|it| {
+            it.projects.len().max(it.narrowing.environments.len()) > MAX_PROJECTS_PER_OPERATOR
+        }) {
+            return Err(Status::permission_denied(format!(
+                "the matching rules name more than {MAX_PROJECTS_PER_OPERATOR} projects or environments: choose one with \
+                 `meridian login --rule`, or ask for a rule without projects"
+            )));
+        }
+        let mutation = Mutation::SignIn(Box::new(sign_in));
+        let committed = handle.propose(id, actor, address, mutation, PROPOSAL_TIMEOUT).await;
+        match committed.map_err(|error| status::propose(&error, id))?.outcome {
+            Outcome::Refused(Refusal::Stale) => {
+                return Err(status::busy("the issuer or its rules have just changed"));
+            }
+            Outcome::Refused(refusal) => return Err(status::refusal(&refusal)),
+            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Published { .. } => {}
+        }
+        let view = handle.catalog().view();
+        let operator = view.directory.operator(&hash);
+        let operator = operator
+            .ok_or_else(|| Status::unauthenticated("the new token has ended already: sign in again"))?;
+        response.operator = Some(tokens::describe(operator, false));
+        Ok(response)
+    }
+}
+
+impl From<IdentityError> for Status {
+    fn from(error: IdentityError) -> Self {
+        match error {
+            IdentityError::Refused(_) => Self::unauthenticated(error.to_string()),
+            IdentityError::Provider(_) => Self::unavailable(error.to_string()),
+            IdentityError::Pending => status::busy(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Lists and amends the pins, the queues and the settings of environments.
+
+use std::time::Duration;
+
+use meridian_model::bounds::MAX_PINS;
+use meridian_model::command::Amendment;
+use meridian_model::mirror::MirrorChange;
+use meridian_model::pin::PinMode;
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Mutation};
+use meridian_proto::admin_v2 as pb;
+use meridian_proto::admin_v2::{
+    AmendRequest, AmendResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection, amend_request,
+};
+use meridian_proto::formats::PINS_STATE_VERSION;
+use meridian_serve::grpc::lookup;
+use tonic::Status;
+
+use super::{mirrors, wire, write};
+use crate::admin::caller::Caller;
+use crate::admin::change;
+use crate::status;
+
+/// Several round trips to the leader, and half of a client's attempt.
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Caller {
+    /// A node without a leader responds from its own state.
+    pub(super) async fn list_environments(
+        &self,
+        request: ListEnvironmentsRequest,
+    ) -> Result<ListEnvironmentsResponse, Status> {
+        let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
+        let directory = &self.view()?.directory;
+        if !request.environment.is_empty() {
+            let mut response = with_news(directory, std::iter::empty());
+            let at = lookup::environment_name(&request.project, &request.environment)?;
+            directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+            response.environments.push(with_details(directory, &at));
+            return Ok(response);
+        }
+        let is_visible = |at: &&EnvironmentRef| self.sees_environment(at);
+        if !request.project.is_empty() {
+            let project = request.project.parse().ok();
+            let environments = project.iter().flat_map(|project| directory.environments_of(project));
+            return Ok(with_news(directory, environments.map(|(at, _)| at).filter(is_visible)));
+        }
+        // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
+        let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
+        Ok(with_news(directory, pinned.map(|(at, _)| at).filter(is_visible)))
+    }
+
+    pub(super) async fn amend(&self, request: AmendRequest) -> Result<AmendResponse, Status> {
+        use amend_request::Amendment as Given;
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let reason = match request.amendment {
+            Some(Given::RemovePins(_) | Given::PauseMirror(_)) => change::reason(request.reason)?,
+            _ => change::text("reason", request.reason)?,
+        };
+        let amendment = match request.amendment {
+            Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
+            Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
+            Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
+            Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
+            Some(Given::AddMirror(source)) => {
+                Amendment::Mirror(MirrorChange::Add(mirrors::source(Some(source))?))
+            }
+            Some(Given::RemoveMirror(true)) => Amendment::Mirror(MirrorChange::Remove),
+            Some(Given::PauseMirror(true)) => Amendment::Mirror(MirrorChange::Pause),
+            Some(Given::ResumeMirror(resume)) => {
+                Amendment::Mirror(MirrorChange::Resume { accepted: write::accepted(resume.accept)?.0 })
+            }
+            Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
+                Ok(pb::PinMode::Unspecified) => PinMode::Default,
+                Ok(pb::PinMode::Strict) => PinMode::Strict,
+                Ok(pb::PinMode::Warn) => PinMode::Warn,
+                _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
+            }),
+            Some(_) | None => {
+                let text = "the amendment is empty: set one of its fields, such as remove_pins";
+                return Err(Status::invalid_argument(text));
+            }
+        };
+        let (decided, mut revision) = self.outcome(change.id).await?;
+        let directory = self.view()?.directory.clone();
+        let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
+        if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
+            mirrors::must_exist(&directory, &at)?;
+        }
+        let is_setting =
+            adds_mirror || matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
+        let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
+        // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
+        let is_below = directory.state_version() < PINS_STATE_VERSION;
+        if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
+            return Err(status::refusal(&refusal));
+        }
+        if !is_below || is_setting {
+            revision = change.commit(mutation).await?.revision;
+        }
+        let mut response = AmendResponse::default();
+        response.environment = Some(with_details(&self.view()?.directory, &at));
+        response.revision = revision;
+        Ok(response)
+    }
+}
+
+/// Lists those of the environments that have a source, a pin mode, pins, a queue or large documents.
+pub(super) fn with_news<'a>(
+    directory: &Directory,
+    environments: impl Iterator<Item = &'a EnvironmentRef>,
+) -> ListEnvironmentsResponse {
+    let has_news = |it: &pb::Environment| {
+        it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0 || it.large_documents
+    };
+    let mut response = ListEnvironmentsResponse::default();
+    response.state_version = directory.state_version();
+    response.environments = environments.map(|at| environment(directory, at)).filter(has_news).collect();
+    response
+}
+
+/// Empty for all.
+fn names(Selection { objects, all, .. }: Selection) -> Result<Vec<String>, Status> {
+    if all != objects.is_empty() || objects.len() > MAX_PINS {
+        return Err(Status::invalid_argument(format!("name 1 to {MAX_PINS} objects, or set all")));
+    }
+    Ok(objects)
+}
+
+fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
+    let pinning = directory.pinning(at).cloned().unwrap_or_default();
+    let mut message = pb::Environment::default();
+    message.project = at.project.to_string();
+    message.environment = at.environment.to_string();
+    message.set_source(wire::origin(pinning.source));
+    message.set_pin_mode(match pinning.mode {
+        PinMode::Default => pb::PinMode::Unspecified,
+        PinMode::Strict => pb::PinMode::Strict,
+        PinMode::Warn => pb::PinMode::Warn,
+    });
+    message.large_documents = directory.environment(at).is_some_and(|found| found.takes_large_documents);
+    message.pin_count = directory.listed_pins(at).count() as u32;
+    const OLDEST_STOPS: usize = 5;
+    let stops = directory.listed_pins(at).filter(|pin| pin.stop.is_some());
+    message.oldest_stops = stops.take(OLDEST_STOPS).map(|pin| wire::pin(pin)).collect();
+    message.queued_count = directory.queue(at).count() as u32;
+    message
+}
+
+pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
+    let mut message = environment(directory, at);
+    message.pins = directory.listed_pins(at).map(|pin| wire::pin(pin)).collect();
+    message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
+    message
+}

@@ -1,0 +1,72 @@
+//! Narrow operator tokens, and the list of the operators of a project.
+
+use meridian_model::Name;
+use meridian_model::credential::Operator;
+use meridian_proto::admin;
+use meridian_proto::admin_v2::describe_operators_request::Selection;
+use meridian_proto::admin_v2::{
+    DescribeOperatorsRequest, DescribeOperatorsResponse, DescribedOperator, IssueTokenRequest,
+    IssueTokenResponse,
+};
+use tonic::Status;
+
+use crate::admin::caller::Caller;
+use crate::admin::operators::Terms;
+use crate::wire;
+
+impl Caller {
+    pub(super) async fn issue_token(&self, request: IssueTokenRequest) -> Result<IssueTokenResponse, Status> {
+        let mut operator = DescribedOperator::default();
+        let terms = Terms { is_policy_only: request.policy_only, keeps_end: request.not_renewable };
+        operator.base = self.create_operator(request.base.unwrap_or_default(), terms).await?.operator;
+        operator.not_renewable = terms.keeps_end || self.operator.token().keeps_end;
+        operator.policy_only = request.policy_only;
+        let mut response = IssueTokenResponse::default();
+        response.operator = Some(operator);
+        Ok(response)
+    }
+
+    #[allow(clippy::unused_async)] // the shape of a call
+    pub(super) async fn describe_operators(
+        &self,
+        request: DescribeOperatorsRequest,
+    ) -> Result<DescribeOperatorsResponse, Status> {
+        let mut response = DescribeOperatorsResponse::default();
+        response.operators = match request.selection {
+            Some(Selection::Own(true)) => vec![describe(self.operator.token(), self.operator.configured())],
+            Some(Selection::Project(project)) => {
+                let project = self.project(&project)?;
+                self.each_operator(|token, configured| {
+                    let describe = || match self.sees_token(token) {
+                        true => describe(token, configured),
+                        false => describe_in_part(token, configured, &project),
+                    };
+                    token.may_within(token.role, &project).then(describe)
+                })?
+            }
+            Some(_) | None => self.each_operator(|token, configured| {
+                self.sees_token(token).then(|| describe(token, configured))
+            })?,
+        };
+        Ok(response)
+    }
+}
+
+pub(in crate::admin) fn describe(token: &Operator, configured: bool) -> DescribedOperator {
+    let mut described = DescribedOperator::default();
+    described.base = Some(wire::operator(token, configured));
+    described.policy_only = token.narrowing.is_policy_only;
+    described.not_renewable = token.keeps_end;
+    described
+}
+
+/// Leaves out the names of other projects, and the start of the secret.
+fn describe_in_part(token: &Operator, configured: bool, project: &Name) -> DescribedOperator {
+    let admin::Operator { id, name, role, .. } = wire::operator(token, configured);
+    let scopes = token.scopes().into_iter().filter(|scope| scope.project() == project);
+    let projects = scopes.map(|scope| scope.to_string()).collect();
+    let mut described = describe(token, configured);
+    described.base = Some(admin::Operator { id, name, role, projects, configured, ..Default::default() });
+    described.is_partial = true;
+    described
+}

@@ -1,0 +1,92 @@
+//! Tries a user on the newest document, and on that document with unpublished changes. No attribute reaches a log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use meridian_evaluation::trial::{self, Surroundings};
+use meridian_flags::objects::{self, Index};
+use meridian_model::EnvironmentRef;
+use meridian_model::id_list::{ADD, ENTRY_BYTES, IdListRef};
+use meridian_model::state::Directory;
+use meridian_proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
+use meridian_serve::grpc::lookup;
+use meridian_serve::objects::QuestionError;
+use serde_json::{Map, Value};
+use tonic::Status;
+
+use super::write;
+use crate::admin::caller::Caller;
+use crate::status;
+use crate::writes::{check_objects, old_versions, resolve_changes};
+
+impl Caller {
+    pub(super) async fn try_user(&self, request: TryUserRequest) -> Result<TryUserResponse, Status> {
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let user: Map<String, Value> = match &*request.context {
+            b"" => Map::new(),
+            json => serde_json::from_slice(json).map_err(|_| {
+                Status::invalid_argument("context is not a JSON object with the user's attributes")
+            })?,
+        };
+        let unpublished = request.changes.unwrap_or_default();
+        let mut response = TryUserResponse::default();
+        response.freshness = Some(self.freshness());
+        let published = match (self.newest(&at)?, write::first_format(&unpublished)?) {
+            (Some(release), _) => {
+                response.version = release.version;
+                self.index(&release).await?
+            }
+            (None, Some(format)) => Arc::new(Index::empty(format)),
+            (None, None) => return Err(status::nothing_published(&at)),
+        };
+        let changes = write::changes(unpublished)?;
+        if !changes.is_empty() {
+            check_objects(&changes, "")?;
+        }
+        let mut old = BTreeMap::new();
+        for version in old_versions(&changes) {
+            old.insert(version, self.index(&*self.find_release(&at, version)?).await?);
+        }
+        let view = self.view()?;
+        let work = move || -> Result<_, QuestionError> {
+            let changed = if changes.is_empty() {
+                None
+            } else {
+                let document = objects::edit(&published, &resolve_changes(changes, &[&published], &old)?)?;
+                Some(Index::new(published.format(), document).map_err(objects::ObjectError::from)?)
+            };
+            let documents = [Some(&*published), changed.as_ref()];
+            let id = objects::resolve(&request.id, |id| {
+                documents.iter().flatten().any(|it| it.get(id).is_some())
+            })?;
+            let id_list = |name: &str, entry: &str| is_listed(&view.directory, &at, name, entry);
+            let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };
+            let [published, changed] = documents.map(|index| {
+                let index = index.filter(|index| index.get(&id).is_some());
+                let tried = index.map(|index| trial::try_user(index, &id, &user, &surroundings).map(message));
+                tried.transpose().map_err(|error| QuestionError::Invalid(error.to_string()))
+            });
+            Ok([published?, changed?])
+        };
+        [response.published, response.changed] = self.shared.access.objects.work(work).await??;
+        Ok(response)
+    }
+}
+
+fn message(tried: trial::Trial) -> Trial {
+    let mut message = Trial::default();
+    message.text = tried.to_string();
+    message.json = serde_json::to_vec(&tried).unwrap_or_default().into();
+    message
+}
+
+/// Whether an ID list has an entry, which is a hash in base64. `None` if there is no such list.
+fn is_listed(directory: &Directory, at: &EnvironmentRef, name: &str, entry: &str) -> Option<bool> {
+    let list = IdListRef { environment: at.clone(), name: name.parse().ok()? };
+    directory.id_list(&list)?;
+    let hash = BASE64_STANDARD.decode(entry).ok()?;
+    let file = directory.id_list_file(&list, 0);
+    let mut entries = file.iter().flat_map(|chunk| chunk.as_chunks::<ENTRY_BYTES>().0);
+    Some(entries.rfind(|entry| entry[1..] == *hash).is_some_and(|last| last[0] == ADD))
+}

@@ -1,0 +1,202 @@
+//! Translates `Write` and its answer.
+
+use meridian_flags::formats::change::Accepted;
+use meridian_flags::formats::rule;
+use meridian_model::Format;
+use meridian_model::facts::Origin;
+use meridian_model::id_list::IdHashes;
+use meridian_model::queue::{Edit, EditKind, ObjectChange};
+use meridian_proto::admin_v2 as pb;
+use meridian_proto::admin_v2::{WriteRequest, WriteResponse, write_request};
+use meridian_serve::grpc::lookup;
+use tonic::Status;
+
+use super::{mirrors, wire};
+use crate::admin::caller::Caller;
+use crate::admin::change::parse_request_id;
+use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to};
+use crate::writes::{
+    Answer, Effect, ListChange, Mode, NamedChange, Options, Pace, To, What, WhenBusy, Write,
+};
+
+impl Caller {
+    pub(super) async fn write(&self, request: WriteRequest) -> Result<WriteResponse, Status> {
+        let write = Write {
+            at: lookup::environment_name(&request.project, &request.environment)?,
+            id: parse_request_id(&request.request_id)?,
+            what: what(request.what)?,
+            options: options(request.options.unwrap_or_default())?,
+        };
+        let freshness = (write.options.mode != Mode::Commit).then(|| self.freshness());
+        let mut response = response(self.submit(write).await?);
+        response.freshness = freshness;
+        Ok(response)
+    }
+}
+
+fn what(given: Option<write_request::What>) -> Result<What, Status> {
+    use write_request::What as Given;
+    Ok(match given {
+        Some(Given::Document(document)) => What::Document {
+            format: known_format(Format::from_name(&document.format))?,
+            content: document.content,
+        },
+        Some(Given::Objects(objects)) => {
+            What::Objects { format: first_format(&objects)?, changes: changes(objects)? }
+        }
+        Some(Given::Rollback(rollback)) => rollback_to(rollback.to_version),
+        Some(Given::Abort(abort)) => {
+            What::Rollback(To::Abort(Some(abort.version).filter(|version| *version > 0)))
+        }
+        Some(Given::List(list)) => What::List(list.name.parse().map_err(invalid_list)?, list_change(list)?),
+        Some(_) | None => {
+            return Err(Status::invalid_argument(
+                "the write is empty: set document, objects, rollback, abort or list",
+            ));
+        }
+    })
+}
+
+pub(super) fn first_format(objects: &pb::Objects) -> Result<Option<Format>, Status> {
+    (!objects.format.is_empty()).then(|| known_format(Format::from_name(&objects.format))).transpose()
+}
+
+pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> {
+    let mut changes = named_changes(objects.changes)?;
+    for pb::Edit { id, content, active, value, .. } in objects.edits {
+        if value.is_some() && (content.is_some() || active != Some(false)) {
+            return Err(Status::invalid_argument(
+                "only a stop has a value: set active to false, and no content",
+            ));
+        }
+        let edit = |kind, json| ObjectChange::Edit(Edit { kind, json, active });
+        let change = match (content, active) {
+            (Some(pb::edit::Content::Rules(json)), _) => edit(EditKind::Rules, json),
+            (Some(pb::edit::Content::Create(json)), _) => edit(EditKind::Create, json),
+            (Some(pb::edit::Content::Text(json)), _) => edit(EditKind::Text, json),
+            (None, Some(true)) => ObjectChange::Switch(true),
+            (None, Some(false)) => ObjectChange::Stop(value),
+            _ => return Err(Status::invalid_argument("an edit is empty: set rules, create, text or active")),
+        };
+        changes.push(NamedChange { name: id, change });
+    }
+    Ok(changes)
+}
+
+fn list_change(list: pb::ListChange) -> Result<ListChange, Status> {
+    let pb::ListChange { added, removed, replace, expect_checksum, delete, .. } = list;
+    if !delete {
+        let added = IdHashes::parse(added).map_err(invalid_list)?;
+        let removed = IdHashes::parse(removed).map_err(invalid_list)?;
+        return Ok(ListChange::Ids { added, removed, replace, expect_checksum });
+    }
+    if added.is_empty() && removed.is_empty() && !replace && expect_checksum.is_none() {
+        return Ok(ListChange::Delete);
+    }
+    Err(Status::invalid_argument("the deletion of a list has only its name: leave out the other fields"))
+}
+
+/// Refuses each value that this node does not know, because ignoring it could skip a guard.
+fn options(given: pb::Options) -> Result<Options, Status> {
+    let unknown =
+        |field: &str| Status::invalid_argument(format!("{field} has a value that this node does not take"));
+    let mirror = given.mirror.map(mirrors::options).transpose()?;
+    Ok(Options {
+        mirror,
+        source: match pb::Origin::try_from(given.origin) {
+            Ok(pb::Origin::Unspecified | pb::Origin::Mirror) if mirror.is_some() => Some(Origin::Mirror),
+            Ok(_) if mirror.is_some() => return Err(unknown("origin")),
+            Ok(pb::Origin::Unspecified) => None,
+            Ok(pb::Origin::Apply) => Some(Origin::Apply),
+            _ => return Err(unknown("origin")),
+        },
+        pace: match given.pace {
+            None | Some(pb::options::Pace::Now(false)) => Pace::Policy,
+            Some(pb::options::Pace::Now(true)) => Pace::Now,
+            Some(pb::options::Pace::Policy(name)) => Pace::Named(lookup::name("policy", &name)?),
+            Some(_) => return Err(unknown("pace")),
+        },
+        when_busy: match pb::WhenBusy::try_from(given.when_busy) {
+            Ok(pb::WhenBusy::Unspecified) => WhenBusy::Refuse,
+            Ok(pb::WhenBusy::Replace) => WhenBusy::Replace,
+            Ok(pb::WhenBusy::Queue) => WhenBusy::Queue,
+            _ => return Err(unknown("when_busy")),
+        },
+        mode: match pb::Mode::try_from(given.mode) {
+            Ok(pb::Mode::Unspecified) => Mode::Commit,
+            Ok(pb::Mode::DryRun) => Mode::DryRun,
+            Ok(pb::Mode::Plan) => Mode::Plan,
+            _ => return Err(unknown("mode")),
+        },
+        accepted: accepted(given.accept)?,
+        message: given.message,
+        reason: given.reason,
+        expect_version: given.expect_version,
+        based_on: Some(given.based_on).filter(|version| *version > 0),
+        again: given.again,
+        over: given.over,
+        keep_pins: given.keep_pins,
+        allow_new_environment: given.allow_new_environment,
+    })
+}
+
+pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
+    let is_check =
+        |name: &str| name == "removal" || rule::ALL.iter().any(|rule| rule.rsplit('/').next() == Some(name));
+    let mut accepted = Vec::new();
+    for name in names {
+        if !is_check(&name) {
+            return Err(Status::invalid_argument(format!(
+                "accept names no check with {:?}: give the last part of a rule, such as `removed`",
+                format!("{name:.40}")
+            )));
+        }
+        if !accepted.contains(&name) {
+            accepted.push(name);
+        }
+    }
+    Ok(Accepted(accepted))
+}
+
+fn response(answer: Answer) -> WriteResponse {
+    let mut response = WriteResponse::default();
+    response.set_effect(match answer.effect {
+        Effect::Released => pb::Effect::Released,
+        Effect::Unchanged => pb::Effect::Unchanged,
+        Effect::Queued(_) => pb::Effect::Queued,
+        Effect::Aborted => pb::Effect::Aborted,
+        Effect::ListChanged(_) => pb::Effect::ListChanged,
+    });
+    if let Effect::Queued(queued) = answer.effect {
+        let message = response.queued.insert(pb::Queued::default());
+        message.behind_version = queued.behind;
+        message.others = queued.others as u32;
+        message.begins_in_ms = queued.begins_in_s.map(|seconds| seconds * 1_000);
+        message.ticket = wire::ticket(queued.ticket);
+    }
+    response.list = list_changed(&answer);
+    response.release = answer.release.as_deref().map(crate::wire::release);
+    response.newest_version = answer.newest_version;
+    response.revision = answer.revision;
+    response.warnings = answer.warnings.iter().map(crate::wire::finding).collect();
+    response.pins = answer.pins.iter().map(wire::met).collect();
+    response.stops = answer.stops.iter().map(wire::pin).collect();
+    if let Some(schedule) = answer.schedule {
+        let message = response.schedule.insert(pb::Schedule::default());
+        message.version = schedule.version;
+        message.text = schedule.text;
+        message.everywhere_in_ms = schedule.everywhere_in_s * 1_000;
+        message.blocks_for_ms = schedule.blocks_for_s * 1_000;
+    }
+    response.hold = answer.hold.map(mirrors::look);
+    response.has_no_policy = answer.has_no_policy;
+    response.changed = answer.changed;
+    response.consequences = answer.consequences;
+    response.diff = answer.diff;
+    response.targets = answer.targets;
+    if let Some(revert) = answer.git_revert {
+        response.reverts_rollout = revert.rollout;
+        response.abort_suffices = revert.abort_suffices;
+    }
+    response
+}

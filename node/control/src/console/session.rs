@@ -1,0 +1,212 @@
+//! The admin calls of one HTTP request. They run the handlers of gRPC, with the same rights and audit.
+
+use axum::http::{Extensions, HeaderMap};
+use meridian_client::{Client, Secret};
+use meridian_flags::rules;
+use meridian_model::{Format, Role};
+use meridian_proto::admin::admin_service_server::AdminService as _;
+use meridian_proto::admin::*;
+use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
+use meridian_proto::admin_v2::{
+    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
+    HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest, TryUserResponse, WriteRequest,
+    WriteResponse,
+};
+use meridian_proto::reason;
+use meridian_serve::auth;
+use meridian_serve::shares::{Holder, Share, holders};
+use meridian_serve::tls::settings::Clients;
+use serde_json::{Value, json};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Request, Response, Status};
+
+use super::{Caller, Console, forward};
+use crate::admin::permission::{AdminRequest, Permission};
+use crate::status;
+
+/// Bounds queries and changes each. Together with the pages, they leave connections for health probes.
+const MAX_SESSIONS: usize = 12;
+
+/// As many as a browser sends at once.
+const MAX_SESSIONS_PER_TOKEN: usize = 6;
+
+/// For the tokens of one project. It leaves room for the aborts of other projects.
+const MAX_SESSIONS_PER_PROJECT: usize = 8;
+
+/// Queries never take room from changes, so that readers cannot keep an abort out.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Account {
+    is_change: bool,
+    holder: Holder,
+}
+
+/// An authorized request whose body may not have arrived yet.
+pub struct Session {
+    console: Console,
+    caller: Caller,
+    /// Holds the operator and the origin.
+    extensions: Extensions,
+    token: Secret,
+    _share: Share<Account>,
+}
+
+impl AdminRequest for Permission<'_> {
+    fn permission(&self) -> Permission<'_> {
+        *self
+    }
+}
+
+impl Console {
+    /// Checks the role in a project or a `project/environment`, or else in the token's own scope.
+    pub async fn session(
+        &self,
+        headers: HeaderMap,
+        extensions: Extensions,
+        role: Role,
+        scope: Option<&str>,
+    ) -> Result<Session, Status> {
+        let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
+        let request = self.authenticate(headers, extensions, role)?;
+        let extensions = request.extensions().clone();
+        let scopes = scope.map(|scope| [scope.to_owned()]);
+        let permission =
+            scopes.as_ref().map_or(Permission::Somewhere(role), |it| Permission::Scopes(role, it));
+        let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
+        self.check_origin(&extensions)?;
+        let limits =
+            holders(&caller.operator, [MAX_SESSIONS_PER_TOKEN, MAX_SESSIONS_PER_PROJECT, MAX_SESSIONS]);
+        let limits = limits
+            .map(|(holder, limit)| (Account { is_change: role != Role::Reader, holder }, limit))
+            .collect();
+        let share = self
+            .0
+            .sessions
+            .take(1, limits)
+            .map_err(|_| status::busy("too many requests are under way on the admin port"))?;
+        Ok(Session { console: self.clone(), caller, extensions, token, _share: share })
+    }
+
+    /// The admin listener asks for no client certificate, and must not be a way around a required one.
+    pub(super) fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
+        let is_required =
+            self.0.tls.tls.as_ref().is_some_and(|tls| matches!(tls.clients, Clients::Required(_)));
+        if is_required
+            && !extensions.get().is_some_and(|from: &meridian_serve::listener::Origin| from.is_local)
+        {
+            return Err(Status::permission_denied(
+                "this node requires client certificates, which its admin port does not check: use a tunnel or a proxy on the node's machine",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Session {
+    /// The operator, and the environments that they may read.
+    pub fn describe(&self) -> Result<Value, Status> {
+        let (view, token) = (self.caller.view()?, self.caller.operator.token());
+        let projects =
+            view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees_within(name));
+        let environments: Vec<String> = projects
+            .flat_map(|name| view.directory.environments_of(name))
+            .filter(|(at, _)| self.caller.sees_environment(at))
+            .map(|(at, _)| at.to_string())
+            .collect();
+        let formats = Format::ALL.into_iter().filter_map(|format| {
+            Some(json!({ "name": format.as_str(), "title": format.description(), "form": rules::abilities(format)? }))
+        });
+        Ok(json!({
+            "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
+            "formats": Value::from_iter(formats),
+        }))
+    }
+
+    pub async fn describe_objects(
+        &self,
+        asked: DescribeObjectsRequest,
+    ) -> Result<DescribeObjectsResponse, Status> {
+        AdminV2::describe_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn references(&self, asked: ListReferencesRequest) -> Result<ListReferencesResponse, Status> {
+        self.console.0.admin.list_references(self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn history(&self, asked: HistoryRequest) -> Result<HistoryResponse, Status> {
+        AdminV2::history(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn compare_objects(
+        &self,
+        asked: CompareObjectsRequest,
+    ) -> Result<CompareObjectsResponse, Status> {
+        AdminV2::compare_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    pub async fn try_user(&self, asked: TryUserRequest) -> Result<TryUserResponse, Status> {
+        AdminV2::try_user(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    }
+
+    /// Runs a dry run on this node, because an onlooker has no token to pass on.
+    pub async fn write(&self, asked: WriteRequest) -> Result<WriteResponse, Status> {
+        let is_dry_run = asked.options.as_ref().is_some_and(|options| options.mode() == Mode::DryRun);
+        // The client library repeats a change that a whole publish has overtaken.
+        let is_overtaken = |status: &Status| {
+            [reason::VERSION_CONFLICT, reason::ROLLOUT_MOVED]
+                .contains(&status::details(status).reason.as_str())
+        };
+        match AdminV2::write(&self.console.0.admin, self.request(asked.clone())).await {
+            Err(status) if !is_dry_run && (status.code() == Code::Unavailable || is_overtaken(&status)) => {
+                self.leader().await?.write(asked).await.map_err(forward::into_status)
+            }
+            answer => answer.map(Response::into_inner),
+        }
+    }
+
+    pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {
+        match self.console.0.admin.change_rollout(self.request(asked.clone())).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                self.leader().await?.change_rollout(asked).await.map_err(forward::into_status)
+            }
+            answer => Ok(answer?.into_inner().rollout.unwrap_or_default()),
+        }
+    }
+
+    /// What `meridian.admin.v1` leaves out of the answer to a step.
+    pub(crate) fn additions_to(
+        &self,
+        answer: &Rollout,
+    ) -> Option<meridian_proto::admin_v2::RolloutAdditions> {
+        self.caller.additions_to(answer)
+    }
+
+    /// `None` if this node cannot tell, because it lags.
+    pub(crate) async fn undone_by_abort(&self, aborted: &Rollout) -> Option<Vec<String>> {
+        self.caller.undone_by_abort(aborted).await
+    }
+
+    pub async fn sign_out(&self) -> Result<(), Status> {
+        let asked = SignOutRequest::default();
+        match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                self.leader().await?.sign_out(asked).await.map(drop).map_err(forward::into_status)
+            }
+            answer => answer.map(drop),
+        }
+    }
+
+    /// Whether no rollout runs in the environment.
+    pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
+        let (project, environment) = (project.to_owned(), environment.to_owned());
+        let asked = ListRolloutsRequest { project, environment, running: true, ..Default::default() };
+        Ok(self.console.0.admin.list_rollouts(self.request(asked)).await?.get_ref().environments.is_empty())
+    }
+
+    async fn leader(&self) -> Result<Client, Status> {
+        forward::client(self.caller.handle(), self.console.0.tls.clone(), Some(self.token.clone())).await
+    }
+
+    fn request<T>(&self, asked: T) -> Request<T> {
+        Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked)
+    }
+}

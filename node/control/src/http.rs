@@ -1,0 +1,7 @@
+//! The HTTP routes of the console and of webhooks. `gateway` turns their requests into admin calls.
+
+pub mod console;
+mod gateway;
+pub mod objects;
+pub mod rollout;
+mod sign_in;

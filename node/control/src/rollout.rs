@@ -1,0 +1,55 @@
+//! Carries out rollouts: the leader collects what clients do, and proposes the next step (ADR 0026).
+//!
+//! | module | subject |
+//! |---|---|
+//! | `survey` | asks all nodes, and sums their counts for operators |
+//! | `groups` | sums a survey by region and SDK key |
+//! | `rule` | judges the counts of one such group |
+//! | `judge` | decides on a rollout from its groups, without I/O or a clock |
+//! | `words` | the sentences of verdicts |
+//! | `controller` | the leader's task |
+//! | `metrics` | counts how rollouts end |
+//!
+//! The log checks each step again, so a late or failed controller moves nothing.
+
+use meridian_model::EnvironmentRef;
+use meridian_model::rollout::duration_text;
+use meridian_proto::admin::Diagnosis;
+use meridian_proto::raft::UptakeRequest;
+use meridian_replication::Handle;
+use meridian_serve::observability::diagnosis::Subject;
+use meridian_serve::uptake;
+
+mod controller;
+mod groups;
+mod judge;
+mod metrics;
+#[cfg(test)]
+mod replay;
+mod rule;
+mod survey;
+mod words;
+
+pub use controller::Controller;
+pub use metrics::Metrics;
+pub(crate) use survey::EdgeClients;
+pub use survey::Survey;
+
+/// The threshold of the alert `MeridianRolloutHeld`.
+const LONG_HOLD_MS: u64 = 15 * 60_000;
+
+/// The rollouts that have been held for long.
+pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosis)> {
+    if handle.catalog().view().directory.running_rollouts().next().is_none() {
+        return Vec::new();
+    }
+    let holds = Survey::ask(handle, &UptakeRequest::default()).await.holds;
+    let long = holds.into_iter().filter(|hold| hold.held_ms >= LONG_HOLD_MS).filter_map(|hold| {
+        let (at, time) = (uptake::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
+        let seen =
+            format!("the rollout of {at} version {} has been held for {time}: {}", hold.version, hold.reason);
+        let advice = "remove the cause, or use `meridian rollout advance` or `meridian rollout abort`";
+        Some((at, Subject::Rollouts.warning(seen, advice)))
+    });
+    long.collect()
+}

@@ -1,0 +1,302 @@
+//! Decides what happens to a running rollout: revert, else hold, else advance.
+//!
+//! Only the behaviour of clients reverts a rollout. Silence holds it, whatever the modes of the guards are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
+use meridian_model::{EnvironmentRef, Name};
+use meridian_proto::admin::ServiceLevel;
+use meridian_replication::failpoint::planted;
+use meridian_serve::config::Slo;
+
+use super::groups::{Group, is_in_stage, proof_ms};
+use super::rule::{Doubt, Verdict};
+use super::survey::{Answer, Survey};
+use super::words::{WOULD_HOLD, Words};
+
+/// A silent node is ignored after this time, because its clients use the other nodes of its region.
+const IGNORE_SILENT_MS: u64 = 10_000;
+
+/// A key must be clear for this part of the proof time, which is a minute of ten, so that it does not pass at its
+/// first lucky moment.
+const CLEAR_DIVISOR: u64 = 10;
+
+/// Clients get a version, and edges report, this much later than the log begins a stage.
+const ARRIVAL_SLACK_MS: u64 = 4_000;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    Propose(Step, String),
+    Hold(String),
+    /// The stage bakes, or waits for an operator.
+    Wait,
+}
+
+pub(super) struct Evidence<'a> {
+    pub(super) at: &'a EnvironmentRef,
+    pub(super) rollout: &'a Rollout,
+    /// Read before the survey, so that the survey covers the whole bake time.
+    pub(super) ticks: u64,
+    /// Its names are those that the rollouts remove.
+    pub(super) survey: &'a Survey,
+    pub(super) levels: &'a [ServiceLevel],
+}
+
+/// What a leader has seen of one stage. A new leader judges all keys again.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// When it first saw the stage, and first saw it baked.
+    since_ms: Option<u64>,
+    baked_at_ms: Option<u64>,
+    /// The last doubt about each group that has not passed.
+    doubted: BTreeMap<(Name, u64), (u64, String)>,
+    /// Each group as it was when it passed. It can still revert.
+    passed: BTreeMap<(Name, u64), Group>,
+}
+
+impl Evidence<'_> {
+    /// `now_ms` is any steady clock.
+    pub(super) fn judge(&self, seen: &mut Seen, now_ms: u64) -> Decision {
+        let Self { at, rollout, survey, ticks, .. } = *self;
+        let mut groups = survey.groups(at, rollout);
+        let mut hold = None;
+        for signal in Signal::ALL {
+            let finding = match signal {
+                Signal::CrashLoop | Signal::Rejected => {
+                    let bad = groups.iter().find(|group| group.verdicts().contains(&(signal, Verdict::Bad)));
+                    bad.map(|group| self.words().harm(signal, group))
+                }
+                Signal::MissingName => self.missing_name(),
+                Signal::ServiceLevel => self.service_level(),
+            };
+            let Some(reason) = finding.map(|finding| format!("{signal}: {finding}")) else { continue };
+            match self.mode(signal) {
+                GuardMode::On if signal.reverts() => return Decision::Propose(Step::Revert(signal), reason),
+                GuardMode::On => hold = hold.or(Some(reason)),
+                GuardMode::Watch if !self.is_recorded(signal) => {
+                    return Decision::Propose(Step::Verdict(signal), reason);
+                }
+                GuardMode::Watch | GuardMode::Off => {}
+            }
+        }
+        let current = survey.of_stage(at, rollout, rollout.stage());
+        let silence = self.silence(&current).filter(|_| !planted("advance-unseen"));
+        // No key passes on the counts of a part of its nodes.
+        if let Some(reason) = silence.or_else(|| self.blindness(&current)) {
+            return Decision::Hold(hold.unwrap_or_else(|| self.words().hold(&reason)));
+        }
+        groups.retain(|group| is_in_stage(rollout, &group.region));
+        let unpassed = self.pass(groups, seen, now_ms);
+        let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(Name::as_str));
+        if let Some(decision) = hold.map(Decision::Hold).or(unpassed) {
+            decision
+        } else if !rollout.has_baked(ticks) && !planted("advance-unbaked") {
+            Decision::Wait
+        } else if let Some(reason) = self.untested_canary(seen) {
+            Decision::Hold(self.words().hold(&reason))
+        } else if let Some(first) = missing.first() {
+            let missing = missing.join(", ");
+            Decision::Hold(format!(
+                "waits for {missing}; run `meridian rollout check {at} {first} --run CMD`"
+            ))
+        } else if rollout.may_advance(ticks) || planted("advance-unbaked") {
+            let result = self.words().result(&Vec::from_iter(seen.passed.values()), true);
+            Decision::Propose(Step::Baked { stage: rollout.stage() }, result)
+        } else {
+            Decision::Wait
+        }
+    }
+
+    /// Lets the groups of the stage pass that are clear. Returns what to do about the others, if there are any.
+    fn pass(&self, groups: Vec<Group>, seen: &mut Seen, now_ms: u64) -> Option<Decision> {
+        let has_baked = self.rollout.has_baked(self.ticks);
+        let clear_ms = proof_ms(self.rollout) / CLEAR_DIVISOR;
+        let is_newly_seen = now_ms < *seen.since_ms.get_or_insert(now_ms) + clear_ms;
+        let is_late =
+            has_baked && now_ms >= *seen.baked_at_ms.get_or_insert(now_ms) + clear_ms + ARRIVAL_SLACK_MS;
+        let mut hold = None;
+        let mut waits = false;
+        for group in groups {
+            let place = (group.region.clone(), group.key);
+            let doubt = |mode| {
+                group.verdicts().into_iter().find_map(|(signal, verdict)| match verdict {
+                    Verdict::Unclear(doubt) if self.mode(signal) == mode => Some((signal, doubt)),
+                    Verdict::Unclear(_) | Verdict::Bad | Verdict::Good | Verdict::Untested => None,
+                })
+            };
+            let (holding, watching) = (doubt(GuardMode::On), doubt(GuardMode::Watch));
+            if let Some(passed) = seen.passed.get_mut(&place) {
+                if passed.lives == Verdict::Untested && group.lives == Verdict::Good && holding.is_none() {
+                    *passed = group;
+                }
+                continue;
+            }
+            // A key of short jobs is never clear for long, and does not make the stage good.
+            let must_stay_clear = group.lives != Verdict::Untested;
+            if let Some((signal, doubt)) = holding {
+                waits = true;
+                if doubt != Doubt::Settling || is_late {
+                    let reason = self.words().doubt(doubt, &group);
+                    let reason =
+                        if doubt == Doubt::Rejected { format!("{signal}: {reason}") } else { reason };
+                    hold.get_or_insert_with(|| self.words().hold(&reason));
+                    seen.doubted.insert(place, (now_ms, reason));
+                }
+            } else if let Some((at_ms, reason)) =
+                seen.doubted.get(&place).filter(|it| now_ms < it.0 + clear_ms && must_stay_clear)
+            {
+                let left = duration_text((at_ms + clear_ms - now_ms).div_ceil(1_000));
+                hold =
+                    hold.or_else(|| Some(format!("must stay clear for {left} more, after this: {reason}")));
+            } else if !has_baked || is_newly_seen || (watching.is_some() && !is_late) {
+                waits = true;
+            } else if let Some((signal, doubt)) = watching.filter(|(signal, _)| !self.is_recorded(*signal)) {
+                let reason = format!("{signal}{WOULD_HOLD}{}", self.words().doubt(doubt, &group));
+                return Some(Decision::Propose(Step::Verdict(signal), reason));
+            } else {
+                seen.doubted.remove(&place);
+                seen.passed.insert(place, group);
+            }
+        }
+        hold.map(Decision::Hold).or((waits && !planted("advance-unbaked")).then_some(Decision::Wait))
+    }
+
+    fn words(&self) -> Words<'_> {
+        Words { at: self.at, rollout: self.rollout, survey: self.survey }
+    }
+
+    fn mode(&self, signal: Signal) -> GuardMode {
+        self.rollout.policy.guards.mode(signal)
+    }
+
+    fn is_recorded(&self, signal: Signal) -> bool {
+        self.rollout.verdicts.iter().any(|verdict| verdict.signal == signal)
+    }
+
+    /// Why the counts of a node that answers are useless. That does not matter if no guard may act on them.
+    fn blindness(&self, current: &[Answer<'_>]) -> Option<String> {
+        if [Signal::CrashLoop, Signal::Rejected].iter().all(|signal| self.mode(*signal) != GuardMode::On) {
+            return None;
+        }
+        current.iter().filter(|(node, _)| !node.is_drained).find_map(|&(node, counts)| {
+            let problem = if node.edge.is_none() && node.is_older() {
+                "runs an older Meridian, whose counts cannot show that clients live; upgrade it"
+            } else if counts?.trial.as_ref()?.is_truncated {
+                "has more keys in running rollouts than fit into its answer; wait for other rollouts to end"
+            } else {
+                return None;
+            };
+            Some(format!("{} in {} {problem}", node.name(), node.region))
+        })
+    }
+
+    /// A canary stage exists only to test, so it does not end without a survivor.
+    fn untested_canary(&self, seen: &Seen) -> Option<String> {
+        let Self { at, rollout, survey, .. } = *self;
+        let is_good = seen.passed.values().any(|group| group.lives == Verdict::Good);
+        if !rollout.is_canary_stage() || is_good || self.mode(Signal::CrashLoop) != GuardMode::On {
+            return None;
+        }
+        let clients = |on_edges: bool| {
+            let trials =
+                survey.trials(at, rollout).into_iter().filter(|(node, _)| node.edge.is_some() == on_edges);
+            let keys = trials.flat_map(|(_, trial)| &trial.keys).filter(|counts| counts.is_canary);
+            keys.map(|counts| u64::from(counts.present)).sum::<u64>()
+        };
+        let version = rollout.newest;
+        Some(match (clients(false), clients(true)) {
+            (0, 0) => format!(
+                "no client of a canary key has got a change with version {version}; start one with a key from \
+                 `meridian key create {at} --canary`"
+            ),
+            (0, on_edges) => format!(
+                "all {on_edges} clients of canary keys are on edges, which cannot serve them version {version}; \
+                 connect one to a member"
+            ),
+            (1.., _) => format!(
+                "no client of a canary key has lived with version {version} for {} yet",
+                self.words().proof()
+            ),
+        })
+    }
+
+    fn missing_name(&self) -> Option<String> {
+        let (environment, version) = (self.at.to_string(), self.rollout.version);
+        let since_ms = self.survey.directory.release(self.at, version).map_or(0, |release| release.time_ms);
+        let mut sessions = BTreeMap::<&str, BTreeSet<u64>>::new();
+        for used in self.survey.names.iter().filter(|used| used.environment == environment) {
+            let misses = used.misses.iter().filter(|miss| miss.release_ms >= since_ms);
+            sessions.entry(&used.id).or_default().extend(misses.map(|miss| miss.session));
+        }
+        let (id, sessions) = sessions.into_iter().find(|(_, sessions)| sessions.len() >= 2)?;
+        let name = id.split_once('/').map_or(id, |(_, name)| name);
+        Some(format!(
+            "at least {} applications ask for {name:?}, which version {version} lacks",
+            sessions.len()
+        ))
+    }
+
+    fn service_level(&self) -> Option<String> {
+        let level = self.levels.iter().find(|level| {
+            level.alert == "page"
+                && level.project.is_empty()
+                && [Slo::Reads, Slo::Latency].iter().any(|slo| slo.name() == level.slo)
+                && level.region.parse().is_ok_and(|region| is_in_stage(self.rollout, &region))
+        })?;
+        Some(format!("`{}` of {} has the alert `page`", level.slo, level.region))
+    }
+
+    fn silence(&self, current: &[Answer<'_>]) -> Option<String> {
+        let Self { rollout, survey, .. } = *self;
+        let members = || survey.nodes.iter().filter(|node| node.edge.is_none());
+        if members().all(|node| node.silent_ms.is_some()) {
+            return Some("no node answers".to_owned());
+        }
+        let named = rollout.policy.regions(rollout.stage());
+        let regions = BTreeSet::from_iter(named.iter().chain(current.iter().map(|(node, _)| &node.region)));
+        regions.into_iter().find_map(|region| {
+            let mut nodes: Vec<_> =
+                current.iter().filter(|(node, _)| node.region == *region).copied().collect();
+            if nodes.is_empty() {
+                let silent = members().find(|node| node.silent_ms.is_some() && !node.is_drained)?;
+                return Some(format!(
+                    "{} does not answer, and the edges of {region} may follow it",
+                    silent.name()
+                ));
+            }
+            // Edges have to answer only for a region without members, because they come and go.
+            let has_members = nodes.iter().any(|(node, _)| node.edge.is_none());
+            nodes.retain(|(node, _)| !node.is_drained && node.edge.is_none() == has_members);
+            region_silence(region, &nodes, rollout)
+        })
+    }
+}
+
+/// Why the nodes that have to answer for a region do not show what it does.
+fn region_silence(region: &Name, nodes: &[Answer<'_>], rollout: &Rollout) -> Option<String> {
+    let version = rollout.newest;
+    let serves = |&(node, counts): &Answer<'_>| {
+        counts.is_some_and(|it| match rollout.is_canary_stage() {
+            true => it.trial.is_some() || node.is_older(),
+            false => it.serves >= version,
+        })
+    };
+    let serving = || nodes.iter().filter(|answer| serves(answer));
+    if nodes.is_empty() {
+        None
+    } else if nodes.iter().all(|(node, _)| node.silent_ms.is_some()) {
+        Some(format!("no node of {region} answers"))
+    } else if serving().next().is_none() {
+        Some(format!("no node of {region} has confirmed that it serves version {version}"))
+    } else if serving().all(|(node, _)| node.is_unsteady) {
+        Some(format!("the nodes of {region} do not answer steadily"))
+    } else {
+        let (node, _) =
+            nodes.iter().find(|(node, _)| node.silent_ms.is_some_and(|ms| ms < IGNORE_SILENT_MS))?;
+        Some(format!("{} in {region} does not answer", node.name()))
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

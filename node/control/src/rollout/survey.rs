@@ -1,0 +1,420 @@
+//! The responses of all members and edges to one `Uptake` call, and their sums for operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_model::rollout::{Rollout, RolloutState, duration_text};
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
+use meridian_proto::admin::RolloutProgress;
+use meridian_proto::admin::rollout::Stage;
+use meridian_proto::admin::rollout_progress::Laggard;
+use meridian_proto::admin_v2::Edge;
+use meridian_proto::raft::{RolloutHold, UptakeRequest};
+use meridian_proto::relay::{
+    LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
+};
+use meridian_replication::Handle;
+use meridian_serve::uptake::{Kept, covers};
+
+use super::groups::{is_in_stage, proof_ms};
+use super::words::{WAYS_OUT, Words};
+
+/// The versions before a rollout that may have been taken back within the hour that nodes remember.
+const RECENT_VERSIONS: u64 = 32;
+
+/// An edge reports once a second, and each edge on the way adds up to a second.
+const EDGE_SILENT_MS: u64 = 4_000;
+
+/// An edge that is silent for this long is gone, unless it is the last node of a region that a stage names.
+const EDGE_GONE_MS: u64 = 600_000;
+
+/// Fits on a screen.
+const MAX_LAGGARDS: usize = 20;
+
+#[derive(Default)]
+pub struct Survey {
+    pub(super) directory: Directory,
+    pub(super) nodes: Vec<Node>,
+    pub(super) names: Vec<NameUse>,
+    pub(super) holds: Vec<RolloutHold>,
+    pub(super) kept: Kept,
+}
+
+/// A member or an edge.
+pub(super) struct Node {
+    pub(super) id: u64,
+    pub(super) region: Name,
+    /// The machine and the address of an edge.
+    pub(super) edge: Option<String>,
+    /// The projects of an edge. Empty: all.
+    scope: Vec<String>,
+    pub(super) is_drained: bool,
+    /// `None` if it answers. Only the controller knows the time of a member.
+    pub(super) silent_ms: Option<u64>,
+    /// It has just failed to answer several times. Only the controller knows this.
+    pub(super) is_unsteady: bool,
+    pub(super) boot: u64,
+    pub(super) uptime_ms: u64,
+    streams: u64,
+    pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
+}
+
+/// What an edge has said about the clients of one environment.
+pub(crate) enum EdgeClients {
+    Counted(u32),
+    /// An edge learns of a question with one report, and answers with the next.
+    NotYet,
+    Silent,
+}
+
+/// A node with its counts for one version, if it has answered.
+pub(super) type Answer<'a> = (&'a Node, Option<&'a VersionUptake>);
+
+impl Node {
+    pub(super) fn new(id: u64, region: Name, answer: NodeUptake) -> Self {
+        let keyed =
+            |mut it: VersionUptake| it.question.take().map(|asked| ((asked.environment, asked.version), it));
+        Self {
+            id,
+            region,
+            edge: None,
+            scope: answer.projects,
+            is_drained: false,
+            silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
+            is_unsteady: false,
+            boot: answer.boot,
+            uptime_ms: answer.uptime_ms,
+            streams: answer.streams,
+            versions: answer.versions.into_iter().filter_map(keyed).collect(),
+        }
+    }
+
+    /// Whether it answers, but is too old to count for the rule.
+    pub(super) fn is_older(&self) -> bool {
+        self.silent_ms.is_none() && self.boot == 0
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.edge.as_ref().map_or_else(|| format!("node {}", self.id), |address| format!("edge {address}"))
+    }
+}
+
+impl Survey {
+    /// Asks all members about these versions. Takes a second if one of them is silent.
+    pub async fn take(handle: &Handle, asked: impl IntoIterator<Item = (EnvironmentRef, Version)>) -> Self {
+        let directory = handle.catalog().view().directory.clone();
+        let questions = asked.into_iter().map(|(at, version)| {
+            match directory.running_rollout(&at).filter(|rollout| rollout.newest == version) {
+                Some(rollout) => question(&directory, &at, rollout),
+                None => UptakeQuestion { environment: at.to_string(), version, trial: None },
+            }
+        });
+        let request =
+            UptakeRequest { questions: questions.collect(), recall: true, ..UptakeRequest::default() };
+        Self::ask(handle, &request).await
+    }
+
+    pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
+        let responses = handle.uptake(request).await;
+        let mut survey = Self { directory: handle.catalog().view().directory.clone(), ..Self::default() };
+        let mut edges = Vec::new();
+        for (listed, response) in responses {
+            let Ok(region) = listed.member.region.parse() else { continue };
+            survey.nodes.push(Node {
+                is_drained: survey.directory.fleet().drained_since_ms(listed.node_id).is_some(),
+                silent_ms: response.node.is_none().then_some(0),
+                ..Node::new(listed.node_id, region, response.node.unwrap_or_default())
+            });
+            edges.extend(response.edges);
+            survey.names.extend(response.names);
+            survey.holds.extend(response.holds);
+            response.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
+        }
+        for edge in last_reports(edges) {
+            let Ok(region) = edge.region.parse() else { continue };
+            let NodeUptake { host, address, .. } = &edge;
+            let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
+            survey.nodes.push(Node { edge: Some(name), ..Node::new(edge.id, region, edge) });
+        }
+        survey
+    }
+
+    /// The regions of members and connected edges, with their open streams.
+    pub fn regions(&self) -> BTreeMap<String, u64> {
+        let mut regions = BTreeMap::<_, u64>::new();
+        for node in self.nodes.iter().filter(|node| node.edge.is_none() || node.silent_ms.is_none()) {
+            let streams = regions.entry(node.region.to_string()).or_default();
+            *streams = streams.saturating_add(node.streams);
+        }
+        regions
+    }
+
+    /// The edges that are not gone, and that serve all projects or one that `is_visible` accepts.
+    pub(crate) fn edges(&self, is_visible: impl Fn(&str) -> bool) -> Vec<Edge> {
+        let present = self.nodes.iter().filter(|node| node.silent_ms.is_none_or(|ms| ms < EDGE_GONE_MS));
+        let visible =
+            present.filter(|node| node.scope.is_empty() || node.scope.iter().any(|it| is_visible(it)));
+        let edges = visible.filter_map(|node| {
+            let mut edge = Edge::default();
+            edge.name = node.edge.clone()?;
+            edge.region = node.region.to_string();
+            edge.streams = node.streams;
+            edge.uptime_ms = node.uptime_ms;
+            edge.silent_ms = node.silent_ms;
+            Some(edge)
+        });
+        edges.collect()
+    }
+
+    /// Each edge that serves this environment, by name. The survey must have asked about this version.
+    pub(crate) fn clients_of_edges(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+    ) -> Vec<(String, EdgeClients)> {
+        let asked = (at.to_string(), version);
+        let edges = self.nodes.iter().filter(|node| node.edge.is_some() && covers(&node.scope, &asked.0));
+        let clients = |node: &Node| match (node.silent_ms, node.versions.get(&asked)) {
+            (Some(EDGE_GONE_MS..), _) => None,
+            (Some(_), _) => Some(EdgeClients::Silent),
+            (None, Some(counts)) => Some(EdgeClients::Counted(counts.clients)),
+            (None, None) => Some(EdgeClients::NotYet),
+        };
+        edges.filter_map(|node| Some((node.name(), clients(node)?))).collect()
+    }
+
+    /// Why the leader holds this rollout.
+    pub fn hold(&self, at: &EnvironmentRef, rollout: &Rollout) -> Option<&str> {
+        let held = (&at.to_string(), rollout.version, rollout.stage());
+        let hold = self.holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held)?;
+        rollout.is_running().then_some(&hold.reason)
+    }
+
+    /// One stage of a running rollout.
+    pub fn stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Stage {
+        let answers = self.of_stage(at, rollout, stage);
+        let mut described = Stage {
+            regions: rollout.policy.regions(stage).iter().map(Name::to_string).collect(),
+            serves: if stage <= rollout.stage() { rollout.newest } else { rollout.from },
+            clients: sum(&answers, |it| it.clients),
+            updated_clients: sum(&answers, |it| it.updated),
+            result: rollout.stages.get(stage as usize - 1).map(|it| it.result.clone()).unwrap_or_default(),
+        };
+        if rollout.policy.is_canary_stage(stage) {
+            (described.clients, described.updated_clients) = canary_clients(&answers);
+        } else if stage > rollout.stage() {
+            // Clients of canary keys have the version, and belong to their own stage.
+            described.updated_clients = 0;
+        }
+        if stage == rollout.stage() {
+            described.result = match self.hold(at, rollout) {
+                // The rest of a hold says what to type.
+                Some(reason) => {
+                    format!("held: {}", reason.rsplit_once(WAYS_OUT).map_or(reason, |(fact, _)| fact))
+                }
+                None => self.result(at, rollout, &answers),
+            };
+        }
+        described
+    }
+
+    /// How far a version has come. Leaves `state` and `reason` to the caller.
+    pub fn progress(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        rollout: Option<&Rollout>,
+    ) -> RolloutProgress {
+        let answers = self.answers(at, version, rollout);
+        let (mut nodes, mut clients) = (Vec::new(), Vec::new());
+        // Other regions never get the document of a rollout that has stopped before them.
+        let staged = rollout.filter(|rollout| rollout.state != RolloutState::Superseded);
+        for (node, counts) in &answers {
+            if staged.is_some_and(|rollout| !rollout.has_reached(&node.region)) {
+                let is_canary = |client: &&LaggingClient| {
+                    let key = self.directory.known_key(KeyId(client.key.to_be_bytes()));
+                    key.is_some_and(|key| key.kind == KeyKind::Canary)
+                };
+                if node.edge.is_none() && staged.is_some_and(|rollout| rollout.policy.has_canary_stage) {
+                    let canaries = counts.iter().flat_map(|counts| &counts.laggards).filter(is_canary);
+                    clients.extend(canaries.map(|client| self.laggard(client, node, version)));
+                }
+                continue;
+            }
+            let (version, why) = match counts {
+                Some(counts) if counts.serves >= version => {
+                    clients.extend(counts.laggards.iter().map(|client| self.laggard(client, node, version)));
+                    continue;
+                }
+                _ if node.is_drained => continue,
+                Some(counts) => (counts.serves, format!("has not received version {version}")),
+                None => (0, "does not answer".to_owned()),
+            };
+            nodes.push(Laggard {
+                name: node.name(),
+                region: node.region.to_string(),
+                key: String::new(),
+                version,
+                why,
+            });
+        }
+        // A region serves the version if some of its nodes answer, and all of those serve it.
+        let mut regions = BTreeMap::<&Name, Option<bool>>::new();
+        for (node, counts) in answers.iter().filter(|(node, _)| !node.is_drained) {
+            let serves = regions.entry(&node.region).or_default();
+            if node.silent_ms.is_none() {
+                *serves = Some(serves.unwrap_or(true) && counts.is_some_and(|it| it.serves >= version));
+            }
+        }
+        regions.retain(|_, serves| *serves != Some(true));
+        nodes.truncate(MAX_LAGGARDS / 2);
+        RolloutProgress {
+            in_first_stage: regions
+                .keys()
+                .all(|region| rollout.is_some_and(|it| it.policy.stage_of(region) > 1)),
+            in_all_regions: regions.is_empty(),
+            clients: sum(&answers, |it| it.clients),
+            updated_clients: sum(&answers, |it| it.updated),
+            laggards: nodes.into_iter().chain(clients).take(MAX_LAGGARDS).collect(),
+            ..RolloutProgress::default()
+        }
+    }
+
+    /// Whether a client lacks this version because it rejects what it was sent.
+    pub fn is_rejected(&self, at: &EnvironmentRef, version: Version) -> bool {
+        let counts = self.answers(at, version, None).into_iter().filter_map(|(_, counts)| counts);
+        counts.flat_map(|counts| &counts.laggards).any(|client| client.rejected.is_some())
+    }
+
+    /// What the clients of the current stage show at this moment.
+    fn result(&self, at: &EnvironmentRef, rollout: &Rollout, answers: &[Answer<'_>]) -> String {
+        if !answers.is_empty() && answered(answers).next().is_none() {
+            return "unknown: no node answers".to_owned();
+        }
+        let groups = self.groups(at, rollout);
+        let groups = Vec::from_iter(groups.iter().filter(|group| is_in_stage(rollout, &group.region)));
+        Words { at, rollout, survey: self }.result(&groups, rollout.has_baked(self.directory.ticks()))
+    }
+
+    /// The nodes that serve an environment.
+    pub(super) fn answers(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        rollout: Option<&Rollout>,
+    ) -> Vec<Answer<'_>> {
+        let question = (at.to_string(), version);
+        let is_named =
+            |region| rollout.is_some_and(|it| it.policy.stage_of(region) < it.policy.stage_count());
+        let nodes = self.nodes.iter().filter(|node| covers(&node.scope, &question.0));
+        let (gone, mut nodes): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| node.edge.is_some() && node.silent_ms >= Some(EDGE_GONE_MS));
+        for edge in gone {
+            if is_named(&edge.region) && nodes.iter().all(|node| node.region != edge.region) {
+                nodes.push(edge);
+            }
+        }
+        nodes
+            .into_iter()
+            .map(|node| (node, node.versions.get(&question).filter(|_| node.silent_ms.is_none())))
+            .collect()
+    }
+
+    pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<Answer<'_>> {
+        let mut answers = self.answers(at, rollout.newest, Some(rollout));
+        answers.retain(|(node, _)| match rollout.policy.is_canary_stage(stage) {
+            true => node.edge.is_none(),
+            false => rollout.policy.stage_of(&node.region) == stage,
+        });
+        answers
+    }
+
+    /// The beginning of a credential's id, with the label of an SDK key.
+    pub(super) fn key_name(&self, key: u64) -> String {
+        let id = format!("{:08x}", key >> 32);
+        match self.directory.known_key(KeyId(key.to_be_bytes())) {
+            Some(key) if !key.label.is_empty() => format!("{:.40} ({id})", key.label),
+            _ => id,
+        }
+    }
+
+    fn laggard(&self, client: &LaggingClient, node: &Node, version: Version) -> Laggard {
+        let why = match (&client.rejected, client.unreported_ms) {
+            (Some(reason), _) => format!("rejected version {version}: {reason}"),
+            (None, _) if !client.obstacle.is_empty() => {
+                format!("has not tried version {version}: {}", client.obstacle)
+            }
+            (None, Some(ms)) => {
+                format!(
+                    "was sent version {version} {} ago and has not reported it",
+                    duration_text(ms / 1_000)
+                )
+            }
+            (None, None) => format!("has not taken version {version} yet"),
+        };
+        Laggard {
+            name: client.address.clone(),
+            region: node.region.to_string(),
+            key: self.key_name(client.key),
+            version: client.has,
+            why: why + if client.disconnected { "; its connection has ended" } else { "" },
+        }
+    }
+}
+
+/// What the nodes are asked about a running rollout.
+pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rollout) -> UptakeQuestion {
+    let oldest = rollout.version.saturating_sub(RECENT_VERSIONS);
+    let rollbacks = directory.releases(at, oldest..rollout.version);
+    let taken_back = rollbacks.filter_map(|it| Some(it.rollback_of?.max(oldest) + 1..it.version));
+    let trial = TrialQuestion {
+        rollout: rollout.version,
+        stage: rollout.stage(),
+        proof_ms: proof_ms(rollout),
+        taken_back: BTreeSet::from_iter(taken_back.flatten()).into_iter().collect(),
+    };
+    UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(trial) }
+}
+
+/// The clients of canary keys, and those of them that have the version.
+fn canary_clients(answers: &[Answer<'_>]) -> (u64, u64) {
+    let keys = answered(answers).flat_map(|it| &it.trial).flat_map(|trial| &trial.keys);
+    keys.filter(|counts| counts.is_canary).fold((0, 0), |(clients, updated), counts| {
+        let present = u64::from(counts.present);
+        let objecting = counts.rejected_by.len() as u64 + u64::from(counts.unconfirmed);
+        (clients + present + u64::from(counts.awaited), updated + present.saturating_sub(objecting))
+    })
+}
+
+fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
+    answers.iter().filter_map(|(_, counts)| *counts)
+}
+
+fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
+    answered(answers).map(|it| u64::from(count(it))).sum()
+}
+
+/// An edge that has changed its upstream appears twice. Its sign-off is its last word, although it counts as the oldest.
+fn last_reports(mut edges: Vec<NodeUptake>) -> Vec<NodeUptake> {
+    edges.sort_by_key(|edge| (edge.id, !edge.has_stopped, edge.age_ms));
+    edges.dedup_by_key(|edge| edge.id);
+    edges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sign_off_of_an_edge_outweighs_the_report_at_its_former_upstream() {
+        let report =
+            |id, age_ms, has_stopped| NodeUptake { id, age_ms, has_stopped, ..NodeUptake::default() };
+        let reports = vec![
+            report(1, 98_000, false),
+            report(1, u64::MAX, true),
+            report(2, 98_000, false),
+            report(2, 5, false),
+        ];
+        assert_eq!(last_reports(reports), [report(1, u64::MAX, true), report(2, 5, false)]);
+    }
+}

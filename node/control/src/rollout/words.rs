@@ -1,0 +1,180 @@
+//! The sentences of verdicts. Each names the key, the region and the counts.
+//!
+//! Released clients read a stage's result by its first words: `good`, `bad`, `not judged` and `tested nothing`.
+
+use meridian_model::EnvironmentRef;
+use meridian_model::rollout::{GuardMode, Rollout, Signal, duration_text};
+use meridian_serve::uptake::{SUDDEN_MS, WINDOW_MS};
+
+use super::groups::{Group, proof_ms};
+use super::rule::{Counts, Doubt, Verdict};
+use super::survey::Survey;
+
+/// Follows the signal in the verdict of a watching guard that would not have reverted.
+pub(super) const WOULD_HOLD: &str = " would only hold: ";
+
+/// Ends the facts of a hold.
+pub(super) const WAYS_OUT: &str = ". Take it back with ";
+
+pub(super) struct Words<'a> {
+    pub(super) at: &'a EnvironmentRef,
+    pub(super) rollout: &'a Rollout,
+    pub(super) survey: &'a Survey,
+}
+
+impl Words<'_> {
+    /// Why a group is bad.
+    pub(super) fn harm(&self, signal: Signal, group: &Group) -> String {
+        if signal == Signal::Rejected {
+            self.doubt(Doubt::Rejected, group)
+        } else {
+            self.doubt(Doubt::MayLoop, group)
+        }
+    }
+
+    pub(super) fn doubt(&self, doubt: Doubt, group: &Group) -> String {
+        let Counts { before, present, settled, awaited, failed, short, rounds, .. } = group.counts;
+        let version = self.rollout.newest;
+        let key = format!("key {} in {}", self.survey.key_name(group.key), group.region);
+        let clients = before.max(present);
+        let mut text = match doubt {
+            Doubt::Rejected => {
+                let rejecting = group.counts.rejecting;
+                return format!(
+                    "{rejecting} of {} clients; {key} says {:?}",
+                    clients.max(rejecting),
+                    group.rejection
+                );
+            }
+            Doubt::Unconfirmed => {
+                let unconfirmed = group.counts.unconfirmed;
+                let text = format!(
+                    "{unconfirmed} of {clients} clients of {key} have not confirmed version {version}"
+                );
+                return if group.obstacle.is_empty() {
+                    text
+                } else {
+                    format!("{text}; one says {:?}", group.obstacle)
+                };
+            }
+            Doubt::Crowded => {
+                return format!(
+                    "{key} has more pollers than a node counts, and none has stayed; give each process one session id"
+                );
+            }
+            Doubt::Settling => {
+                format!(
+                    "{key} had {}; {settled} have lived with version {version} for {}",
+                    several(before),
+                    self.proof()
+                )
+            }
+            Doubt::Missing | Doubt::MayLoop | Doubt::MostFailed => {
+                format!("{key} had {}; {present} have version {version}", several(before))
+            }
+        };
+        if awaited > 0 {
+            text += &format!(", {awaited} have not fetched it yet");
+        }
+        if failed > 0 {
+            text += &format!(", {failed} ended within {} s of getting it", SUDDEN_MS / 1_000);
+        }
+        if rounds >= 2 {
+            let window = duration_text(WINDOW_MS / 1_000);
+            text += &format!(", {short} started on it and ended in the last {window}, {rounds} in a row");
+        }
+        let mut nodes = self.survey.nodes.iter().filter(|node| node.edge.is_none());
+        match nodes.find(|node| node.region == group.region && node.silent_ms.is_some()) {
+            Some(silent) => format!("{text}; {} does not answer", silent.name()),
+            None => text,
+        }
+    }
+
+    /// A hold, with the two ways out of it.
+    pub(super) fn hold(&self, reason: &str) -> String {
+        let at = self.at;
+        format!(
+            "{reason}{WAYS_OUT}`meridian rollout abort {at} --reason TEXT`, \
+             or go on with `meridian rollout advance {at} --reason TEXT`"
+        )
+    }
+
+    /// What the groups of the current stage have shown.
+    pub(super) fn result(&self, groups: &[&Group], has_baked: bool) -> String {
+        let Self { at, rollout, survey } = *self;
+        let version = rollout.newest;
+        let is_off = |signal| rollout.policy.guards.mode(signal) == GuardMode::Off;
+        let verdicts =
+            || groups.iter().flat_map(|group| group.verdicts().map(|(signal, it)| (signal, it, *group)));
+        let sum =
+            |count: fn(&Counts) -> u32| groups.iter().map(|it| u64::from(count(&it.counts))).sum::<u64>();
+        let clients = sum(|it| it.before.max(it.present));
+
+        let mut recorded = rollout.verdicts.iter().filter(|verdict| verdict.stage == rollout.stage());
+        if let Some(bad) =
+            recorded.clone().find(|it| !it.reason.starts_with(&format!("{}{WOULD_HOLD}", it.signal)))
+        {
+            return format!("bad: {}", bad.reason);
+        }
+        if let Some((signal, _, group)) = verdicts().find(|(_, verdict, _)| *verdict == Verdict::Bad) {
+            return format!(
+                "{}: {}",
+                if is_off(signal) { "not judged" } else { "bad" },
+                self.harm(signal, group)
+            );
+        }
+        for (signal, verdict, group) in verdicts() {
+            if let Verdict::Unclear(doubt) = verdict
+                && (has_baked || doubt != Doubt::Settling)
+            {
+                return format!(
+                    "{}: {}",
+                    if is_off(signal) { "not judged" } else { "unclear" },
+                    self.doubt(doubt, group)
+                );
+            }
+        }
+        if let Some(unclear) = recorded.next() {
+            return format!("unclear: {}", unclear.reason);
+        }
+        if let Some(node) = survey.lost_node(at, rollout) {
+            return format!("tested nothing: node {node} has restarted, and its counts from before are lost");
+        }
+        let is_good = groups.iter().any(|group| group.lives == Verdict::Good);
+        let is_settling = groups.iter().any(|group| group.lives == Verdict::Unclear(Doubt::Settling));
+        let mut text = if is_settling || (!is_good && !has_baked && clients > 0) {
+            return format!("baking: {} of {clients} clients have version {version}", sum(|it| it.present));
+        } else if is_good {
+            let verdict = if is_off(Signal::CrashLoop) { "not judged" } else { "good" };
+            let settled = sum(|it| it.settled);
+            format!(
+                "{verdict}: {settled} of {clients} clients lived with version {version} for {}",
+                self.proof()
+            )
+        } else {
+            format!("tested nothing: no client stayed with version {version}")
+        };
+        let ended = sum(|it| it.failed.saturating_add(it.short));
+        if ended > 0 {
+            text += &format!("; {ended} ended");
+        }
+        let keys = groups.iter().filter(|group| group.lives == Verdict::Untested);
+        let keys = keys.map(|group| format!("key {} in {}", survey.key_name(group.key), group.region));
+        let mut nodes = survey.of_stage(at, rollout, rollout.stage());
+        nodes.retain(|(node, counts)| node.is_older() && counts.is_some_and(|counts| counts.clients > 0));
+        let mut untested = keys.chain(nodes.iter().map(|(node, _)| format!("the older {}", node.name())));
+        match (untested.next(), untested.count()) {
+            (None, _) => text,
+            (Some(first), 0) => format!("{text}; untested: {first}"),
+            (Some(first), more) => format!("{text}; untested: {first}, and {more} more"),
+        }
+    }
+
+    pub(super) fn proof(&self) -> String {
+        duration_text(proof_ms(self.rollout) / 1_000)
+    }
+}
+
+fn several(clients: u32) -> String {
+    format!("{clients} client{}", if clients == 1 { "" } else { "s" })
+}

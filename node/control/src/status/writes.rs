@@ -1,0 +1,79 @@
+//! Maps the errors of writes to gRPC statuses.
+
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::pins::Met;
+use meridian_model::pin::Cause;
+use meridian_proto::reason;
+use tonic::{Code, Status};
+
+use crate::status::{
+    barrier, because, busy, invalid_document, object, propose, read, refusal, with_findings,
+};
+use crate::writes::{Conflict, WriteError};
+
+impl From<WriteError> for Status {
+    fn from(error: WriteError) -> Self {
+        let text = error.to_string();
+        match error {
+            WriteError::Invalid(_) => Self::invalid_argument(text),
+            WriteError::InvalidDocument(findings) => invalid_document(&findings),
+            WriteError::Unaccepted { findings, .. } => {
+                let changes_format = findings.iter().any(|finding| finding.rule == rule::CHANGE_FORMAT);
+                let reason = if changes_format { reason::FORMAT_CHANGE } else { reason::UNACCEPTED_CHANGE };
+                with_findings(Code::FailedPrecondition, reason, text, &findings)
+            }
+            WriteError::Object { error, document } => object(error, &document),
+            WriteError::Pinned { pins, .. } => pinned(text, &pins),
+            WriteError::Conflict(conflict) => self::conflict(conflict, text),
+            WriteError::Refused(refused) => refusal(&refused),
+            WriteError::RolloutRunning(_) => because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text),
+            WriteError::LaxPolicy { .. } | WriteError::NotAllowed(_) | WriteError::Revoked => {
+                Self::permission_denied(text)
+            }
+            WriteError::Busy(_) => busy(text),
+            WriteError::ReleaseGone => Self::unavailable(text),
+            WriteError::Interrupted => Self::internal(text),
+            WriteError::Index(error) => error.into(),
+            WriteError::Read(error) => read(&error),
+            WriteError::Barrier(error) => barrier(&error),
+            WriteError::Propose { error, id } => propose(&error, id),
+        }
+    }
+}
+
+/// Pins have no reason of their own, because released clients take an unknown one for a decision of the log.
+pub(crate) fn pinned(text: String, pins: &[Met]) -> Status {
+    let is_take_back = pins.iter().any(|met| met.pin.cause == Cause::TakenBack);
+    let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
+    let findings = pins.iter().map(|Met { pin, .. }| error_at(&pin.id, rule::PIN_STOPS, pin.to_string()));
+    with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings))
+}
+
+fn conflict(conflict: Conflict, text: String) -> Status {
+    let reason = match conflict {
+        Conflict::NothingPublished(_) => return because(Code::NotFound, reason::NOTHING_PUBLISHED, text),
+        Conflict::NotMirrored(_) => return because(Code::NotFound, reason::NOT_MIRRORED, text),
+        Conflict::Mirrored(_) | Conflict::OtherSource { .. } | Conflict::OffAtSource { .. } => {
+            reason::MIRRORED
+        }
+        Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
+        Conflict::Objects(objects) => {
+            let findings = Vec::from_iter(
+                objects.into_iter().map(|(id, problem)| error_at(&id, rule::OBJECTS_CONFLICT, problem)),
+            );
+            return with_findings(Code::FailedPrecondition, reason::OBJECT_CONFLICT, text, &findings);
+        }
+        Conflict::UntestedObject(_) | Conflict::UntestedVersion { .. } => reason::ROLLOUT_RUNNING,
+        Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
+        Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
+        Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
+        Conflict::NoRollout(_) => reason::NO_ROLLOUT,
+        Conflict::PinsOff | Conflict::StopValueOff => reason::UPGRADE_NEEDED,
+        Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
+    };
+    because(Code::FailedPrecondition, reason, text)
+}
+
+fn error_at(id: &str, rule: &'static str, message: String) -> Finding {
+    Finding { path: id.to_owned(), rule, message, severity: Severity::Error }
+}

@@ -1,0 +1,105 @@
+//! The one way by which documents, objects and ID lists change (ADR 0028). gRPC, HTTP and the rollout controller
+//! only translate.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `pipeline` | the steps of every write: begin here |
+//! | `request`, `answer`, `error` | what goes in and comes out |
+//! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
+//! | `mirror` | the writes of mirrors, their looks, and the rule that off wins |
+//! | `queue` | changes of objects that wait for a rollout |
+//! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
+//! | `faults` | the warnings about flags that nodes cannot evaluate |
+//! | `pins` | asking the model what a write does to pins and stops, and the warnings about that |
+//! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
+
+mod answer;
+mod checks;
+mod documents;
+mod draft;
+mod error;
+mod faults;
+mod lists;
+mod mirror;
+mod objects;
+mod pins;
+mod pipeline;
+mod publish;
+mod queue;
+mod request;
+mod rollback;
+mod running;
+mod schedule;
+mod size;
+mod targets;
+mod turns;
+mod validation;
+
+use std::sync::Arc;
+
+pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule};
+pub(crate) use error::{Conflict, WriteError};
+use meridian_model::{EnvironmentRef, KeyId};
+use meridian_replication::Handle;
+pub(crate) use mirror::{Look, Overdue, State as MirrorState, must_mirror};
+pub(crate) use objects::resolve as resolve_changes;
+pub(crate) use queue::describe as describe_queued;
+pub(crate) use request::{
+    Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,
+    What, WhenBusy, Write, check_objects, old_versions, reason, text,
+};
+
+use meridian_serve::reads::access::Access;
+use meridian_serve::shares::Shares;
+
+use self::validation::Lane;
+
+/// Documents that are checked at once for writes. Each takes a core for up to a second.
+const MAX_VALIDATIONS: usize = 2;
+
+/// The same for dry runs, which have a lane of their own, so that a publish never waits for one.
+const MAX_DRY_RUNS: usize = 1;
+
+/// The changes of objects that wait in one environment. More would wait longer than a client's deadline.
+const MAX_WAITING_CHANGES: usize = 64;
+
+/// All listeners of a member share one, because it holds the turns and the bounds. Cheap to clone.
+#[derive(Clone)]
+pub struct Writes(Arc<Shared>);
+
+struct Shared {
+    handle: Handle,
+    access: Arc<Access>,
+    validations: Lane,
+    dry_runs: Lane,
+    waiting_dry_runs: Shares<KeyId>,
+    /// Changes of objects take turns, so that they do not conflict in the log.
+    turns: turns::Turns<EnvironmentRef>,
+    looks: mirror::Looks,
+}
+
+impl Writes {
+    pub fn new(handle: Handle, access: Arc<Access>) -> Self {
+        Self(Arc::new(Shared {
+            handle,
+            access,
+            validations: Lane::new(MAX_VALIDATIONS),
+            dry_runs: Lane::new(MAX_DRY_RUNS),
+            waiting_dry_runs: Shares::default(),
+            turns: turns::Turns::new(MAX_WAITING_CHANGES),
+            looks: mirror::Looks::default(),
+        }))
+    }
+
+    pub fn handle(&self) -> &Handle {
+        &self.0.handle
+    }
+
+    pub(crate) fn looks(&self) -> &mirror::Looks {
+        &self.0.looks
+    }
+
+    pub fn access(&self) -> &Arc<Access> {
+        &self.0.access
+    }
+}

@@ -1,0 +1,148 @@
+//! Makes the documents of a change of objects, and describes it. All of this blocks.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use meridian_flags::formats::{Finding, Options};
+use meridian_flags::objects::{self, Change, Id, Index, ObjectError, edit_between};
+use meridian_flags::pins::Stops;
+use meridian_model::{Document, Shown};
+use meridian_proto::admin::{Changed, Reached};
+use meridian_proto::admin_v2::Consequence;
+use meridian_serve::objects::words;
+
+/// More than a person reads.
+const MAX_DIFF_BYTES: usize = 256 << 10;
+
+/// Unrelated texts take quadratic time, and shared conditions make texts long. The diff ends after this time.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Bounds the objects that get words, and the dependents that each of them names.
+const MAX_EXPLAINED: usize = 100;
+
+/// A kill switch waits no longer for its words.
+const WORDS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A dry run returns this many objects as a whole, up to this length each, so that its answer fits into a message.
+const MAX_WHOLE: usize = 20;
+const MAX_WHOLE_BYTES: usize = 128 << 10;
+
+/// One document before and after a change.
+pub(crate) struct Edited {
+    pub(crate) old: Arc<Index>,
+    pub(crate) new: Arc<Index>,
+    pub(crate) document: Document,
+    warnings: Vec<Finding>,
+}
+
+impl Edited {
+    pub(crate) fn new(
+        old: Arc<Index>,
+        changes: &[(Id, Change)],
+        stops: &Stops,
+        options: Options<'_>,
+    ) -> Result<Self, ObjectError> {
+        let (new, warnings) = objects::check(&old, changes, objects::edit(&old, changes)?, options)?;
+        let new = stops.force(&new).unwrap_or(new);
+        let document = Document::seal(new.format(), new.document().clone());
+        Ok(Self { old, new: Arc::new(new), document, warnings })
+    }
+}
+
+pub(crate) struct Draft {
+    pub(crate) newest: Edited,
+    /// During a rollout, the document of the regions that it has not reached.
+    pub(crate) settled: Option<Edited>,
+    /// The objects that differ in either document.
+    pub(crate) changed: Vec<Changed>,
+    /// One for each of them, after [`Self::explain`].
+    pub(crate) consequences: Vec<Consequence>,
+    /// The position of each of them in the request.
+    pub(crate) positions: Vec<usize>,
+    pub(crate) warnings: Vec<Finding>,
+    pub(crate) diff: String,
+    pub(crate) targets: Vec<Reached>,
+}
+
+impl Draft {
+    pub(crate) fn new(newest: Edited, settled: Option<Edited>, changes: &[(Id, Change)]) -> Self {
+        let (mut changed, mut positions, mut diff, mut left_out) = (Vec::new(), Vec::new(), String::new(), 0);
+        let deadline = Instant::now() + DIFF_TIMEOUT;
+        for (position, (id, _)) in changes.iter().enumerate() {
+            let mut documents = [&newest].into_iter().chain(&settled);
+            let Some(Edited { old, new, .. }) = documents.find(|edited| edited.old.differs(&edited.new, id))
+            else {
+                continue;
+            };
+            changed.push(Changed { id: id.to_string(), effect: objects::effect(old, new, id) });
+            positions.push(position);
+            let has_time = diff.is_empty() || Instant::now() < deadline;
+            match (left_out == 0 && has_time).then(|| unified(old, new, id, deadline)) {
+                Some(part) if diff.len() + part.len() <= MAX_DIFF_BYTES => diff += &part,
+                _ => left_out += 1,
+            }
+        }
+        if left_out > 0 {
+            let _ = writeln!(diff, "@@ too long to show: {left_out} of {} objects @@", changed.len());
+        }
+        let others = settled
+            .iter()
+            .flat_map(|settled| &settled.warnings)
+            .filter(|found| !newest.warnings.contains(found));
+        let warnings = newest.warnings.iter().chain(others).cloned().collect();
+        Self {
+            newest,
+            settled,
+            changed,
+            consequences: Vec::new(),
+            positions,
+            warnings,
+            diff,
+            targets: Vec::new(),
+        }
+    }
+
+    /// Says what each change means for users.
+    pub(crate) fn explain(&mut self, is_dry_run: bool) {
+        let deadline = Instant::now() + WORDS_TIMEOUT;
+        let explained = self.changed.iter().enumerate().map(|(position, Changed { id, .. })| {
+            let mut consequence = Consequence::default();
+            let differing = self.documents().filter(|edited| edited.old.differs(&edited.new, id)).last();
+            let Edited { old, new, .. } = differing.unwrap_or(&self.newest);
+            edit_between(old, new, id).as_str().clone_into(&mut consequence.change);
+            if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
+                return consequence;
+            }
+            [consequence.before, consequence.after] = words::before_and_after(old, new, id);
+            let dependents =
+                BTreeSet::from_iter(new.indirectly_to(&[id], |_| true).into_iter().map(|it| &it.from));
+            consequence.dependents_total = dependents.len() as u32;
+            consequence.dependents = dependents.iter().take(MAX_EXPLAINED).map(ToString::to_string).collect();
+            let text =
+                new.get(id).filter(|_| is_dry_run && position < MAX_WHOLE).map(|object| new.text(object));
+            if let Some(text) = text.filter(|text| text.len() <= MAX_WHOLE_BYTES) {
+                consequence.text = text.into();
+                consequence.rules = words::rules(new, id);
+            }
+            consequence
+        });
+        self.consequences = explained.collect();
+    }
+
+    pub(crate) fn documents(&self) -> impl Iterator<Item = &Edited> {
+        self.settled.iter().chain([&self.newest])
+    }
+}
+
+fn unified(old: &Index, new: &Index, id: &str, deadline: Instant) -> String {
+    let text = |index: &Index| index.get(id).map_or_else(String::new, |object| index.text(object) + "\n");
+    let name = Shown(id).to_string();
+    similar::TextDiff::configure()
+        .deadline(deadline)
+        .diff_lines(text(old), text(new))
+        .unified_diff()
+        .header(&name, &name)
+        .to_string()
+}

@@ -1,0 +1,193 @@
+//! Why a write was not made, or why its outcome is unknown.
+
+use meridian_flags::formats::Finding;
+use meridian_flags::objects::{Id, ObjectError};
+use meridian_flags::pins::Met;
+use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
+use meridian_replication::{BarrierError, ProposeError, ReadError};
+use meridian_serve::objects;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    #[error("{0}")]
+    Invalid(String),
+    /// The errors that the rules of its format have found.
+    #[error("the document is refused{}", first(.0))]
+    InvalidDocument(Vec<Finding>),
+    /// Findings that the operator can accept.
+    #[error("{at} is left as it is, because {}", Vec::from_iter(.findings.iter().map(|it| &*it.message)).join("; "))]
+    Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
+    /// `document` says for which of a rollout's two documents the change is refused. Empty without a rollout.
+    #[error("{document}{error}")]
+    Object { error: ObjectError, document: String },
+    /// Never empty.
+    #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0]))]
+    Pinned { at: EnvironmentRef, pins: Vec<Met> },
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// [`Refusal::RolloutRunning`] with what the leader knows. Released clients cut the advice at ": wait with ".
+    #[error(
+        "{0}: wait with `meridian rollout wait`, publish with --replace, or in an emergency use --now --reason TEXT"
+    )]
+    RolloutRunning(String),
+    #[error(
+        "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
+    )]
+    LaxPolicy { at: EnvironmentRef, named: Name, own: Name },
+    #[error(transparent)]
+    NotAllowed(meridian_serve::auth::PermissionError),
+    #[error("this operator token was revoked, or it expired")]
+    Revoked,
+    /// The client may try again soon.
+    #[error("{0}")]
+    Busy(String),
+    #[error("the release left the history meanwhile: try again")]
+    ReleaseGone,
+    #[error("checking the document was interrupted")]
+    Interrupted,
+    #[error(transparent)]
+    Index(#[from] objects::Error),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Barrier(#[from] BarrierError),
+    #[error("{error}")]
+    Propose { error: ProposeError, id: RequestId },
+}
+
+/// The leader refuses the write for the state of its environment. The log does not remember this.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Conflict {
+    #[error("nothing is published in {0} yet: name the format of its first release")]
+    NothingPublished(EnvironmentRef),
+    /// Ids with their problems. Never empty.
+    #[error("{}{} {}", Shown(&.0[0].0), and_more(.0.len() - 1), .0[0].1)]
+    Objects(Vec<(Id, String)>),
+    #[error(
+        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once: \
+         switch it, or merge single fields",
+        Shown(.0)
+    )]
+    UntestedObject(Id),
+    #[error(
+        "version {version} has the document that {at} is rolling out: take it back with `meridian rollout abort`, or \
+         publish it in all regions with --now --reason TEXT"
+    )]
+    UntestedVersion { at: EnvironmentRef, version: Version },
+    #[error(
+        "version {version} of {at} was taken back in its stages by {by}: {reason}; name another version, or use --again"
+    )]
+    TakenBack { at: EnvironmentRef, version: Version, by: String, reason: String },
+    #[error(
+        "{by} has just taken a release of {at} back, in version {version}: look at `meridian history {at}`, and go \
+         further back with --to VERSION"
+    )]
+    JustTakenBack { at: EnvironmentRef, version: Version, by: String },
+    #[error(
+        "{0} has no earlier document to go back to: what differs from the newest is pinned, was rolled back before, \
+         or is no longer kept; name the version that is to come back"
+    )]
+    NoEarlierDocument(EnvironmentRef),
+    #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
+    NoRollout(EnvironmentRef),
+    #[error(
+        "this environment has keys with targets, which need a document of at most {} objects and {} references, \
+         or {} times as many if it is large: split it, or revoke these keys",
+        meridian_model::bounds::MAX_OBJECTS,
+        meridian_model::bounds::MAX_REFERENCES,
+        meridian_model::bounds::LARGE_OBJECTS_FACTOR
+    )]
+    NoPayloads,
+    #[error(
+        "pins are off, so --keep-pins would keep no kill switch: `meridian upgrade finish` turns them on"
+    )]
+    PinsOff,
+    #[error(
+        "a stop with a value needs state version 5: run `meridian upgrade finish`, or use `meridian flag set --now`"
+    )]
+    StopValueOff,
+    #[error(
+        "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
+    )]
+    QueueFull { at: EnvironmentRef, problem: String },
+    #[error(
+        "{0} follows a mirror: take it out of the directory, or let an admin run `meridian mirror remove {0}`"
+    )]
+    Mirrored(EnvironmentRef),
+    #[error("{0} has no mirror: an admin adds one with `meridian mirror add {0} --from SOURCE`")]
+    NotMirrored(EnvironmentRef),
+    #[error(
+        "{at} mirrors a source of the format {format}, and this one has another {differs}: use that source, or let an \
+         admin run `meridian mirror add {at}` with this one"
+    )]
+    OtherSource { at: EnvironmentRef, format: Format, differs: &'static str },
+    /// `ids` is never empty.
+    #[error(
+        "the mirror keeps {}{} off: switch it on at the source{}, or first run `meridian mirror pause {at} --reason TEXT`",
+        Shown(&.ids[0]),
+        and_more(.ids.len() - 1),
+        if *.has_pin { " and end its pin with `meridian pin remove`" } else { "" }
+    )]
+    OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
+}
+
+impl WriteError {
+    /// Whether it judges the request, and not the condition of the cluster.
+    pub(crate) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Object { error: ObjectError::Cancelled, .. } | Self::Refused(Refusal::Stale) => false,
+            Self::Invalid(_)
+            | Self::InvalidDocument(_)
+            | Self::Unaccepted { .. }
+            | Self::Object { .. }
+            | Self::Pinned { .. }
+            | Self::Conflict(_)
+            | Self::Refused(_)
+            | Self::RolloutRunning(_)
+            | Self::LaxPolicy { .. }
+            | Self::NotAllowed(_)
+            | Self::Index(objects::Error::TooMany(_)) => true,
+            Self::Revoked
+            | Self::Busy(_)
+            | Self::ReleaseGone
+            | Self::Interrupted
+            | Self::Index(objects::Error::Busy | objects::Error::Render(_))
+            | Self::Read(_)
+            | Self::Barrier(_)
+            | Self::Propose { .. } => false,
+        }
+    }
+}
+
+fn first(findings: &[Finding]) -> String {
+    findings.first().map(|finding| format!(": {finding}")).unwrap_or_default()
+}
+
+pub(super) fn and_more(count: usize) -> String {
+    if count == 0 { String::new() } else { format!(" and {count} more") }
+}
+
+/// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.
+pub(super) fn as_argument(id: &str) -> &str {
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    if is_plain && Shown(id).to_string() == id { id } else { "ID" }
+}
+
+/// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.
+fn way_out(at: &EnvironmentRef, Met { pin, .. }: &Met) -> String {
+    let id = as_argument(&pin.id);
+    let text = format!(
+        "; this document cannot hold the stop, or the pin mode is strict: lift the stop with `meridian flag enable {at} {id}`, or with --over {id}"
+    );
+    if pin.stop.is_some() { text } else { String::new() }
+}
+
+fn more_pins(count: usize) -> String {
+    match count {
+        0 => String::new(),
+        1 => "; 1 more pin stops this write".to_owned(),
+        _ => format!("; {count} more pins stop this write"),
+    }
+}

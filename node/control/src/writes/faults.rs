@@ -1,0 +1,114 @@
+//! Tells the writer about flags that nodes cannot evaluate.
+//!
+//! The warnings come after the write has committed and given up its turn. So the check can delay an answer, but no change.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meridian_evaluation::Review;
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
+use meridian_model::Document;
+use meridian_serve::reviews::Pending;
+
+use super::pipeline::Job;
+use super::{Answer, Author, Mode, Pace};
+use crate::writes::draft::Edited;
+
+/// As many as for any other rule.
+const MAX_FINDINGS: usize = 10;
+
+/// An operator in an emergency waits no longer for warnings, and neither does a mirror, whose next look may bring a switch.
+const URGENT_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What a write has made, or would make.
+pub(super) struct Written {
+    document: Document,
+    /// The objects that a change of objects can affect. `None` for a whole document.
+    ids: Option<BTreeSet<Id>>,
+}
+
+impl Written {
+    /// `None` for a format that nodes do not evaluate.
+    pub(super) fn whole(document: &Document) -> Option<Box<Self>> {
+        Review::covers(document.format).then(|| Box::new(Self { document: document.clone(), ids: None }))
+    }
+
+    pub(super) fn objects(edited: &Edited, changed: &[Id]) -> Option<Box<Self>> {
+        let mut written = Self::whole(&edited.document)?;
+        let users = edited.new.indirectly_to(&Vec::from_iter(changed.iter().map(|id| &**id)), |_| true);
+        written.ids = Some(changed.iter().chain(users.into_iter().map(|it| &it.from)).cloned().collect());
+        Some(written)
+    }
+}
+
+impl Job<'_> {
+    pub(super) async fn warn_of_faults(&self, answer: &mut Answer) {
+        let (Some(written), Author::Operator(_)) = (answer.written.take(), &self.sender.author) else {
+            return;
+        };
+        let Written { document, ids } = *written;
+        let at = &self.write.at;
+        let options = &self.write.options;
+        let is_urgent =
+            options.mode == Mode::Commit && (options.pace == Pace::Now || options.mirror.is_some());
+        // The answer must reach the client before its deadline.
+        let patience = (self.time_left() / 2).min(if is_urgent { URGENT_PATIENCE } else { Duration::MAX });
+        let key = (document.format, document.digest);
+        let review = match self
+            .shared
+            .access
+            .reviews
+            .review(at, key, patience, async { Some(document) })
+            .await
+        {
+            Ok(review) => review,
+            Err(Pending) => {
+                let text = format!(
+                    "the leader has not yet checked that nodes can evaluate each flag: `meridian flag list {at}` shows \
+                     the result for a published document"
+                );
+                return answer.warnings.push(Finding::at_root(
+                    Severity::Warning,
+                    rule::EVALUATION_UNCHECKED,
+                    text,
+                ));
+            }
+        };
+        let mut faults =
+            review.faults().iter().filter(|fault| ids.as_ref().is_none_or(|ids| ids.contains(&fault.id)));
+        answer.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
+            path: fault.path.clone(),
+            rule: rule::EVALUATION_FAILS,
+            message: fault.message.clone(),
+            severity: Severity::Warning,
+        }));
+        if let more @ 1.. = faults.count() {
+            let text =
+                format!("nodes cannot evaluate {more} more flags: `meridian flag list {at}` shows all");
+            answer.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
+        }
+    }
+}
+
+/// Refuses a value from `flag create` or from a form of the page that would turn the feature off for browsers. Blocks.
+pub(super) fn refuse_unreadable_values(edited: &Edited, changes: &[(Id, Change)]) -> Result<(), ObjectError> {
+    let Edited { old, new, .. } = edited;
+    let is_form =
+        |change: &Change| matches!(change, Change::Reword(Rewording { content: Content::Rules(_), .. }));
+    let forms = changes.iter().filter(|(_, change)| is_form(change));
+    let findings = Vec::from_iter(forms.filter_map(|(id, _)| {
+        let message = Review::new_flaw(
+            new.format(),
+            old.get(id).map(|object| old.source(object)),
+            new.source(new.get(id)?),
+        )?;
+        Some(Finding {
+            path: format!("{id}#rules"),
+            rule: rule::OBJECTS_RULES,
+            message,
+            severity: Severity::Error,
+        })
+    }));
+    if findings.is_empty() { Ok(()) } else { Err(ObjectError::Invalid(findings)) }
+}

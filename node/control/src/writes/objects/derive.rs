@@ -1,0 +1,255 @@
+//! Derives the documents of a change of objects from those of releases.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_flags::formats::Options;
+use meridian_flags::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewording};
+use meridian_flags::pins::Stops;
+use meridian_model::facts::Origin;
+use meridian_model::pin::Numbered;
+use meridian_model::queue::{Intent, ObjectChange};
+use meridian_model::state::Directory;
+use meridian_model::{Format, Release, Shown, Version};
+use meridian_replication::failpoint::planted;
+use meridian_replication::utc;
+use meridian_serve::objects;
+use serde_json::Value;
+
+use super::stops;
+use crate::writes::draft::{Draft, Edited};
+use crate::writes::faults::refuse_unreadable_values;
+use crate::writes::pipeline::Job;
+use crate::writes::request::old_versions;
+use crate::writes::targets::Keys;
+use crate::writes::validation::run;
+use crate::writes::{Conflict, Mode, NamedChange, WriteError};
+
+/// The releases that a change is made on.
+#[derive(Clone, Copy)]
+pub(in crate::writes) struct Bases<'a> {
+    /// `None` before the first release.
+    pub(super) newest: Option<&'a Arc<Release>>,
+    /// During a rollout, the release of the regions that it has not reached.
+    pub(super) settled: Option<&'a Arc<Release>>,
+    /// The version in which the named objects must be as in the newest.
+    pub(super) compared: Option<Version>,
+}
+
+pub(in crate::writes) struct Derived {
+    pub(in crate::writes) draft: Draft,
+    /// The id of each change in the request.
+    pub(in crate::writes) ids: Vec<Id>,
+}
+
+impl Job<'_> {
+    pub(super) async fn derive(
+        &self,
+        directory: &Directory,
+        changes: &[NamedChange],
+        format: Option<Format>,
+        bases: Bases<'_>,
+        pins: Vec<Numbered>,
+    ) -> Result<Derived, WriteError> {
+        let at = &self.write.at;
+        let writer = self.writer(directory, Origin::Objects);
+        if !writer.has_stops
+            && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_))))
+        {
+            return Err(Conflict::StopValueOff.into());
+        }
+        // A mirror copies its source's switch, and chooses no value.
+        let forces = writer.has_stops && self.write.options.mirror.is_none();
+        let newest = match (self.base_index(bases.newest).await?, format) {
+            (Some(index), Some(format)) if format != index.format() => {
+                let text =
+                    format!("{at} has the format {}, not {format}: leave the format out", index.format());
+                return Err(WriteError::Invalid(text));
+            }
+            (Some(index), _) => index,
+            (None, Some(format)) => Arc::new(Index::empty(format)),
+            (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
+        };
+        let settled = self.base_index(bases.settled).await?;
+        let compared =
+            self.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
+        let mut old = BTreeMap::new();
+        for version in old_versions(changes) {
+            let release = directory.find_release(at, version)?;
+            old.extend(self.base_index(Some(&release)).await?.map(|index| (version, index)));
+        }
+        let [newest_name, settled_name] =
+            bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
+                [
+                    format!("in version {}, which is being rolled out: ", newest.version),
+                    format!("in version {}, from before the rollout: ", settled.version),
+                ]
+            });
+        let id_lists = self.id_lists(directory);
+        let changes = changes.to_vec();
+        let based_on = bases.compared;
+        let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
+        let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
+        let is_dry_run = self.write.options.mode != Mode::Commit;
+        let accepted = self.write.options.accepted.clone();
+        let keys = Keys::of(directory, at);
+        // This future is dropped when the client leaves or its deadline passes.
+        let waiting = Arc::new(());
+        let call = Arc::downgrade(&waiting);
+        run(self.turn().await?, move || {
+            // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
+            let known: Vec<&Index> =
+                [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
+            let refused = |error| WriteError::Object { error, document: String::new() };
+            let asked = Vec::from_iter(changes.iter().map(|named| named.change.clone()));
+            let mut changes = resolve(changes, &known, &old).map_err(refused)?;
+            let served = Vec::from_iter(settled.iter().chain([&newest]).map(Arc::as_ref));
+            let mut lifted = Vec::new();
+            for ((id, change), asked) in changes.iter_mut().zip(&asked) {
+                if let ObjectChange::Stop(named) = asked
+                    && forces
+                {
+                    *change = stops::force(id, named.as_deref(), &served, &pins).map_err(refused)?;
+                }
+                if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
+                    lifted.push(id.clone());
+                }
+            }
+            if let Some(version) = based_on {
+                must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later)?;
+            }
+            let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
+            if let Some(settled) = &settled
+                && let Some((id, _)) =
+                    until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
+            {
+                return Err(Conflict::UntestedObject(id.clone()).into());
+            }
+            let options = Options {
+                accepted: &accepted,
+                id_lists: &id_lists,
+                is_cancelled: &|| call.strong_count() == 0,
+            };
+            let mut staying =
+                if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            staying.retain(|(_, pin)| !lifted.contains(&pin.id) && !writer.overrides(pin));
+            let edit = |index: Arc<Index>, document| {
+                let stops = Stops::held_by(&index, &staying);
+                let edited = Edited::new(index, &changes, &stops, options);
+                let edited =
+                    edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));
+                edited.map_err(|error| WriteError::Object { error, document })
+            };
+            let newest = edit(newest, newest_name)?;
+            let mut draft =
+                Draft::new(newest, settled.map(|index| edit(index, settled_name)).transpose()?, &changes);
+            draft.explain(is_dry_run);
+            keys.review(&mut draft);
+            Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
+        })
+        .await
+    }
+
+    async fn base_index(&self, release: Option<&Arc<Release>>) -> Result<Option<Arc<Index>>, WriteError> {
+        let Some(release) = release else { return Ok(None) };
+        Ok(Some(self.index_of(release).await?.map_err(objects::Error::from)?))
+    }
+}
+
+/// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.
+pub(crate) fn resolve(
+    changes: Vec<NamedChange>,
+    known: &[&Index],
+    old: &BTreeMap<Version, Arc<Index>>,
+) -> Result<Vec<(Id, Change)>, ObjectError> {
+    let resolved = changes.into_iter().map(|NamedChange { name, change }| {
+        let change = match change {
+            ObjectChange::Put(json) => Change::Put(json),
+            ObjectChange::Merge(json) => Change::Merge(json),
+            ObjectChange::Switch(on) => Change::Switch(on),
+            ObjectChange::Stop(_) => Change::Stop,
+            ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
+            ObjectChange::Delete => Change::Delete,
+            ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
+        };
+        Ok((change.resolve(&name, known)?, change))
+    });
+    resolved.collect()
+}
+
+/// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept.
+fn must_be_unchanged(
+    changes: &[(Id, Change)],
+    based_on: Version,
+    then: Option<&Index>,
+    newest: &Index,
+    later: &[Arc<Release>],
+) -> Result<(), Conflict> {
+    let conflicts = changes.iter().filter_map(|(id, change)| {
+        let problem = match (change, then) {
+            (Change::Stop | Change::Force(_), _) => return None,
+            (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
+            (_, Some(then)) if !then.differs(newest, id) => return None,
+            (Change::Reword(edit), Some(then))
+                if edit.active != Some(true) && differs_only_in_switch(id, then, newest) =>
+            {
+                return None;
+            }
+            (_, Some(_)) => {
+                format!("changed after version {based_on}{}", culprit(id, later).unwrap_or_default())
+            }
+        };
+        Some((id.clone(), problem))
+    });
+    let conflicts = Vec::from_iter(conflicts);
+    if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
+}
+
+fn differs_only_in_switch(id: &str, then: &Index, newest: &Index) -> bool {
+    let [before, after] = [then, newest].map(|index| ObjectValue::of(index, id).switched_on(id).digest());
+    before.is_some() && before == after
+}
+
+/// Who changed an object last, when and why. Absent if the releases do not tell.
+fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
+    let has = |release: &Release| {
+        let changed = release.provenance.changed.as_ref()?;
+        let is_named = changed.first.iter().any(|changed| *changed.id == *id);
+        (is_named || changed.is_complete()).then_some(is_named)
+    };
+    let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
+    let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
+    let (message, reason) = (&release.message, &release.provenance.reason);
+    let is_repeated =
+        message.strip_suffix(&**reason).is_some_and(|rest| rest.is_empty() || rest.ends_with(": "));
+    let why =
+        [message, reason].into_iter().take(if is_repeated { 1 } else { 2 }).filter(|text| !text.is_empty());
+    let why = String::from_iter(why.map(|text| format!(": {}", Shown(text))));
+    Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
+}
+
+/// Whether a change may carry text of the document that is being rolled out into all regions.
+fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bool {
+    let value = |index: &Index| serde_json::from_str::<Value>(&index.text(index.get(id)?)).ok();
+    match change {
+        _ if !settled.differs(newest, id) => false,
+        Change::Put(json) => json.trim_ascii() != b"null",
+        Change::AsIn(_) | Change::Reword(_) => true,
+        Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
+            (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
+            _ => false,
+        },
+        Change::Switch(_) | Change::Stop | Change::Force(_) | Change::Delete => false,
+    }
+}
+
+/// A merge replaces a list, such as `rules`, as a whole.
+fn replaces_changed_list(patch: &Value, newest: &Value, settled: &Value) -> bool {
+    match patch {
+        Value::Array(items) => !items.is_empty() && newest != settled && patch != settled,
+        Value::Object(members) => {
+            members.iter().any(|(key, patch)| replaces_changed_list(patch, &newest[key], &settled[key]))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
+    }
+}

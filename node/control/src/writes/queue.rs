@@ -1,0 +1,298 @@
+//! Queues changes of objects behind a running rollout, and releases them together when it is done.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_flags::formats::change::Accepted;
+use meridian_flags::objects::{Id, Index, ObjectValue};
+use meridian_flags::pins::Maker;
+use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUED_CHANGES};
+use meridian_model::command::Amendment;
+use meridian_model::facts::{DroppedChange, Origin};
+use meridian_model::issuer::Principal;
+use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
+use meridian_model::rollout::Rollout;
+use meridian_model::state::Directory;
+use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
+use meridian_replication::platform::offload;
+use meridian_replication::reads::catalog::View;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::error::as_argument;
+use super::objects::Derived;
+use super::objects::message::what_was_done;
+use super::pipeline::{Job, Prepared};
+use super::{
+    Answer, Author, Conflict, Effect, Mode, NamedChange, Options, Queued, Sender, What, Write, WriteError,
+    Writes,
+};
+
+/// The actor in the audit log, and the author of the release.
+const ACTOR: &str = "queue";
+
+const ROUND_INTERVAL: Duration = Duration::from_millis(250);
+
+/// For checking a full queue of a large document. The next round begins anew.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The part of a message that names the objects of one queued change.
+const MAX_NAMED_BYTES: usize = 256;
+
+type Numbered = (u64, Arc<QueuedChange>);
+
+impl Job<'_> {
+    /// `answer` describes the change as it would be made on the newest document.
+    pub(super) async fn enqueue(
+        &self,
+        directory: &Directory,
+        rollout: &Rollout,
+        changes: &[NamedChange],
+        Derived { draft, ids }: &Derived,
+        mut answer: Answer,
+    ) -> Result<Prepared, WriteError> {
+        let Write { at, id, options, .. } = self.write;
+        let Author::Operator(operator) = &self.sender.author else { return Err(Refusal::Stale.into()) };
+        let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
+        let objects = ids.iter().zip(changes).zip(digests).map(|((id, named), digest)| QueuedObject {
+            id: id.clone(),
+            digest,
+            change: named.change.clone(),
+        });
+        let change = QueuedChange {
+            ticket: ticket(*id),
+            token: *operator.hash(),
+            by: self.sender.author.name(),
+            principal: self.sender.author.principal(),
+            objects: objects.collect(),
+            message: options.message.clone(),
+            overrides: options.overrides(),
+            time_ms: 0,
+            is_paused: false,
+        };
+        if change.size_bytes() > MAX_QUEUED_CHANGE_BYTES {
+            return Err(WriteError::Invalid(format!(
+                "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, \
+                 split it, or wait with `meridian rollout wait`",
+                change.size_bytes()
+            )));
+        }
+        let queued_bytes: usize = directory.queue(at).map(|(_, other)| other.size_bytes()).sum();
+        let full = |problem| Err(Conflict::QueueFull { at: at.clone(), problem }.into());
+        if directory.queue(at).count() >= MAX_QUEUED_CHANGES {
+            return full(format!("holds its {MAX_QUEUED_CHANGES} changes"));
+        } else if queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES {
+            return full(format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"));
+        }
+        answer.effect = Effect::Queued(Queued { behind: rollout.version, ..self.place_in_queue(directory) });
+        let amendment = Amendment::Enqueue(Box::new(change));
+        let mutation = Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() };
+        Ok(Prepared { mutation: Some(mutation), facts: None, answer })
+    }
+
+    pub(super) fn place_in_queue(&self, directory: &Directory) -> Queued {
+        let Write { at, id, .. } = self.write;
+        let running = directory.running_rollout(at);
+        Queued {
+            behind: directory.last_rollout(at).map_or(0, |rollout| rollout.version),
+            others: directory.queue(at).filter(|(_, change)| change.ticket != ticket(*id)).count(),
+            begins_in_s: running.filter(|it| !it.waits_for_operator()).map(|it| it.left_s(directory.ticks())),
+            ticket: ticket(*id),
+        }
+    }
+
+    /// An object has one queued change, because a second one was made without seeing the first.
+    pub(super) fn must_not_be_queued(
+        &self,
+        directory: &Directory,
+        derived: &Derived,
+    ) -> Result<(), WriteError> {
+        let at = &self.write.at;
+        for (_, change) in directory.queue(at) {
+            if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
+                let problem = format!(
+                    "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
+                    change.by,
+                    as_argument(&object.id)
+                );
+                return Err(Conflict::Objects(vec![(object.id.clone(), problem)]).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// A staged write waits for a queue that is due, because it would hold that up for another rollout.
+    pub(super) fn let_queue_go_first(&self, directory: &Directory) -> Result<(), WriteError> {
+        let at = &self.write.at;
+        let is_operator = matches!(self.sender.author, Author::Operator(_));
+        if is_operator
+            && self.write.options.mode == Mode::Commit
+            && directory.due_changes(at).next().is_some()
+        {
+            return Err(WriteError::Busy(format!(
+                "the queued changes of {at} go first: see `meridian queue list {at}`"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Writes {
+    /// The leader's task that releases each queue whose rollout is done.
+    pub(crate) async fn release_queues(&self) -> Infallible {
+        let mut ticks = meridian_serve::ticks(ROUND_INTERVAL);
+        loop {
+            ticks.tick().await;
+            if self.handle().check_leader().is_err() {
+                continue;
+            }
+            let view = self.handle().catalog().view();
+            for at in
+                view.directory.queues().iter().filter(|at| view.directory.due_changes(at).next().is_some())
+            {
+                if let Err(error) = self.release_queue(at).await {
+                    tracing::warn!(environment = %at, %error, "the queue was not released in this round");
+                }
+            }
+        }
+    }
+
+    /// Holds no turn while it checks, so that a long queue delays no kill switch.
+    async fn release_queue(&self, at: &EnvironmentRef) -> Result<(), WriteError> {
+        let sender = Sender {
+            author: Author::Cluster(ACTOR),
+            address: None,
+            deadline: Instant::now() + RELEASE_TIMEOUT,
+        };
+        self.handle().barrier(RELEASE_TIMEOUT).await?;
+        let view = self.handle().catalog().view();
+        let head = view.directory.find_environment(at)?.head;
+        let mut fit = Vec::new();
+        let mut drops = Vec::new();
+        for (number, change) in view.directory.due_changes(at) {
+            match self.objection(&view, &sender, at, change).await? {
+                None => fit.push((number, change.clone())),
+                Some(why) => drops.push(DroppedChange { number, why }),
+            }
+        }
+        if !drops.is_empty() {
+            let write = write_of(at, head, &[]);
+            let job = Job::new(&self.0, &sender, &write);
+            let Some(facts) = job.facts(&view.directory, Origin::Queue) else { return Ok(()) };
+            job.amend(meridian_model::facts::Facts { drops, ..facts }).await?;
+        }
+        let release = async |queued: &[Numbered]| {
+            let write = write_of(at, head, &Vec::from_iter(queued.iter().map(|(_, change)| &**change)));
+            write.check()?;
+            Job { queued, ..Job::new(&self.0, &sender, &write) }.run().await.map(drop)
+        };
+        match &fit[..] {
+            [] => Ok(()),
+            [_] => release(&fit).await,
+            // Changes that fit alone may clash. The others are then checked again after the first.
+            [_, ..] => match release(&fit).await {
+                Err(error) if error.is_refusal() => release(&fit[..1]).await,
+                released => released,
+            },
+        }
+    }
+
+    /// Why a queued change must be dropped, if it must.
+    async fn objection(
+        &self,
+        view: &View,
+        sender: &Sender,
+        at: &EnvironmentRef,
+        change: &QueuedChange,
+    ) -> Result<Option<String>, WriteError> {
+        let directory = &view.directory;
+        // A token that has only expired or was rotated has made its change in good standing. The log itself drops the
+        // changes of a revoked sign-in.
+        let is_revoked = !Principal::is_meant_by(&change.principal)
+            && self.access().auth.operator(&change.token).is_none()
+            && !directory.has_expired(&change.token)
+            && !directory.operators().any(|operator| operator.principal() == change.principal);
+        if is_revoked {
+            return Ok(Some(format!("the token of {} was revoked", change.by)));
+        }
+        let head = directory.find_environment(at)?.head;
+        let write = write_of(at, head, &[change]);
+        let job = Job::new(&self.0, sender, &write);
+        if let Ok(newest) = job.index_of(&*directory.find_release(at, head)?).await? {
+            let ids = change.objects.iter().map(|object| object.id.clone()).collect();
+            let mut now = change.objects.iter().zip(value_digests(newest, ids).await?);
+            if let Some((object, _)) = now.find(|(object, digest)| object.digest != *digest) {
+                return Ok(Some(format!("{} has changed since: make the change again", Shown(&object.id))));
+            }
+        }
+        match job.prepare(view, None).await {
+            // The cluster has no room for another rollout now, which is not the fault of this change.
+            Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
+                Err(error)
+            }
+            Err(error) if error.is_refusal() => Ok(Some(format!("the leader refuses it now: {error}"))),
+            prepared => prepared.map(|_| None),
+        }
+    }
+}
+
+/// Ignores the layout, because an abort may bring back the same object from a file that was formatted differently.
+async fn value_digests(index: Arc<Index>, ids: Vec<Id>) -> Result<Vec<Option<Digest>>, WriteError> {
+    let digests = offload(move || ids.iter().map(|id| ObjectValue::of(&index, id).digest()).collect());
+    digests.await.map_err(|_| WriteError::Interrupted)
+}
+
+/// One write with all of these changes. It is refused if one of their objects changes after `head`.
+fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Write {
+    let objects = changes.iter().flat_map(|change| &change.objects);
+    let named =
+        objects.map(|object| NamedChange { name: object.id.to_string(), change: object.change.clone() });
+    let mut accepted =
+        Vec::from_iter(changes.iter().flat_map(|change| change.overrides.accepted.iter().cloned()));
+    accepted.sort_unstable();
+    accepted.dedup();
+    let options = Options {
+        based_on: Some(head),
+        accepted: Accepted(accepted),
+        again: changes.iter().any(|change| change.overrides.again),
+        // The audit has the reason of each change from when it was queued.
+        reason: match changes {
+            [only] => only.overrides.reason.clone(),
+            _ => String::new(),
+        },
+        ..Options::default()
+    };
+    let what = What::Objects { changes: named.collect(), format: None };
+    Write { at: at.clone(), id: RequestId(Uuid::new_v4().into_bytes()), what, options }
+}
+
+/// What a queued change does, and its message: `flag/banner on: winter sale`.
+pub(crate) fn describe(change: &QueuedChange) -> String {
+    with_message(objects_of(change), change)
+}
+
+/// The part of a release's message for one queued change: `flag/banner on (ann): winter sale`.
+pub(super) fn describe_with_author(change: &QueuedChange) -> String {
+    with_message(format!("{} (queued by {})", objects_of(change), change.by), change)
+}
+
+/// The pins of a queued change are those of its operator.
+pub(super) fn maker(change: &QueuedChange) -> Maker {
+    let reason = if change.message.is_empty() { &change.overrides.reason } else { &change.message };
+    Maker {
+        origin: Origin::Queue,
+        is_emergency: false,
+        by: change.by.clone(),
+        principal: change.principal.clone(),
+        reason: reason.clone(),
+    }
+}
+
+fn objects_of(change: &QueuedChange) -> String {
+    what_was_done(change.objects.iter().map(|object| (&*object.id, &object.change)), MAX_NAMED_BYTES)
+}
+
+fn with_message(done: String, change: &QueuedChange) -> String {
+    if change.message.is_empty() { done } else { format!("{done}: {}", change.message) }
+}

@@ -1,0 +1,322 @@
+//! A write, and the rules that it must meet whatever the state is.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use meridian_flags::formats::change::Accepted;
+use meridian_model::bounds::MAX_TEXT_BYTES;
+use meridian_model::facts::Origin;
+use meridian_model::id_list::{IdHashes, IdListName};
+use meridian_model::queue::ObjectChange;
+use meridian_model::rollout::{Overrides, Signal};
+use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
+use meridian_serve::auth::Operator;
+use tokio::time::Instant;
+
+use super::WriteError;
+
+/// A larger change is a whole publish.
+pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
+
+/// Each version that objects are taken from holds an index in memory.
+const MAX_OLD_VERSIONS: usize = 4;
+
+/// Leaves room in the message of a change of objects for what was done.
+const MAX_OBJECTS_MESSAGE_BYTES: usize = MAX_TEXT_BYTES - 128;
+
+/// As many as an environment has pins. Each name is compared with each pin.
+const MAX_OVER: usize = meridian_model::bounds::MAX_PINS;
+
+pub(crate) struct Write {
+    pub(crate) at: EnvironmentRef,
+    /// Retries carry the same id.
+    pub(crate) id: RequestId,
+    pub(crate) what: What,
+    pub(crate) options: Options,
+}
+
+#[derive(Clone)]
+pub(crate) enum What {
+    Document {
+        format: Format,
+        content: Bytes,
+    },
+    /// `format` is that of an environment's first release.
+    Objects {
+        changes: Vec<NamedChange>,
+        format: Option<Format>,
+    },
+    Rollback(To),
+    List(IdListName, ListChange),
+}
+
+#[derive(Clone)]
+pub(crate) struct NamedChange {
+    /// An id, or a name that only one object has.
+    pub(crate) name: String,
+    pub(crate) change: ObjectChange,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum To {
+    /// Aborts a running rollout, or else restores the document before the newest.
+    Previous,
+    Version(Version),
+    /// Aborts the rollout of this version, or the running one.
+    Abort(Option<Version>),
+    /// A guard reverts the rollout of this version.
+    Revert(Version, Signal),
+}
+
+#[derive(Clone)]
+pub(crate) enum ListChange {
+    Ids { added: IdHashes, removed: IdHashes, replace: bool, expect_checksum: Option<u64> },
+    Delete,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Options {
+    /// The origin of the files that the write comes from.
+    pub(crate) source: Option<Origin>,
+    pub(crate) message: String,
+    pub(crate) reason: String,
+    pub(crate) expect_version: Option<Version>,
+    /// The version that the operator has read.
+    pub(crate) based_on: Option<Version>,
+    pub(crate) pace: Pace,
+    pub(crate) when_busy: WhenBusy,
+    pub(crate) accepted: Accepted,
+    pub(crate) again: bool,
+    /// The ids or names whose pins the write may undo.
+    pub(crate) over: Vec<String>,
+    pub(crate) keep_pins: bool,
+    pub(crate) mode: Mode,
+    /// A plan checks a document for an environment that does not exist yet.
+    pub(crate) allow_new_environment: bool,
+    /// Set exactly if `source` is [`Origin::Mirror`].
+    pub(crate) mirror: Option<MirrorOptions>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct MirrorOptions {
+    pub(crate) source: mirror::Source,
+    /// The mirror has yet to copy the source's ID lists.
+    pub(crate) lists_pending: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// By the policy of the environment.
+    #[default]
+    Policy,
+    Named(Name),
+    /// All regions at once.
+    Now,
+}
+
+/// What a staged write does while another rollout runs.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum WhenBusy {
+    #[default]
+    Refuse,
+    Replace,
+    Queue,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    #[default]
+    Commit,
+    DryRun,
+    /// A dry run that lists the pins which stop it.
+    Plan,
+}
+
+/// The author of a write, and the time that it has.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    pub(crate) author: Author,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) deadline: Instant,
+}
+
+#[derive(Clone)]
+pub(crate) enum Author {
+    /// The caller has checked the role.
+    Operator(Operator),
+    /// A task of the leader, by its name in the audit log.
+    Cluster(&'static str),
+}
+
+impl Author {
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Operator(operator) => operator.to_string(),
+            Self::Cluster(name) => (*name).to_owned(),
+        }
+    }
+
+    pub(super) fn is_policy_only(&self) -> bool {
+        matches!(self, Self::Operator(operator) if operator.is_policy_only())
+    }
+
+    pub(super) fn principal(&self) -> String {
+        match self {
+            Self::Operator(operator) => operator.token().principal(),
+            Self::Cluster(name) => (*name).to_owned(),
+        }
+    }
+}
+
+impl Options {
+    /// The first option that overrides a policy, a check or a pin, by its flag.
+    pub(super) fn overriding_flag(&self) -> Option<&'static str> {
+        // Names every field, so that a new option needs a decision here.
+        let Self {
+            pace,
+            when_busy,
+            accepted,
+            again,
+            over,
+            source: _,
+            message: _,
+            reason: _,
+            expect_version: _,
+            based_on: _,
+            keep_pins: _,
+            mode: _,
+            allow_new_environment: _,
+            mirror: _,
+        } = self;
+        [
+            ("--now", *pace == Pace::Now),
+            ("--rollout", matches!(pace, Pace::Named(_))),
+            ("--replace", *when_busy == WhenBusy::Replace),
+            ("--accept", !accepted.0.is_empty()),
+            ("--again", *again),
+            ("--over", !over.is_empty()),
+        ]
+        .into_iter()
+        .find_map(|(flag, is_set)| is_set.then_some(flag))
+    }
+
+    /// The overrides as the log records them.
+    pub(super) fn overrides(&self) -> Overrides {
+        Overrides {
+            replace: self.when_busy == WhenBusy::Replace,
+            again: self.again,
+            accepted: self.accepted.0.clone(),
+            reason: self.reason.clone(),
+        }
+    }
+}
+
+impl Write {
+    /// Refuses a malformed write, and an option that it would ignore.
+    pub(super) fn check(&self) -> Result<(), WriteError> {
+        let Options { message, reason, pace, over, .. } = &self.options;
+        text("message", message)?;
+        text("reason", reason)?;
+        if over.len() > MAX_OVER {
+            return invalid(format!("over names {} objects: name {MAX_OVER} at most", over.len()));
+        }
+        if *pace == Pace::Now || matches!(self.what, What::Rollback(To::Abort(_))) {
+            self::reason(reason)?;
+        }
+        if let What::Objects { changes, .. } = &self.what {
+            check_objects(changes, message)?;
+        }
+        if let (What::List(_, ListChange::Ids { expect_checksum: None, .. }), Some(_)) =
+            (&self.what, self.options.source)
+        {
+            return invalid(
+                "a source sends the checksum of the list that it has compared: set expect_checksum"
+                    .to_owned(),
+            );
+        }
+        if self.options.mirror.is_some() && !self.fits_mirror() {
+            let text =
+                "a mirror sends a document with expect_version, or single ids of a list: leave out all else";
+            return invalid(text.to_owned());
+        }
+        match self.misplaced_option() {
+            Some(option) => invalid(format!("{option} does not apply to this kind of write: leave it out")),
+            None => Ok(()),
+        }
+    }
+
+    fn fits_mirror(&self) -> bool {
+        let options = &self.options;
+        let has_subject = match &self.what {
+            What::Document { .. } => options.expect_version.is_some(),
+            What::List(_, ListChange::Ids { replace, .. }) => !replace,
+            What::List(_, ListChange::Delete) => true,
+            What::Objects { .. } | What::Rollback(_) => false,
+        };
+        has_subject && options.mode == Mode::Commit && options.overriding_flag().is_none()
+    }
+
+    fn misplaced_option(&self) -> Option<&'static str> {
+        let options = &self.options;
+        let is_document = matches!(self.what, What::Document { .. });
+        let is_objects = matches!(self.what, What::Objects { .. });
+        let is_rollback = matches!(self.what, What::Rollback(To::Previous | To::Version(_)));
+        [
+            ("origin", options.source.is_some() && (is_objects || is_rollback)),
+            ("expect_version", options.expect_version.is_some() && !is_document && !is_rollback),
+            ("now", options.pace == Pace::Now && !is_document && !is_objects),
+            ("policy", matches!(options.pace, Pace::Named(_)) && !is_document),
+            ("replace", options.when_busy == WhenBusy::Replace && !is_document),
+            ("queue", options.when_busy == WhenBusy::Queue && !is_objects),
+            ("keep_pins", options.keep_pins && !is_document && !is_rollback),
+        ]
+        .into_iter()
+        .find_map(|(option, is_misplaced)| is_misplaced.then_some(option))
+    }
+}
+
+/// The versions that objects are taken from.
+pub(crate) fn old_versions(changes: &[NamedChange]) -> BTreeSet<Version> {
+    let versions = changes.iter().filter_map(|named| match named.change {
+        ObjectChange::AsInVersion(version) => Some(version),
+        _ => None,
+    });
+    versions.collect()
+}
+
+pub(crate) fn check_objects(changes: &[NamedChange], message: &str) -> Result<(), WriteError> {
+    let versions = old_versions(changes).len();
+    if !(1..=MAX_OBJECT_CHANGES).contains(&changes.len()) {
+        invalid(format!("the request changes {} objects: name 1 to {MAX_OBJECT_CHANGES}", changes.len()))
+    } else if versions > MAX_OLD_VERSIONS {
+        invalid(format!("objects come from {versions} versions: name {MAX_OLD_VERSIONS} at most"))
+    } else if message.len() > MAX_OBJECTS_MESSAGE_BYTES {
+        invalid(format!("message has {} bytes: at most {MAX_OBJECTS_MESSAGE_BYTES} are kept", message.len()))
+    } else {
+        Ok(())
+    }
+}
+
+/// Validates free text. Control characters are refused because terminals would interpret them.
+pub(crate) fn text(what: &str, given: &str) -> Result<(), WriteError> {
+    if given.len() > MAX_TEXT_BYTES {
+        return invalid(format!("{what} has {} bytes: at most {MAX_TEXT_BYTES} are kept", given.len()));
+    }
+    if given.chars().any(|c| c.is_control() && c != '\n' && c != '\t') {
+        return invalid(format!("{what} has control characters: use plain text"));
+    }
+    Ok(())
+}
+
+/// Validates the reason that an operator must give.
+pub(crate) fn reason(given: &str) -> Result<(), WriteError> {
+    if given.trim().is_empty() {
+        return invalid("reason is empty: say why, for the audit log".to_owned());
+    }
+    text("reason", given)
+}
+
+fn invalid(text: String) -> Result<(), WriteError> {
+    Err(WriteError::Invalid(text))
+}

@@ -1,0 +1,81 @@
+//! What a new document means for the keys that are bound to target applications.
+
+use std::collections::BTreeSet;
+
+use meridian_flags::formats::Finding;
+use meridian_flags::objects::{Index, payload};
+use meridian_model::state::Directory;
+use meridian_model::{Document, EnvironmentRef, Format, Targets};
+use meridian_proto::admin::Reached;
+
+use super::pipeline::Job;
+use super::validation::run;
+use super::{Conflict, Mode, WriteError};
+use crate::writes::draft::Draft;
+
+/// Larger documents are reviewed only in a dry run or for bound keys, because an index would slow down their publish.
+const MAX_UNASKED_BYTES: usize = 16 << 10;
+
+impl Job<'_> {
+    pub(super) fn reviews_targets(&self, directory: &Directory, format: Format, document: &[u8]) -> bool {
+        let has_time = self.write.options.mode != Mode::Commit || document.len() <= MAX_UNASKED_BYTES;
+        self.has_bound_keys(directory) || has_time && payload::may_name_targets(format, document)
+    }
+
+    pub(super) fn has_bound_keys(&self, directory: &Directory) -> bool {
+        directory.key_targets(&self.write.at).next().is_some()
+    }
+
+    /// The warnings about a whole document. Refuses one of which bound keys would get no payload.
+    pub(super) async fn review_targets(
+        &self,
+        directory: &Directory,
+        document: &Document,
+    ) -> Result<Vec<Finding>, WriteError> {
+        let at = &self.write.at;
+        let keys = Keys::of(directory, at);
+        let Ok(new) = self.index(document).await? else {
+            return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
+        };
+        let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
+            // A release that cannot be read or indexed must not block its own replacement.
+            Some(newest) => self.index_of(newest).await.ok().and_then(Result::ok),
+            None => None,
+        };
+        run(self.turn().await?, move || Ok(keys.warnings(old.as_deref(), &new))).await
+    }
+}
+
+/// The SDK keys of an environment.
+pub(super) struct Keys {
+    bound: Vec<Targets>,
+    /// The targets that have a key.
+    pub(super) targets: BTreeSet<String>,
+    unbound: u32,
+}
+
+impl Keys {
+    pub(super) fn of(directory: &Directory, at: &EnvironmentRef) -> Self {
+        let bound: Vec<Targets> = directory.key_targets(at).cloned().collect();
+        let targets = bound.iter().flat_map(Targets::names).cloned().collect();
+        let all = directory.environment(at).map_or(0, |found| found.key_count);
+        Self { unbound: all.saturating_sub(bound.len() as u32), bound, targets }
+    }
+
+    /// Adds the warnings about targets to a change of objects, and the keys that it reaches. Blocks.
+    pub(super) fn review(&self, draft: &mut Draft) {
+        let reached =
+            draft.documents().flat_map(|edited| payload::reached(&edited.old, &edited.new, &self.targets));
+        let reached = BTreeSet::from_iter(reached).into_iter().map(|name| {
+            let keys = self.bound.iter().filter(|targets| targets.contains(&name)).count() as u32;
+            Reached { name, keys }
+        });
+        let whole = (self.unbound > 0).then(|| Reached { name: String::new(), keys: self.unbound });
+        draft.targets = reached.chain(whole).collect();
+        draft.warnings.extend(self.warnings(Some(&draft.newest.old), &draft.newest.new));
+    }
+
+    fn warnings(&self, old: Option<&Index>, new: &Index) -> Vec<Finding> {
+        [payload::empty_targets(new, &self.targets), payload::pulled_in(old, new, &self.targets)].concat()
+    }
+}

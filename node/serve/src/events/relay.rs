@@ -1,0 +1,168 @@
+//! Sends the reports of SDKs on to a vendor, unchanged and with the vendor's key, so that its dashboard keeps working.
+//!
+//! Each environment has a queue in memory, because reports are only counts. No client waits for the vendor.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use bytes::Bytes;
+use futures::StreamExt as _;
+use meridian_client::Secret;
+use meridian_model::EnvironmentRef;
+use reqwest::Client;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use super::Metrics;
+use super::metrics::Relayed;
+use crate::config::EventRelay;
+use crate::observability::telemetry::with_causes;
+
+/// For each environment: five minutes of 400 SDKs that report 2 KB a minute. Further reports are dropped.
+const MAX_QUEUED_BYTES: usize = 8 << 20;
+
+/// What a report holds besides its body and headers. It bounds the number of small reports.
+const REPORT_BYTES: usize = 1 << 10;
+
+/// At 100 ms for each, these carry the reports of 4,800 SDKs.
+const MAX_REQUESTS: usize = 8;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The delays before the attempts. They end, so that a report which the vendor always fails blocks no others.
+const DELAYS_S: [u64; 12] = [0, 1, 2, 4, 8, 15, 30, 60, 60, 60, 60, 60];
+
+pub struct Relays {
+    queues: BTreeMap<EnvironmentRef, Queue>,
+    metrics: Metrics,
+}
+
+struct Queue {
+    /// `room` bounds it.
+    reports: mpsc::UnboundedSender<Report>,
+    room: Arc<Semaphore>,
+}
+
+struct Report {
+    path: &'static str,
+    headers: HeaderMap,
+    body: Bytes,
+    _room: OwnedSemaphorePermit,
+}
+
+struct Vendor {
+    relay: EventRelay,
+    client: Client,
+    metrics: Metrics,
+}
+
+impl Relays {
+    /// The future sends the reports until the node stops.
+    pub fn new(
+        relays: &[EventRelay],
+        metrics: &Metrics,
+        stopping: CancellationToken,
+    ) -> reqwest::Result<(Self, impl Future<Output = Result<(), Infallible>> + Send + use<>)> {
+        // The key must reach only the configured URL.
+        let client = Client::builder()
+            .timeout(RESPONSE_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none())
+            .build()?;
+        let mut queues = BTreeMap::new();
+        let mut senders = Vec::new();
+        for relay in relays {
+            let (reports, queued) = mpsc::unbounded_channel();
+            let room = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
+            queues.insert(relay.environment.clone(), Queue { reports, room });
+            senders.push(
+                Vendor { relay: relay.clone(), client: client.clone(), metrics: metrics.clone() }.run(queued),
+            );
+        }
+        let sending = async move {
+            stopping.run_until_cancelled(futures::future::join_all(senders)).await;
+            Ok(())
+        };
+        Ok((Self { queues, metrics: metrics.clone() }, sending))
+    }
+
+    /// Queues a report if its environment has a relay. `path` follows the relay's URL, and the vendor gets the headers
+    /// whose names begin with `header_prefix`.
+    pub fn put(
+        &self,
+        at: &EnvironmentRef,
+        path: &'static str,
+        headers: &HeaderMap,
+        header_prefix: &str,
+        body: &[u8],
+    ) {
+        let Some(queue) = self.queues.get(at) else { return };
+        let is_passed = |name: &HeaderName| {
+            [CONTENT_TYPE, CONTENT_ENCODING].contains(name) || name.as_str().starts_with(header_prefix)
+        };
+        // Copies, because a slice would keep the whole buffer of its connection.
+        let passed = headers.iter().filter(|(name, _)| is_passed(name));
+        let headers: HeaderMap = passed
+            .filter_map(|(name, value)| Some((name.clone(), HeaderValue::from_bytes(value.as_bytes()).ok()?)))
+            .collect();
+        let header_bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let queued = u32::try_from(REPORT_BYTES + header_bytes + body.len()).ok().and_then(|bytes| {
+            let room = queue.room.clone().try_acquire_many_owned(bytes).ok()?;
+            queue.reports.send(Report { path, headers, body: Bytes::copy_from_slice(body), _room: room }).ok()
+        });
+        if queued.is_none() {
+            self.metrics.relayed(Relayed::Dropped);
+        }
+    }
+}
+
+impl Vendor {
+    async fn run(self, mut queued: mpsc::UnboundedReceiver<Report>) {
+        let reports = futures::stream::poll_fn(|context| queued.poll_recv(context));
+        reports.for_each_concurrent(MAX_REQUESTS, |report| self.deliver(report)).await;
+    }
+
+    async fn deliver(&self, report: Report) {
+        for (attempt, delay_s) in DELAYS_S.into_iter().enumerate() {
+            tokio::time::sleep(Duration::from_secs(delay_s)).await;
+            let cause = match self.send(&report).await {
+                Ok(status) if status.is_success() => return self.metrics.relayed(Relayed::Sent),
+                // An operator may be replacing the key.
+                Ok(status)
+                    if status.is_client_error() && !matches!(status.as_u16(), 401 | 403 | 408 | 429) =>
+                {
+                    return self.metrics.relayed(Relayed::Refused);
+                }
+                Ok(status) => format!("the status is {status}"),
+                Err(cause) => cause,
+            };
+            // By then the cause has lasted, and few reports come this far.
+            if attempt == 2 {
+                tracing::warn!(environment = %self.relay.environment, cause, "the vendor takes no reports");
+            }
+        }
+        self.metrics.relayed(Relayed::Dropped);
+    }
+
+    async fn send(&self, Report { path, headers, body, .. }: &Report) -> Result<StatusCode, String> {
+        let EventRelay { url, key_file, .. } = &self.relay;
+        let key = tokio::fs::read_to_string(key_file).await;
+        let key = Secret::from(key.map_err(|error| format!("cannot read {}: {error}", key_file.display()))?);
+        let mut key = HeaderValue::from_str(key.trimmed())
+            .map_err(|_| format!("{} has more than one line of text", key_file.display()))?;
+        key.set_sensitive(true);
+        let request = self.client.post(format!("{}{path}", url.trim_end_matches('/')));
+        let response =
+            request.headers(headers.clone()).header(AUTHORIZATION, key).body(body.clone()).send().await;
+        let response = response.map_err(|error| with_causes(&error))?;
+        let media_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let is_page = media_type.is_some_and(|it| it.to_ascii_lowercase().starts_with("text/html"));
+        if is_page && response.status() == StatusCode::OK {
+            return Err("the answer is a web page, such as the login page of a proxy".to_owned());
+        }
+        Ok(response.status())
+    }
+}

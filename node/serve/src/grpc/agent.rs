@@ -1,0 +1,217 @@
+//! `meridian.relay.v1.AgentService`: streams to an agent what its SDK key may read.
+//!
+//! Only `Follow` counts against the key's quota. The other calls are the upkeep of that stream, and a fleet of agents
+//! would otherwise use up the quota of their applications.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::Response;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use meridian_model::KeyHash;
+use meridian_proto::relay::{
+    FollowRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse, SendEventsRequest,
+    SendEventsResponse, agent_service_server,
+};
+use meridian_replication::edge::{Change, Excerpts};
+use meridian_replication::reads::catalog::Subscription;
+use prost::Message;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use tonic::Status;
+
+use super::call::AuthError;
+use super::methods::read_body;
+use super::response::PREFIX_BYTES;
+use super::{
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, MAX_SDK_REQUEST_BYTES, SdkService, SharedFields,
+    decode, edge,
+};
+use crate::admission::BytePermit;
+use crate::auth::{self, Holder};
+use crate::events::batch::{BATCH_BYTES, BatchError};
+use crate::grpc::bodies::read_up_to;
+use crate::intake::{IntakeError, Upload};
+use crate::lifecycle::StreamDeadline;
+use crate::reads::access::{Access, AccessError, Reader};
+use crate::reads::agents::Agent;
+use crate::reads::consistency::Consistency;
+use crate::reads::streams::StreamPermit;
+use crate::render::coding::Coding;
+use crate::uptake::ClientId;
+
+pub(super) const SERVICE: SdkService = SdkService {
+    name: agent_service_server::SERVICE_NAME,
+    key_header: None,
+    methods: &[
+        ("Follow", Handler::Stream(|caller, body| Box::pin(follow(caller, body)))),
+        ("Prove", Handler::Upkeep(|caller, body| Box::pin(prove(caller, body)))),
+        ("ReportClients", Handler::Upkeep(|caller, body| Box::pin(report_clients(caller, body)))),
+        ("SendEvents", Handler::Upkeep(|caller, body| Box::pin(send_events(caller, body)))),
+    ],
+};
+
+/// The number of `FollowResponse.documents`.
+const DOCUMENTS_FIELD: u32 = 3;
+
+type Answer = Result<Response<GrpcFrame>, Status>;
+
+async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
+    let request: FollowRequest = decode(body)?;
+    let reader = caller.admit(&Consistency::default(), || sdk_key(caller, CallKind::Stream)).await?;
+    let access = caller.access;
+    let key = *reader.holder.hash();
+    let open = access.open_stream(&reader, Some(caller.from))?;
+    access.events.connected(&reader.environment, Some(caller.from));
+    let agent = access.agents.join(key, ClientId::from_headers(caller.headers).id);
+    let stream = AgentStream {
+        excerpts: Excerpts::new(access.replica.cluster_id(), key.id(), edge::digests(&request.held)?),
+        change: None,
+        sent_revision: None,
+        releases: access.replica.catalog().subscribe(&reader.environment, caller.from),
+        proofs: agent.proofs.subscribe(),
+        stream_deadline: access.health.service().stream_deadline(),
+        ends: Instant::now() + access.admission.stream_age(),
+        access: access.clone(),
+        agent,
+        reader,
+        _open: open,
+    };
+    let frames = futures::stream::try_unfold(stream, |mut stream| async {
+        let frame = stream.next().await.inspect_err(|_| stream.agent.cut())?;
+        Ok(Some((frame, stream)))
+    });
+    Ok(Response::new(frames.boxed()))
+}
+
+/// Also answers an agent without a stream, which looks for a fresh node.
+async fn prove(caller: &Caller<'_>, body: Body) -> Answer {
+    let reader = keeper(caller)?;
+    let request: ProveRequest = decode(read_body(body).await?)?;
+    let proof = edge::proof(&*caller.access.replica, request.confirm).await?;
+    if let Some(agent) = agent(caller, &reader) {
+        agent.proofs.send_replace(());
+    }
+    Ok(respond(&proof))
+}
+
+async fn report_clients(caller: &Caller<'_>, body: Body) -> Answer {
+    let reader = keeper(caller)?;
+    let report: ReportClientsRequest = decode(read_body(body).await?)?;
+    let agent = agent(caller, &reader).ok_or_else(|| Status::not_found("this agent has no stream here"))?;
+    let (visible, _) = caller.access.look_now(&reader, 0).await?;
+    agent.take_report(&report, caller.from.ip(), &reader, &visible, caller.access);
+    Ok(respond(&ReportClientsResponse {}))
+}
+
+async fn send_events(caller: &Caller<'_>, body: Body) -> Answer {
+    let at = keeper(caller)?.environment;
+    let invalid = |error: BatchError| Status::invalid_argument(error.to_string());
+    let (mut body, mut bytes) = (tonic::body::Body::new(body), Vec::new());
+    read_up_to(PREFIX_BYTES, &mut body, &mut bytes).await?;
+    let length =
+        bytes.first_chunk::<PREFIX_BYTES>().map_or(0, |&[_, length @ ..]| u32::from_be_bytes(length));
+    if length as usize > BATCH_BYTES + MAX_SDK_REQUEST_BYTES {
+        return Err(invalid(BatchError::TooLarge));
+    }
+    let intake = &caller.access.intake;
+    let room = intake.reserve(&at.project, length.into()).await?;
+    read_up_to(PREFIX_BYTES + length as usize + 1, &mut body, &mut bytes).await?;
+    let SendEventsRequest { body, coding, session_id } = decode(bytes.into())?;
+    let upload = Upload { body, coding: Coding::named(&coding).map_err(invalid)?, session_id, room };
+    intake.take(at, upload).await.map_err(|error| match error {
+        IntakeError::Batch(error) => invalid(error),
+        IntakeError::Interrupted | IntakeError::Upstream(_) => Status::unavailable(error.to_string()),
+    })?;
+    Ok(respond(&SendEventsResponse {}))
+}
+
+fn sdk_key(caller: &Caller<'_>, call: CallKind) -> Result<Reader, AuthError> {
+    let is_operator = |token| caller.access.auth.operator(&KeyHash::of(token)).is_some();
+    if auth::bearer(caller.headers).is_some_and(is_operator) {
+        let text =
+            "this is an operator token, and an agent needs an sdk key: make one with `meridian key create`";
+        return Err(Status::permission_denied(text).into());
+    }
+    caller.by_bearer(call, "", "")
+}
+
+/// The sender of a call that is not charged.
+fn keeper(caller: &Caller<'_>) -> Result<Reader, Status> {
+    sdk_key(caller, CallKind::Read).map_err(|refused| caller.deny(refused))
+}
+
+fn agent(caller: &Caller<'_>, reader: &Reader) -> Option<Arc<Agent>> {
+    let Holder::Key(key) = reader.holder else { return None };
+    caller.access.agents.get(key, ClientId::from_headers(caller.headers).id)
+}
+
+fn respond(message: &impl Message) -> Response<GrpcFrame> {
+    Response::new(GrpcFrame::new(message, SharedFields::default(), BytePermit::default()))
+}
+
+struct AgentStream {
+    access: Arc<Access>,
+    reader: Reader,
+    agent: Arc<Agent>,
+    excerpts: Excerpts,
+    /// The change that is being sent.
+    change: Option<Change>,
+    sent_revision: Option<u64>,
+    releases: Subscription,
+    /// Changes of other projects do not wake the stream, so its revision follows the proofs.
+    proofs: watch::Receiver<()>,
+    stream_deadline: StreamDeadline,
+    ends: Instant,
+    _open: StreamPermit,
+}
+
+impl AgentStream {
+    async fn next(&mut self) -> Result<GrpcFrame, AccessError> {
+        loop {
+            if let Some(change) = &mut self.change
+                && let Some(bytes) = change.next_bytes()
+            {
+                let Access { admission, agents, .. } = &*self.access;
+                let project = &self.reader.environment.project;
+                let permit = match change.has_document() {
+                    true => admission.deliver(project, bytes).await?,
+                    false => admission.deliver_copy(project, bytes).await?,
+                };
+                let (message, document) = change.next_parts();
+                let shared =
+                    document.map(|document| SharedFields::plain(DOCUMENTS_FIELD, agents.encoded(&document)));
+                let frame = GrpcFrame::new(&message, shared.unwrap_or_default(), permit);
+                self.change.take_if(|change| change.next_bytes().is_none());
+                return Ok(frame);
+            }
+            if self.sent_revision.is_some() {
+                tokio::select! {
+                    biased;
+                    away = self.stream_deadline.due() => return Err(AccessError::NotServing(away)),
+                    () = sleep_until(self.ends) => return Err(AccessError::Aged),
+                    _ = self.releases.changed() => {}
+                    _ = self.proofs.changed() => {}
+                }
+            }
+            self.look().await?;
+        }
+    }
+
+    async fn look(&mut self) -> Result<(), AccessError> {
+        let (visible, _) = self.access.look_now(&self.reader, 0).await?;
+        let (directory, revision) = (visible.directory(), visible.revision());
+        if self.sent_revision.replace(revision) == Some(revision) {
+            return Ok(());
+        }
+        let key = directory.key(self.reader.holder.hash()).ok_or(AccessError::Revoked)?;
+        let served = visible.served();
+        let release = served.map(|served| &*served.release);
+        let excerpt =
+            directory.excerpt(key, release, visible.awaited_digest(), |list| visible.has_id_list(list));
+        let document = served.map(|served| &served.document);
+        self.change = Some(self.excerpts.change(excerpt, document, directory, revision));
+        Ok(())
+    }
+}

@@ -1,0 +1,267 @@
+//! Admits the bodies of the calls of operators and edges: first by role, then by a byte budget.
+//!
+//! A call holds its declared length from the prefix of its message to its response. A call that does not fit
+//! is refused instead of queued, because its unread bytes would stall the other streams of its connection.
+//!
+//! A query then waits for room for its response, and holds that until the client has taken the bytes.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::http::request::Parts;
+use axum::http::{Request, Response};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Full};
+use meridian_model::Role;
+use tonic::body::Body;
+use tonic::server::NamedService;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Extensions, Status};
+use tower::{Service, ServiceExt as _};
+
+use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
+use crate::auth::Operator;
+use crate::grpc::operators_only::OperatorsOnly;
+use crate::grpc::response::PREFIX_BYTES;
+use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, status};
+use crate::reads::access::Access;
+use crate::shares::{Holder, Share, Shares, holders};
+
+/// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.
+const MAX_REQUEST_BYTES: usize = 1 << 20;
+
+/// What a call holds besides its message. It bounds the number of small calls.
+const MIN_CHARGE_BYTES: usize = 8 << 10;
+
+/// Fits the requests that an operator needs in an incident, such as a rollback or a revocation.
+const MAX_SMALL_BYTES: usize = 64 << 10;
+
+/// The queries whose responses can be as large as a document.
+const DOWNLOADS: [&str; 4] = ["GetRelease", "GetPayload", "GetObjects", "ListReferences"];
+
+/// The room for the response to any other query: about the longest page of a list.
+const PAGE_BYTES: usize = 512 << 10;
+
+/// The default deadline of a call.
+const RESPONSE_ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Metadata by which a client announces `validate_only`, which comes after the document in the message.
+const DRY_RUN: &str = "meridian-dry-run";
+
+/// A part of the budget. Calls in one lane never take room from another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Lane {
+    may_change: bool,
+    content: Content,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Content {
+    SmallRequests,
+    LargeRequests,
+    Responses,
+}
+
+/// The length of a request's message, among its extensions.
+#[derive(Clone, Copy)]
+pub struct MessageBytes(pub usize);
+
+/// Returns the sender of a call if its role suffices for the named method.
+pub type Authorize = for<'a> fn(&Access, &str, &'a Extensions) -> Result<&'a Operator, Status>;
+
+type Room = Share<(Lane, Holder)>;
+
+/// A part of a response. The connection keeps it after the body has ended, until the client reads it.
+struct Unsent {
+    bytes: Bytes,
+    _room: Arc<Room>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[derive(Clone)]
+pub struct Bodies {
+    access: Arc<Access>,
+    held: Shares<(Lane, Holder)>,
+}
+
+/// A service with one request message per call, behind [`Bodies`].
+#[derive(Clone)]
+pub struct Admitted<S> {
+    bodies: Bodies,
+    authorize: Authorize,
+    service: S,
+}
+
+impl Bodies {
+    pub fn new(access: Arc<Access>) -> Self {
+        Self { access, held: Shares::default() }
+    }
+
+    /// Authenticates before the body is read, so that anonymous clients cannot claim megabytes each.
+    pub fn guard<S>(
+        &self,
+        service: S,
+        authorize: Authorize,
+    ) -> InterceptedService<Admitted<S>, OperatorsOnly> {
+        let admitted = Admitted { bodies: self.clone(), authorize, service };
+        InterceptedService::new(admitted, OperatorsOnly(self.access.clone()))
+    }
+
+    /// Returns the message with its room, and the room for the response of a query.
+    async fn read(
+        &self,
+        authorize: Authorize,
+        head: &mut Parts,
+        mut body: Body,
+    ) -> Result<(Body, Room, Option<Room>), Status> {
+        let method = head.uri.path().rsplit('/').next().unwrap_or_default();
+        let has_zstd = uploads::has_zstd(method, &head.headers);
+        if has_zstd {
+            head.headers.remove(uploads::ENCODING);
+        }
+        let operator = authorize(&self.access, method, &head.extensions)?;
+        let mut bytes = Vec::new();
+        read_up_to(PREFIX_BYTES, &mut body, &mut bytes).await?;
+        let Some(&[flag, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
+            return Err(Status::invalid_argument("the call has no message"));
+        };
+        let length = u32::from_be_bytes(length) as usize;
+        let limit = if UPLOADS.contains(&method) { MAX_UPLOAD_BYTES } else { MAX_REQUEST_BYTES };
+        if DOCUMENT_UPLOADS.contains(&method) {
+            if length > MAX_DOCUMENT_UPLOAD_BYTES {
+                return Err(uploads::too_long(&format!("has {length} bytes")));
+            }
+        } else if length > limit {
+            return Err(Status::out_of_range(format!(
+                "the message has {length} bytes: send {limit} at most"
+            )));
+        }
+        let may_change =
+            operator.token().role.includes(Role::Publisher) && !head.headers.contains_key(DRY_RUN);
+        let is_packed = has_zstd && flag == 1;
+        let own_bytes = own_bytes(may_change);
+        let mut room =
+            self.reserve(operator, may_change, if is_packed { own_bytes } else { length.min(own_bytes) })?;
+        let total = PREFIX_BYTES + length;
+        bytes.reserve_exact(total.saturating_sub(bytes.len()));
+        read_up_to(total + 1, &mut body, &mut bytes).await?;
+        if bytes.len() != total {
+            return Err(Status::invalid_argument("the call takes one message, and all of it"));
+        }
+        if is_packed {
+            (bytes, room) = uploads::unpack(bytes, room).await?;
+        }
+        let message = &bytes[PREFIX_BYTES..];
+        uploads::check_fields(method, message)?;
+        let response_room = self.reserve_response(operator, may_change, method, message).await?;
+        head.extensions.insert(MessageBytes(message.len()));
+        Ok((Body::new(Full::from(bytes)), room, response_room))
+    }
+
+    fn reserve(&self, operator: &Operator, may_change: bool, bytes: usize) -> Result<Room, Status> {
+        let content = if bytes <= MAX_SMALL_BYTES { Content::SmallRequests } else { Content::LargeRequests };
+        let limits = limits(operator, Lane { may_change, content });
+        self.held.take(bytes.max(MIN_CHARGE_BYTES), limits).map_err(|(_, full)| {
+            let holder = match full {
+                Holder::Operator(_) => operator.to_string(),
+                Holder::Project(project) => format!("project {project}"),
+                Holder::Node => "this node".to_owned(),
+            };
+            status::busy(format!("{holder} has too many request bytes under way: send fewer calls at once"))
+        })
+    }
+
+    /// `None` for a change, because its response is small and an unread query must not delay it.
+    async fn reserve_response(
+        &self,
+        operator: &Operator,
+        may_change: bool,
+        method: &str,
+        message: &[u8],
+    ) -> Result<Option<Room>, Status> {
+        let may_be_large = || {
+            let view = self.access.replica.catalog().view();
+            let environment =
+                uploads::environment_of_query(message).and_then(|at| view.directory.environment(&at));
+            environment.is_some_and(|environment| environment.takes_large_documents)
+        };
+        let bytes = match method {
+            _ if DOWNLOADS.contains(&method) && may_be_large() => own_bytes(may_change),
+            _ if DOWNLOADS.contains(&method) => MAX_RESPONSE_BYTES,
+            _ if method.starts_with("Get") || method.starts_with("List") => PAGE_BYTES,
+            "History" => PAGE_BYTES,
+            "ChangeObjects" | "Write" if !may_change => PAGE_BYTES,
+            _ => return Ok(None),
+        };
+        let room = self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));
+        tokio::time::timeout(RESPONSE_ROOM_TIMEOUT, room).await.map(Some).map_err(|_| {
+            status::busy(
+                "too many responses are under way: read the earlier ones, or send fewer calls at once",
+            )
+        })
+    }
+}
+
+/// Two ordinary documents for dry runs, and four for publishes. A large or compressed document takes all of it, so a lane
+/// holds four of those.
+fn own_bytes(may_change: bool) -> usize {
+    if may_change { 2 * MAX_UPLOAD_BYTES } else { MAX_UPLOAD_BYTES }
+}
+
+/// An operator gets a quarter of a lane, and a project half of it.
+fn limits(operator: &Operator, lane: Lane) -> Vec<((Lane, Holder), usize)> {
+    let own_bytes = own_bytes(lane.may_change);
+    let limits = holders(operator, [own_bytes, 2 * own_bytes, 4 * own_bytes]);
+    limits.map(|(holder, limit)| ((lane, holder), limit)).collect()
+}
+
+/// Appends frames until `bytes` has this length or the body ends.
+pub async fn read_up_to(length: usize, body: &mut Body, bytes: &mut Vec<u8>) -> Result<(), Status> {
+    while bytes.len() < length
+        && let Some(frame) = body.frame().await
+    {
+        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(())
+}
+
+impl<S: NamedService> NamedService for Admitted<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for Admitted<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
+    S: Clone + Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let Self { bodies, authorize, service } = self.clone();
+        let (mut head, body) = request.into_parts();
+        Box::pin(async move {
+            let (body, _room, response_room) = match bodies.read(authorize, &mut head, body).await {
+                Ok(admitted) => admitted,
+                Err(refused) => return Ok(refused.into_http()),
+            };
+            let response = service.oneshot(Request::from_parts(head, body)).await?;
+            let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
+            let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
+            Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))
+        })
+    }
+}

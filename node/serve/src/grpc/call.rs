@@ -1,0 +1,397 @@
+//! A gRPC call from its headers to its response: admission, tracing, deadline, authorization and metrics.
+//!
+//! Admission comes first, so that a refusal is cheap. SDK calls go to their handler in `methods`, and all
+//! other calls go to the services that tonic generates.
+
+use std::future::{Ready, ready};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, Request, Response, Version};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either};
+use http_body_util::Either as EitherBody;
+use meridian_model::EnvironmentRef;
+use meridian_ratelimit::LimitError;
+use meridian_replication::Readiness;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::{Code, Status};
+use tower::Service as _;
+
+use super::methods::{Method, Methods, Metrics, code_name};
+use super::response::{BodySource, CallRecorder, ResponseBody};
+use super::unauthenticated_streams::{UnauthenticatedStreams, WATCH, refused_watch};
+use super::{lookup, status, web};
+use crate::admission::Class;
+use crate::auth::{self, Credential, DeniedError, Holder, Reason};
+use crate::listener::{self, Origin, RequestBody};
+use crate::observability::slo::Requester;
+use crate::observability::telemetry::RequestTrace;
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::Consistency;
+
+#[derive(Clone)]
+pub struct Calls(pub(super) Arc<CallContext>);
+
+pub(super) struct CallContext {
+    pub(super) access: Arc<Access>,
+    /// The admin API, edges, health and reflection.
+    pub(super) others: Routes,
+    pub(super) unauthenticated: UnauthenticatedStreams,
+    pub(super) methods: Methods,
+    pub(super) metrics: Metrics,
+    pub(super) stopping: CancellationToken,
+}
+
+/// Boxed, so that a stream frees the memory of this future once its response has begun.
+pub(super) type ResponseFuture =
+    Either<Ready<Response<ResponseBody>>, BoxFuture<'static, Response<ResponseBody>>>;
+
+impl listener::Handler for Calls {
+    type Body = EitherBody<ResponseBody, tonic::body::Body>;
+
+    fn empty_body() -> Self::Body {
+        EitherBody::Right(tonic::body::Body::empty())
+    }
+
+    fn handle<B: RequestBody>(
+        &self,
+        from: Origin,
+        request: Request<B>,
+    ) -> impl Future<Output = Response<Self::Body>> + Send + 'static + use<B> {
+        match is_from_browser(&request) {
+            true => Either::Left(web::respond(self.clone(), from, request).boxed()),
+            false => Either::Right(self.call(from, request).map(|result| result.map(EitherBody::Left))),
+        }
+    }
+}
+
+impl Calls {
+    pub(super) fn call<B: RequestBody>(&self, from: Origin, request: Request<B>) -> ResponseFuture {
+        let (head, body) = request.into_parts();
+        let (method, class) = self.0.methods.at(head.uri.path());
+        match self.0.enter(from, &head, &method, class) {
+            Ok(reader) => {
+                let call = AdmittedCall { calls: self.0.clone(), method, class, from, reader };
+                Either::Right(call.respond(head, body).boxed())
+            }
+            Err(_) if head.uri.path() == WATCH => Either::Left(ready(refused_watch().into_http())),
+            Err(refused) => Either::Left(ready(meridian_ratelimit::grpc::response(&refused))),
+        }
+    }
+}
+
+impl CallContext {
+    /// Admits a call by its headers. Also charges an SDK key found there, so that a flood from one tenant is
+    /// cheap to refuse. [`Caller::admit`] charges other credentials.
+    fn enter(
+        &self,
+        from: Origin,
+        head: &Parts,
+        method: &Method,
+        class: Class,
+    ) -> Result<Option<Reader>, LimitError> {
+        let Access { admission, auth, .. } = &*self.access;
+        admission.enter(from.address.ip(), class)?;
+        match class {
+            // A refusal would refund the total, in which these do not count.
+            Class::Operators | Class::Health | Class::Edge => return Ok(None),
+            // A client of an unavailable node gets that error, not a quota error.
+            Class::Stream | Class::Fetch if self.access.serves(CallKind::Stream).is_err() => return Ok(None),
+            Class::Stream | Class::Fetch => {}
+        }
+        let credential =
+            auth::bearer(&head.headers).or_else(|| head.headers.get(method.key_header?)?.to_str().ok());
+        let Some(Credential::Key(key, environment)) =
+            credential.and_then(|credential| auth.authenticate(credential))
+        else {
+            return Ok(None);
+        };
+        self.access.charge(&environment, &key, Some(from.address))?;
+        Ok(Some(Reader { environment, holder: Holder::Key(key) }))
+    }
+}
+
+struct AdmittedCall {
+    calls: Arc<CallContext>,
+    method: Arc<Method>,
+    class: Class,
+    from: Origin,
+    reader: Option<Reader>,
+}
+
+impl AdmittedCall {
+    async fn respond<B: RequestBody>(self, mut head: Parts, body: B) -> Response<ResponseBody> {
+        let Self { calls, method, class, from, reader } = self;
+        let (began, requester) = (Instant::now(), Requester::default());
+        let client_timeout = client_timeout(&head.headers);
+        let answering = calls.access.requests.begin(&method.name, &head.headers, Some(from.address), began);
+        let mut recorder = CallRecorder::new(calls, method);
+        let (calls, method) = (&*recorder.calls, &*recorder.method);
+        let response = {
+            let mut work = pin!(async {
+                let Some(handler) = method.handler else {
+                    let permit = calls.unauthenticated.permit(head.uri.path(), from.address.ip().into())?;
+                    answering.attach_to(&mut head.extensions);
+                    head.extensions.insert(from);
+                    let Ok(response) = calls.others.clone().call(Request::from_parts(head, body)).await;
+                    return Ok(response.map(|body| {
+                        BodySource::Other(match permit {
+                            Some(permit) => permit.hold(body, calls.access.admission.stream_age()),
+                            None => body,
+                        })
+                    }));
+                };
+                let (headers, from) = (&head.headers, from.address);
+                let caller = Caller {
+                    access: &calls.access,
+                    headers,
+                    from,
+                    reader: reader.as_ref(),
+                    requester: &requester,
+                    answering: &answering,
+                };
+                handler.call(&caller, body).await
+            });
+            let late = || Status::deadline_exceeded("not answered within the grpc-timeout of the call");
+            let result = timeout(client_timeout, answering.work(work.as_mut())).await;
+            result.unwrap_or_else(|_| Err(late())).unwrap_or_else(Status::into_http)
+        };
+        if requester.is_prober() {
+            recorder.method = recorder.calls.methods.canary.clone();
+        }
+        // A response without a body has its status in the headers.
+        recorder.read(response.headers());
+        let code = recorder.code.unwrap_or(Code::Ok);
+        recorder.calls.metrics.answered(class, &recorder.method, &requester, code, began.elapsed());
+        let (mut head, body) = response.into_parts();
+        answering.end_grpc(code, code_name(code), &mut head.headers);
+        Response::from_parts(head, ResponseBody::new(body, recorder))
+    }
+}
+
+/// The client's timeout. Only the admin API rejects a malformed header.
+fn client_timeout(headers: &HeaderMap) -> Duration {
+    let given = headers.get(&TIMEOUT_HEADER).and_then(|header| parse_timeout(header.to_str().ok()?));
+    given.unwrap_or(Duration::MAX)
+}
+
+/// HTTP/1.1 is accepted only for gRPC-Web. Other requests on it get 400.
+fn is_from_browser<B>(request: &Request<B>) -> bool {
+    let content_type = request.headers().get(CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+    request.version() < Version::HTTP_2
+        || request.method() == axum::http::Method::OPTIONS
+        || content_type.starts_with(b"application/grpc-web")
+}
+
+/// The context of an SDK call.
+pub struct Caller<'a> {
+    pub(crate) access: &'a Arc<Access>,
+    pub(crate) headers: &'a HeaderMap,
+    pub(crate) from: SocketAddr,
+    /// Set if the headers have an SDK key, which is then already charged.
+    pub(super) reader: Option<&'a Reader>,
+    pub(crate) requester: &'a Requester,
+    pub(crate) answering: &'a RequestTrace,
+}
+
+/// A node that leaves service refuses streams before reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    Read,
+    Stream,
+}
+
+#[derive(Debug)]
+pub(crate) struct AuthError {
+    /// Set if it counts as an authentication denial.
+    reason: Option<Reason>,
+    /// See [`DeniedError::may_be_new`].
+    may_be_new: bool,
+    status: Status,
+}
+
+impl AuthError {
+    fn not_ready(status: Status) -> Self {
+        Self { reason: Some(Reason::NotReady), may_be_new: false, status }
+    }
+}
+
+impl From<Status> for AuthError {
+    fn from(status: Status) -> Self {
+        Self { reason: None, may_be_new: false, status }
+    }
+}
+
+impl From<AuthError> for Status {
+    fn from(refused: AuthError) -> Self {
+        refused.status
+    }
+}
+
+impl From<DeniedError> for AuthError {
+    fn from(denied: DeniedError) -> Self {
+        Self {
+            reason: Some(denied.reason()),
+            may_be_new: denied.may_be_new(),
+            status: status::denied(&denied),
+        }
+    }
+}
+
+impl AuthError {
+    /// Adds a hint if the credential is unknown.
+    pub(crate) fn with_hint(mut self, hint: &str) -> Self {
+        if self.reason == Some(Reason::Unknown) {
+            self.status = Status::new(self.status.code(), format!("{}; {hint}", self.status.message()));
+        }
+        self
+    }
+}
+
+impl Access {
+    /// Checked before a credential, because a lagging node would refuse a valid key as unknown.
+    pub fn ready(&self) -> Result<(), Status> {
+        match self.replica.readiness() {
+            Readiness::Ready => Ok(()),
+            Readiness::NotReady(why) => Err(status::not_ready(&why)),
+        }
+    }
+
+    pub(crate) fn serves(&self, call: CallKind) -> Result<(), AuthError> {
+        let in_service = match call {
+            CallKind::Read => self.health.service().answers_reads(),
+            CallKind::Stream => self.health.service().ready(),
+        };
+        in_service.map_err(|away| status::not_serving(&away))?;
+        self.ready().map_err(AuthError::not_ready)
+    }
+}
+
+impl Caller<'_> {
+    /// Authorizes the reader that `look_up` finds and charges its quotas, or records the denial.
+    pub(crate) async fn admit(
+        &self,
+        consistency: &Consistency,
+        look_up: impl Fn() -> Result<Reader, AuthError>,
+    ) -> Result<Reader, Status> {
+        let result = match look_up() {
+            Err(unknown)
+                if unknown.may_be_new
+                    || (unknown.status.code() == Code::NotFound
+                        && *consistency != Consistency::default()) =>
+            {
+                // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
+                match Box::pin(self.access.checker.catch_up()).await {
+                    Ok(()) => look_up(),
+                    Err(why) => Err(AuthError::not_ready(status::uncertain(&why))),
+                }
+            }
+            result => result,
+        };
+        let reader = result.map_err(|refused| self.deny(refused))?;
+        self.requester.reads(&reader.environment.project);
+        // The message may have another key than the headers.
+        if self.reader.is_none_or(|charged| charged.holder != reader.holder) {
+            let charged = self.access.charge(&reader.environment, reader.holder.hash(), Some(self.from));
+            charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
+        }
+        self.answering.set_project(&reader.environment.project).await;
+        Ok(reader)
+    }
+
+    /// Records the denial, if it is one.
+    pub(super) fn deny(&self, refused: AuthError) -> Status {
+        if let Some(reason) = refused.reason {
+            self.access.auth.denials().note(reason, Some(self.from), None);
+        }
+        refused.status
+    }
+
+    /// Authenticates the bearer credential. An SDK key implies the environment, but an operator must name it.
+    pub(crate) fn by_bearer(
+        &self,
+        call: CallKind,
+        project: &str,
+        environment: &str,
+    ) -> Result<Reader, AuthError> {
+        let credential = auth::bearer(self.headers).ok_or_else(|| AuthError {
+            reason: Some(Reason::NoCredential),
+            may_be_new: false,
+            status: Status::unauthenticated(
+                "send an sdk key or an operator token as `authorization: Bearer …`",
+            ),
+        })?;
+        self.access.serves(call)?;
+        let auth = &self.access.auth;
+        let reader = match self.reader {
+            Some(reader) => reader.clone(),
+            None => match auth.authenticate(credential).ok_or_else(|| auth.denial(credential))? {
+                Credential::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
+                Credential::Operator(operator) => {
+                    let environment = lookup::environment_name(project, environment)?;
+                    let holder = operator.reads(&environment).map_err(DeniedError::Permission)?;
+                    self.access
+                        .replica
+                        .catalog()
+                        .view()
+                        .directory
+                        .find_environment(&environment)
+                        .map_err(|unknown| status::refusal(&unknown))?;
+                    return Ok(Reader { environment, holder });
+                }
+            },
+        };
+        let own = &reader.environment;
+        check_environment(own, project, environment)
+            .inspect_err(|denied| self.access.events.rejected(own, Some(self.from), denied))?;
+        Ok(reader)
+    }
+
+    pub(crate) fn by_key(&self, call: CallKind, secret: &str) -> Result<Reader, AuthError> {
+        self.access.serves(call)?;
+        match self.access.auth.authenticate(secret) {
+            Some(Credential::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
+            Some(Credential::Operator(_)) | None => Err(self.access.auth.denial(secret).into()),
+        }
+    }
+}
+
+/// Empty names mean the key's own project and environment.
+fn check_environment(own: &EnvironmentRef, project: &str, environment: &str) -> Result<(), DeniedError> {
+    let means = |given: &str, own: &str| given.is_empty() || given == own;
+    match means(project, own.project.as_str()) && means(environment, own.environment.as_str()) {
+        true => Ok(()),
+        false => Err(DeniedError::OtherEnvironment),
+    }
+}
+
+pub static TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
+
+/// Parses at most eight digits and a unit, as the gRPC protocol specifies.
+pub fn parse_timeout(text: &str) -> Option<Duration> {
+    const DIGITS: usize = 8;
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    if digits.len() > DIGITS || !digits.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    let count: u64 = digits.parse().ok()?;
+    Some(match unit {
+        "H" => Duration::from_secs(count * 3_600),
+        "M" => Duration::from_secs(count * 60),
+        "S" => Duration::from_secs(count),
+        "m" => Duration::from_millis(count),
+        "u" => Duration::from_micros(count),
+        "n" => Duration::from_nanos(count),
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,186 @@
+//! `meridian.relay.v1.RelayService`: streams this node's state to edges.
+//!
+//! An edge has one stream for all environments. It needs an operator token with the edge role and receives
+//! the projects of that token. Keys and tokens are sent as hashes only.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use meridian_model::row::RowKey;
+use meridian_model::{Digest, KeyHash, Role, wire};
+use meridian_proto::relay::relay_service_server::RelayService;
+use meridian_proto::relay::{
+    FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
+};
+use meridian_proto::{formats, reason};
+use meridian_replication::Replica;
+use meridian_replication::edge::{Scope, SendError, Sender};
+use tokio::time::{Instant, sleep_until};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Extensions, Request, Response, Status};
+
+use super::{Backend, CallKind, lookup, status};
+use crate::auth::{self, Operator, Reason};
+use crate::lifecycle::StreamDeadline;
+use crate::millis;
+use crate::observability::telemetry;
+use crate::reads::access::{Access, AccessError};
+use crate::reads::streams::StreamPermit;
+
+/// Time for the leader to confirm its leadership. The readers of an edge wait no longer.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+pub(super) struct EdgeService {
+    pub(super) access: Arc<Access>,
+    pub(super) state: Backend,
+}
+
+#[tonic::async_trait]
+impl RelayService for EdgeService {
+    type FollowStream = BoxStream<'static, Result<FollowResponse, Status>>;
+
+    async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        let (metadata, extensions, request) = request.into_parts();
+        let operator = authorize(&self.access, &extensions)?;
+        self.access.serves(CallKind::Stream)?;
+        let region = lookup::name("region", &request.region)?;
+        let catalog = self.access.replica.catalog();
+        if self.state.member().is_none() && region != *catalog.region() {
+            return Err(Status::failed_precondition(format!(
+                "this edge has what region {} serves, and not what {region} does: follow a node of the cluster",
+                catalog.region()
+            )));
+        }
+        let open = self.access.streams.open(operator.holder())?;
+        telemetry::set_project(&extensions, None).await;
+        let scope = Scope { region, projects: operator.token().projects.clone() };
+        let replica = &self.access.replica;
+        let sender = Sender::new(replica.clone(), replica.cluster_id(), scope, digests(&request.held)?);
+        let stream = EdgeStream {
+            sender,
+            state_version: state_version(&metadata),
+            access: self.access.clone(),
+            token: *operator.hash(),
+            stream_deadline: self.access.health.service().stream_deadline(),
+            ends: Instant::now() + self.access.admission.stream_age(),
+            _open: open,
+        };
+        let messages = futures::stream::try_unfold(stream, |mut stream| async {
+            let message = stream.next().await?;
+            Ok(Some((message, stream)))
+        });
+        Ok(Response::new(messages.boxed()))
+    }
+
+    async fn prove(&self, request: Request<ProveRequest>) -> Result<Response<ProveResponse>, Status> {
+        authorize(&self.access, request.extensions())?;
+        self.access.ready()?;
+        let replica = &self.access.replica;
+        let address = || auth::origin(request.extensions()).map(|at| at.ip().to_string()).unwrap_or_default();
+        replica.catalog().edge_versions().report(state_version(request.metadata()), address);
+        Ok(Response::new(proof(&**replica, request.get_ref().confirm).await?))
+    }
+
+    async fn report_uptake(
+        &self,
+        request: Request<ReportUptakeRequest>,
+    ) -> Result<Response<ReportUptakeResponse>, Status> {
+        let (_, extensions, report) = request.into_parts();
+        let scope = &authorize(&self.access, &extensions)?.token().projects;
+        let address = auth::origin(&extensions).map(|at| at.ip().to_string()).unwrap_or_default();
+        let questions = self.access.uptake.edge_reported(report, &address, scope);
+        Ok(Response::new(ReportUptakeResponse { questions }))
+    }
+}
+
+pub(super) async fn proof(replica: &dyn Replica, confirm: bool) -> Result<ProveResponse, Status> {
+    let (revision, staleness_ms) = if confirm {
+        let confirmed = replica.barrier(CONFIRM_TIMEOUT).await;
+        (confirmed.map_err(|error| status::barrier(&error))?, 0)
+    } else {
+        // Reads the staleness first, because a later proof may not hold for an earlier view.
+        let staleness = replica.staleness().ok_or_else(|| {
+            Status::unavailable("this node has heard from no leader since it started: it cannot tell")
+        })?;
+        (replica.catalog().view().revision, millis(staleness) + 1)
+    };
+    let leader_clock_ms = replica.leader_clock().map_or(0, |clock| clock.at(Instant::now()));
+    Ok(ProveResponse { revision, staleness_ms, leader_clock_ms })
+}
+
+/// The operator that the interceptor authenticated, if it has the edge role.
+pub(super) fn authorize<'a>(access: &Access, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
+    let shown = extensions.get::<Operator>();
+    let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;
+    operator.must_somewhere(Role::Edge).map_err(|lack| {
+        access.auth.denials().note(lack.reason(), auth::origin(extensions), Some(operator));
+        Status::permission_denied(format!(
+            "{lack}; make a token with `meridian operator create NAME --role edge`"
+        ))
+    })?;
+    Ok(operator)
+}
+
+struct EdgeStream {
+    sender: Sender,
+    state_version: u32,
+    access: Arc<Access>,
+    token: KeyHash,
+    stream_deadline: StreamDeadline,
+    ends: Instant,
+    _open: StreamPermit,
+}
+
+impl EdgeStream {
+    async fn next(&mut self) -> Result<FollowResponse, Status> {
+        let mut message = tokio::select! {
+            message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
+            away = self.stream_deadline.due() => return Err(status::not_serving(&away)),
+            () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
+        };
+        // A check per message suffices: a leader ticks each second, and a revocation needs a leader.
+        if self.access.auth.operator(&self.token).is_none() {
+            self.access.auth.denials().note(Reason::Revoked, None, None);
+            return Err(Status::permission_denied("this operator token was revoked, or it expired"));
+        }
+        let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
+        // An older edge refuses such a credential, because it never got it, and goes on serving the others.
+        message.rows.retain(|row| {
+            !(is_unknown(&row.key)
+                && matches!(
+                    RowKey::decode(&row.key),
+                    Ok(RowKey::BoundKey(_) | RowKey::PublicKey(_) | RowKey::NarrowOperator(_))
+                ))
+        });
+        let has_unknown_format = self.state_version < formats::STATE
+            && message.documents.iter().cloned().map(wire::document_state_version).max()
+                > Some(self.state_version);
+        if has_unknown_format || message.rows.iter().any(|row| is_unknown(&row.key)) {
+            let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";
+            return Err(status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text));
+        }
+        Ok(message)
+    }
+}
+
+fn state_version(metadata: &MetadataMap) -> u32 {
+    metadata.get(formats::STATE_METADATA).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1)
+}
+
+fn sender_status(error: &SendError) -> Status {
+    match error {
+        SendError::Behind => Status::unavailable(format!("{error}: begin anew")),
+        SendError::Read(error) => status::read(error),
+    }
+}
+
+pub(super) fn digests(held: &[u8]) -> Result<HashSet<Digest>, Status> {
+    let (digests, rest) = held.as_chunks::<32>();
+    match rest {
+        [] => Ok(digests.iter().copied().map(Digest).collect()),
+        _ => Err(Status::invalid_argument("held is not a list of SHA-256 digests: each has 32 bytes")),
+    }
+}

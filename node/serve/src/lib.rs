@@ -1,0 +1,79 @@
+//! What a node, an edge and an agent need to serve readers. It takes no write of an operator.
+//!
+//! This crate is internal: its API may change in any release.
+//!
+//! A module imports only modules below it in this table.
+//!
+//! | module | role |
+//! |---|---|
+//! | [`protocols`] | the protocols of foreign SDKs |
+//! | [`http`] | HTTP routes for configs, events and health |
+//! | [`grpc`] | the native API, and the services for edges and agents |
+//! | [`reads`] | access, consistency and streams, for all protocols |
+//! | `intake` | batches of SDK events, from their arrival to their counts |
+//! | `uptake` | what the clients of this node do with each version |
+//! | [`events`] | SDK events and the activity of projects |
+//! | [`admission`] | load shedding, quotas and the byte budget |
+//! | `reviews` | the flags of each document that nodes cannot evaluate |
+//! | `workers` | threads for evaluations and reviews, shared by projects |
+//! | `shares` | what each operator and project holds of a bounded resource |
+//! | [`auth`] | SDK keys and operator tokens |
+//! | [`observability`] | metrics, traces, service levels and host status |
+//! | [`listener`] | connections and their limits |
+//! | [`lifecycle`] | serving state and health |
+//! | [`objects`] | indexes of documents, and kept answers about their objects |
+//! | [`render`] | content codings, patches and their cache |
+//! | `counters` | keeps events, service levels and last uses across restarts |
+//! | [`config`] | settings |
+//! | [`tls`] | certificates and key files |
+//! | `when_woken` | polls a future only after it has woken its task |
+
+#![forbid(unsafe_code)]
+
+pub mod admission;
+pub mod auth;
+pub mod config;
+pub mod counters;
+pub mod events;
+pub mod grpc;
+pub mod http;
+pub mod intake;
+pub mod lifecycle;
+pub mod listener;
+pub mod objects;
+pub mod observability;
+pub mod protocols;
+pub mod reads;
+pub mod render;
+pub mod reviews;
+pub mod shares;
+pub mod tls;
+pub mod uptake;
+mod when_woken;
+mod workers;
+
+pub fn millis(duration: std::time::Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Unix time in milliseconds.
+pub fn now_ms() -> u64 {
+    millis(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())
+}
+
+/// An interval that does not catch up on missed ticks.
+pub fn ticks(period: std::time::Duration) -> tokio::time::Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Options of a cache that is bounded by bytes. It has few shards, because an entry must fit into one.
+fn cache_options(capacity_bytes: u64) -> quick_cache::Options {
+    /// Only sizes the first allocation.
+    const EXPECTED_ITEMS: usize = 256;
+    const SHARDS: usize = 4;
+    let mut options = quick_cache::OptionsBuilder::new();
+    options.shards(SHARDS).estimated_items_capacity(EXPECTED_ITEMS).weight_capacity(capacity_bytes);
+    options.build().expect("capacity, expected items and shards are all given")
+}

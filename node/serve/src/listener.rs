@@ -1,0 +1,250 @@
+//! The accept loop of every listener that speaks HTTP, including gRPC.
+//!
+//! A connection passes these checks in order:
+//!
+//! | check | limit | on failure |
+//! |---|---|---|
+//! | PROXY header | required from named proxies, refused from others | closed |
+//! | network filter | allowed and denied networks | closed; 403 behind an HTTP proxy |
+//! | connections of its address | `limits.connections_per_peer` | closed |
+//! | all connections | `limits.connections`, file descriptors | waits in the kernel's queue |
+//! | TLS handshake | timeout, concurrent handshakes | closed |
+//! | first request | timeout, header size | closed |
+//! | further requests | concurrent streams, resets, control frames, header size | closed |
+//! | responses | minimum throughput | stream reset; closed if it was the last stream |
+//! | next request | node in service, connection age, idle timeout | client is told to reconnect |
+//!
+//! A client can neither stop a listener nor fill the memory, and a misbehaving client loses only its own
+//! connection. Rejections are counted by [`Reason`] and logged as one summary every few seconds.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::{Request, Response};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http_body::Body;
+use meridian_ratelimit::min_throughput::MinThroughput;
+use meridian_replication::platform::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tower::{BoxError, ServiceExt as _};
+
+use crate::config::{ForwardedHeader, IpFilter};
+use crate::lifecycle::ServingState;
+use crate::tls::ServerTls;
+
+pub mod bind;
+mod connection;
+mod connection_limits;
+mod forwarded;
+mod metrics;
+mod proxy_protocol;
+mod request;
+mod socket;
+mod supervision;
+
+pub use bind::bind;
+pub use connection_limits::ConnectionLimits;
+pub use metrics::{Counts, Metrics, Reason};
+
+use connection_limits::PeerPermit;
+use metrics::Summary;
+
+#[derive(Clone)]
+pub struct Options {
+    pub protocol: Protocol,
+    pub ip_filter: IpFilter,
+    pub forwarded_header: ForwardedHeader,
+    /// Listeners that share these limits are limited together.
+    pub places: ConnectionLimits,
+    /// `None` for plaintext.
+    pub tls: Option<ServerTls>,
+    /// Includes the wait for a handshake permit. A PROXY header has the same time before that.
+    pub handshake_timeout: Duration,
+    /// Time from the handshake to the end of the first header. Also the grace for a body.
+    pub header_timeout: Duration,
+    /// Time from an HTTP/1 response to the end of the next header.
+    pub idle_timeout: Duration,
+    /// Minimum throughput of request and response bodies.
+    pub floor: MinThroughput,
+    /// A node that is not ready closes connections after a response, because clients pick a node per
+    /// connection.
+    pub service: ServingState,
+    /// An older connection is closed likewise, so that load evens out after restarts.
+    pub age: Duration,
+    pub counts: Counts,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Protocol {
+    /// Accepts HTTP/1.1 in addition to HTTP/2.
+    pub http1: bool,
+    /// Maximum header size of a request. At least 8 KiB.
+    pub header_bytes: u32,
+    pub streams_per_connection: u32,
+    /// HTTP/2 pings detect vanished clients and keep idle connections open.
+    pub ping_interval: Duration,
+    pub ping_timeout: Duration,
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The client, also behind a named proxy. The port is 0 if the proxy gives none. IPv4 is never mapped
+    /// into IPv6.
+    pub address: SocketAddr,
+    /// Whether the connection comes from this machine. A proxy's header has no say in that.
+    pub is_local: bool,
+    /// Whether the connection has a trusted client certificate.
+    pub certified: bool,
+}
+
+pub trait RequestBody: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static {}
+
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static> RequestBody for B {}
+
+/// Handles the requests of a listener. Cheap to clone.
+pub trait Handler: Clone + Send + Sync + 'static {
+    type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static;
+
+    /// For a request that the listener refuses by itself.
+    fn empty_body() -> Self::Body;
+
+    fn handle<B: RequestBody>(
+        &self,
+        from: Origin,
+        request: Request<B>,
+    ) -> impl Future<Output = Response<Self::Body>> + Send + 'static + use<Self, B>;
+}
+
+/// Handlers find the [`Origin`] in the extensions of the request.
+impl Handler for Router {
+    type Body = axum::body::Body;
+
+    fn empty_body() -> Self::Body {
+        axum::body::Body::empty()
+    }
+
+    fn handle<B: RequestBody>(
+        &self,
+        from: Origin,
+        mut request: Request<B>,
+    ) -> impl Future<Output = Response<Self::Body>> + Send + 'static + use<B> {
+        request.extensions_mut().insert(from);
+        let response = self.clone().oneshot(request);
+        async move {
+            let Ok(response) = response.await;
+            response
+        }
+    }
+}
+
+/// How long requests in flight may delay a shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Prevents a busy loop when the process is out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
+
+/// A running listener. Boxed, because the crate that awaits [`serve`] compiles hyper's server for its handler.
+pub type Serving = BoxFuture<'static, Result<(), Infallible>>;
+
+pub fn serve_router(
+    listener: TcpListener,
+    router: Router,
+    options: Options,
+    stopping: CancellationToken,
+) -> Serving {
+    Box::pin(serve(listener, router, options, stopping))
+}
+
+/// Serves until cancelled, then waits up to five seconds for requests in flight.
+pub async fn serve(
+    listener: TcpListener,
+    service: impl Handler,
+    options: Options,
+    stopping: CancellationToken,
+) -> Result<(), Infallible> {
+    let connections = TaskTracker::new();
+    // Cancelled on return, so that no connection outlives this function.
+    let abort = CancellationToken::new();
+    let _on_return = abort.clone().drop_guard();
+    let summary = Summary::of(options.counts.clone());
+    let context =
+        Arc::new(connection::ConnectionContext { service, options, stopping: stopping.clone(), abort });
+    tokio::select! {
+        () = stopping.cancelled() => {}
+        () = accept(&listener, &context, &connections) => {}
+        () = summary.run() => {}
+    }
+    drop(listener);
+    connections.close();
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, connections.wait()).await.is_err() {
+        tracing::warn!(connections = connections.len(), "left behind: they did not end in time");
+    }
+    Ok(())
+}
+
+async fn accept<S: Handler>(
+    listener: &TcpListener,
+    context: &Arc<connection::ConnectionContext<S>>,
+    connections: &TaskTracker,
+) {
+    let Options { ip_filter, places, counts, .. } = &context.options;
+    loop {
+        let (socket, address) = match listener.accept().await {
+            Ok((socket, address)) => (socket, canonical(address)),
+            Err(_) => {
+                counts.accept_failed();
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                continue;
+            }
+        };
+        // These checks precede any wait, so that rejected clients do not delay others.
+        let has_header = ip_filter.sends_proxy_header(address.ip());
+        let admitted = match has_header {
+            true => places.admit_proxy(address.ip()).ok_or(Reason::Peer),
+            false => admit(&context.options, address.ip()),
+        };
+        let peer_permit = match admitted {
+            Ok(peer_permit) => peer_permit,
+            Err(reason) => {
+                counts.rejected_from(reason, address.ip());
+                continue;
+            }
+        };
+        let slot = match peer_permit.try_slot() {
+            Ok(slot) => slot,
+            Err(peer_permit) => {
+                counts.full();
+                // Further clients wait in the kernel's queue meanwhile.
+                peer_permit.slot().await
+            }
+        };
+        connections.spawn(context.clone().serve(socket, address, has_header, slot));
+    }
+}
+
+/// Checks the other end of a connection. An HTTP proxy passes, because each of its requests is checked.
+fn admit(options: &Options, address: IpAddr) -> Result<PeerPermit, Reason> {
+    if options.ip_filter.forwards(address) {
+        options.places.admit_proxy(address).ok_or(Reason::Peer)
+    } else if options.ip_filter.admits(address) {
+        options.places.admit_peer(address).ok_or(Reason::Peer)
+    } else {
+        Err(Reason::Denied)
+    }
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    match address.ip().to_canonical() {
+        ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),
+        IpAddr::V6(_) => address,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,242 @@
+//! Keeps the indexes of documents, and the answers made from them (ADR 0027).
+//!
+//! An index belongs to a digest, so it is never out of date. An answer is checked when it is read, so a publish
+//! does no work here.
+
+pub mod answers;
+pub mod listing;
+pub mod questions;
+pub mod words;
+
+use std::sync::Arc;
+
+use meridian_flags::objects::{Index, ObjectError, TooManyObjects};
+use meridian_model::facts::ChangedIds;
+use meridian_model::{Digest, Document, Format, Release};
+use meridian_replication::platform::offload;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::{Registry, Unit};
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use crate::render::cache;
+
+/// For indexes, and as much for each other cache. Fits the indexes of ten documents of 4 MB.
+const CAPACITY_BYTES: u64 = 64 << 20;
+
+/// For indexes, once the node has indexed a large document. Fits four of those, which a switch during a rollout needs.
+const LARGE_CAPACITY_BYTES: u64 = 256 << 20;
+
+/// Key and bookkeeping: small entries must not be free.
+const ENTRY_BYTES: usize = 256;
+
+/// Indexes and answers that are made at once. Each may take a core for tens of milliseconds.
+const MAX_WORKING: usize = 2;
+
+/// More would wait longer than a client's deadline.
+const MAX_WAITING: usize = 256;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    TooMany(#[from] TooManyObjects),
+    #[error("too many documents are being indexed: try again soon")]
+    Busy,
+    #[error(transparent)]
+    Render(#[from] cache::Error),
+}
+
+/// Why a question has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum QuestionError {
+    #[error(transparent)]
+    Index(#[from] Error),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the answer does not fit into one message: ask for fewer objects, or for one connection")]
+    TooLarge,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Query {
+    List,
+    Get,
+    References,
+    Payload,
+}
+
+/// Where an answer comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// It was made for this document.
+    Hit,
+    /// It was made for another document, and nothing that it mentions differs.
+    Kept,
+    Made,
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Objects(Arc<Inner>);
+
+type Indexed = Result<Arc<Index>, TooManyObjects>;
+
+struct Inner {
+    indexes: Cache<(Format, Digest), Indexed, ByBytes>,
+    answers: Cache<answers::Key, answers::Kept, ByBytes>,
+    rows: Cache<(Format, Digest), Arc<[listing::Row]>, ByBytes>,
+    /// All ids that differ between an old and a new document.
+    changes: Cache<(Format, Digest, Digest), Arc<ChangedIds>, ByBytes>,
+    working: Arc<Semaphore>,
+    waiting: Semaphore,
+    /// By [`Query`] and [`Source`].
+    counts: [[Counter; 3]; 4],
+    index_seconds: Histogram,
+    cache_bytes: Family<[(&'static str, &'static str); 1], Gauge>,
+}
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<(Format, Digest), Indexed> for ByBytes {
+    fn weight(&self, _: &(Format, Digest), index: &Indexed) -> u64 {
+        (ENTRY_BYTES + index.as_ref().map_or(0, |index| index.size_bytes())) as u64
+    }
+}
+
+impl Objects {
+    pub fn register(registry: &mut Registry) -> Self {
+        let answers = Family::<_, Counter>::default();
+        let counts = ["list", "get", "references", "payload"].map(|query| {
+            ["hit", "kept", "made"]
+                .map(|from| answers.get_or_create(&[("query", query), ("from", from)]).clone())
+        });
+        let mut options = quick_cache::OptionsBuilder::new();
+        // One shard, because an entry must fit into its shard.
+        options.shards(1).estimated_items_capacity(256).weight_capacity(CAPACITY_BYTES);
+        let options = options.build().expect("capacity, expected items and shards are all given");
+        let inner = Inner {
+            indexes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            rows: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            changes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            answers: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
+            working: Arc::new(Semaphore::new(MAX_WORKING)),
+            waiting: Semaphore::new(MAX_WAITING),
+            counts,
+            index_seconds: Histogram::new(exponential_buckets(0.001, 4.0, 6)),
+            cache_bytes: Family::default(),
+        };
+        let registry = registry.sub_registry_with_prefix("meridian_object");
+        registry.register("answers", "Answers about objects, by query and by where they came from", answers);
+        registry.register_with_unit(
+            "index",
+            "Time to index a document",
+            Unit::Seconds,
+            inner.index_seconds.clone(),
+        );
+        registry.register_with_unit(
+            "cache",
+            "Size of each cache for objects",
+            Unit::Bytes,
+            inner.cache_bytes.clone(),
+        );
+        let objects = Self(Arc::new(inner));
+        ["answers", "indexes", "payloads"].into_iter().for_each(|cache| objects.set_cache_bytes(cache, 0));
+        objects
+    }
+
+    /// The index of a document. Concurrent requests make it once.
+    pub async fn index(&self, document: &Document) -> Result<Arc<Index>, Error> {
+        self.index_with((document.format, document.digest), async { Ok(document.clone()) }).await
+    }
+
+    /// Like [`Self::index`]. `load` runs only when it is the turn of a missing index.
+    pub async fn index_with<E: From<Error>>(
+        &self,
+        key: (Format, Digest),
+        load: impl Future<Output = Result<Document, E>>,
+    ) -> Result<Arc<Index>, E> {
+        let make = async {
+            let turn = self.turn().await?;
+            let (objects, document) = (self.clone(), load.await?);
+            Ok::<_, E>(run(turn, move || objects.make_index(&document)).await??)
+        };
+        Ok(self.0.indexes.get_or_insert_async(&key, make).await?.map_err(Error::from)?)
+    }
+
+    pub fn cached_index(&self, key: (Format, Digest)) -> Option<Indexed> {
+        self.0.indexes.get(&key)
+    }
+
+    /// For callers with a queue of their own, which must not wait behind questions. Blocks.
+    pub(crate) fn index_now(&self, document: &Document) -> Result<Arc<Index>, Error> {
+        Ok(self
+            .cached_index((document.format, document.digest))
+            .map_or_else(|| self.make_index(document), Ok)??)
+    }
+
+    /// Makes and keeps an index on this thread, so the work is not lost if the request has ended meanwhile.
+    pub fn make_index(&self, document: &Document) -> Result<Indexed, Error> {
+        let started = Instant::now();
+        let index = Index::new(document.format, document.open().map_err(cache::Error::from)?).map(Arc::new);
+        self.0.index_seconds.observe(started.elapsed().as_secs_f64());
+        self.keep_index(document, index.clone());
+        Ok(index)
+    }
+
+    pub fn keep_index(&self, document: &Document, index: Indexed) {
+        if document.is_large() {
+            self.0.indexes.set_capacity(LARGE_CAPACITY_BYTES);
+        }
+        self.0.indexes.insert((document.format, document.digest), index);
+        self.set_cache_bytes("indexes", self.0.indexes.weight());
+    }
+
+    pub fn forget_index(&self, release: &Release) {
+        self.0.indexes.remove(&(release.format, release.digest));
+    }
+
+    pub fn count(&self, query: Query, from: Source) {
+        self.0.counts[query as usize][from as usize].inc();
+    }
+
+    pub fn counted(&self, query: Query, from: Source) -> u64 {
+        self.0.counts[query as usize][from as usize].get()
+    }
+
+    pub(crate) fn set_cache_bytes(&self, cache: &'static str, bytes: u64) {
+        self.0.cache_bytes.get_or_create(&[("cache", cache)]).set(bytes.cast_signed());
+    }
+
+    /// Runs blocking work on documents when it is its turn.
+    pub async fn work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        run(self.turn().await?, work).await
+    }
+
+    async fn turn(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let _place = self.0.waiting.try_acquire().map_err(|_| Error::Busy)?;
+        self.0.working.clone().acquire_owned().await.map_err(|_| Error::Busy)
+    }
+}
+
+/// The work holds the turn, because it outlasts a cancelled request.
+async fn run<T: Send + 'static>(
+    turn: OwnedSemaphorePermit,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let done = offload(move || {
+        let _turn = turn;
+        work()
+    });
+    done.await.map_err(|_| cache::Error::Interrupted.into())
+}

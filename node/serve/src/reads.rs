@@ -1,0 +1,11 @@
+//! The protocol-independent part of reading configs: access, consistency, payloads and streams.
+
+pub mod access;
+pub mod agents;
+pub mod consistency;
+pub(crate) mod counting;
+pub mod evaluations;
+pub mod payloads;
+pub mod streams;
+pub(crate) mod visible;
+pub(crate) mod watch;

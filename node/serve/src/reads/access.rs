@@ -1,0 +1,156 @@
+//! The context of all reads, and the checks that every protocol shares.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey, Version};
+use meridian_ratelimit::LimitError;
+use meridian_replication::Replica;
+
+use crate::admission::Admission;
+use crate::auth::{Auth, Holder, Reason};
+use crate::events::Events;
+use crate::intake::Intake;
+use crate::lifecycle::{Health, NotServingError};
+use crate::objects::Objects;
+use crate::observability::telemetry::Requests;
+use crate::reads::agents::Agents;
+use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
+use crate::reads::evaluations::Evaluations;
+use crate::reads::payloads::{PayloadError, Payloads};
+use crate::reads::streams::{StreamPermit, Streams};
+use crate::reads::visible::Visible;
+use crate::render::cache::Renderings;
+use crate::reviews::Reviews;
+use crate::uptake::Uptake;
+
+/// Everything that a read needs. All listeners share one.
+pub struct Access {
+    pub replica: Arc<dyn Replica>,
+    pub auth: Auth,
+    pub health: Health,
+    pub stamper: Stamper,
+    pub checker: ConsistencyChecker,
+    pub admission: Admission,
+    pub events: Events,
+    pub objects: Objects,
+    pub renderings: Renderings,
+    pub payloads: Payloads,
+    pub streams: Arc<Streams>,
+    pub requests: Requests,
+    pub uptake: Arc<Uptake>,
+    pub agents: Agents,
+    pub intake: Intake,
+    pub evaluations: Evaluations,
+    pub reviews: Reviews,
+}
+
+/// A client that is authorized for one environment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reader {
+    pub(crate) environment: EnvironmentRef,
+    pub(crate) holder: Holder,
+}
+
+/// Why an authorized reader is not served further. Except after a revocation, another node may serve it.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    #[error("this credential was revoked, or it expired")]
+    Revoked,
+    #[error("this node is {0}: another one may serve")]
+    NotServing(NotServingError),
+    #[error("this stream has reached its age: open it again")]
+    Aged,
+    #[error(transparent)]
+    Inconsistent(Box<ConsistencyError>),
+    #[error(transparent)]
+    Limited(#[from] LimitError),
+    #[error(transparent)]
+    NoPayload(Box<PayloadError>),
+}
+
+impl From<ConsistencyError> for AccessError {
+    fn from(inconsistent: ConsistencyError) -> Self {
+        Self::Inconsistent(Box::new(inconsistent))
+    }
+}
+
+impl From<PayloadError> for AccessError {
+    fn from(error: PayloadError) -> Self {
+        Self::NoPayload(Box::new(error))
+    }
+}
+
+impl Access {
+    /// What the reader may see, taken after the consistency check.
+    pub async fn look<'a>(
+        &'a self,
+        consistency: &Consistency,
+        reader: &'a Reader,
+    ) -> Result<(Visible<'a>, Stamp), AccessError> {
+        if *consistency != Consistency::default() {
+            let kind = self.kind_of(reader);
+            // Boxed, so that other readers do not pay for the size of this future.
+            Box::pin(self.checker.check_for(consistency, &reader.environment, kind)).await?;
+        }
+        self.look_now(reader, consistency.at_least_version).await
+    }
+
+    /// Like [`Self::look`], without a consistency check.
+    pub(crate) async fn look_now<'a>(
+        &'a self,
+        reader: &'a Reader,
+        at_least_version: Version,
+    ) -> Result<(Visible<'a>, Stamp), AccessError> {
+        let ((view, stamp), at) = (self.stamper.look(), &reader.environment);
+        // A key that was revoked before a linearizable read must not read.
+        let key = self.reauthorize(reader, &view.directory)?;
+        let kind = key.map_or(KeyKind::Service, |key| key.kind);
+        // An agent's release is the payload already.
+        let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
+            return Ok((Visible::whole(view, at, kind), stamp));
+        };
+        Ok((
+            Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads)).await?,
+            stamp,
+        ))
+    }
+
+    /// A token reads as a service does.
+    pub(super) fn kind_of(&self, reader: &Reader) -> KeyKind {
+        let view = self.replica.catalog().view();
+        let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
+        key.map_or(KeyKind::Service, |key| key.kind)
+    }
+
+    pub fn open_stream(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, LimitError> {
+        let open = self.streams.open(reader.holder);
+        open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
+    }
+
+    /// Charges a request to the quotas of its project and credential.
+    pub(crate) fn charge(
+        &self,
+        environment: &EnvironmentRef,
+        credential: &KeyHash,
+        from: Option<SocketAddr>,
+    ) -> Result<(), LimitError> {
+        let admitted = self.admission.admit(&environment.project, credential);
+        admitted.inspect_err(|refused| self.events.rejected(environment, from, refused))
+    }
+
+    /// Checks the credential again, and returns it if it is a key.
+    pub(super) fn reauthorize<'d>(
+        &self,
+        reader: &Reader,
+        directory: &'d Directory,
+    ) -> Result<Option<&'d SdkKey>, AccessError> {
+        if let Ok(key) = reader.holder.still_reads(&reader.environment, directory) {
+            return Ok(key);
+        }
+        self.auth.denials().note(Reason::Revoked, None, None);
+        self.events.rejected(&reader.environment, None, &AccessError::Revoked);
+        Err(AccessError::Revoked)
+    }
+}

@@ -1,0 +1,225 @@
+//! The engines that evaluate flags for browsers and phones, and the turns of their work.
+//!
+//! A quick evaluation runs on the thread of its request, because it costs less than the request itself. Any other takes
+//! a turn on the blocking pool. Further threads build the engines. One project gets half of each at most.
+
+use std::any::{Any, TypeId};
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use meridian_evaluation::{MAX_ENGINE_BYTES, Unreadable};
+use meridian_model::{Digest, Name};
+use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
+use meridian_replication::reads::catalog::Served;
+use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
+
+use crate::workers::Workers;
+
+/// Fits two of the largest engines, or hundreds with a thousand flags each.
+const CACHE_BYTES: u64 = 2 * MAX_ENGINE_BYTES as u64;
+
+/// OFREP's Python provider gives up after 5 s.
+const MAX_WAIT: Duration = Duration::from_secs(4);
+
+/// Each holds its context, so they take up to 32 MB.
+const MAX_WAITING: usize = 2_000;
+
+/// Each may take hundreds of megabytes while it builds.
+const BUILDERS: usize = 2;
+
+/// Answers that their clients have yet to read. They have their own budget, so that they cannot delay a document.
+const ANSWERS_BYTES: u64 = 64 << 20;
+
+/// The engine of one format.
+pub(crate) trait Engine: Any + Send + Sync + Sized {
+    fn build(document: &[u8]) -> Result<Self, Unreadable>;
+
+    fn weight_bytes(&self) -> usize;
+}
+
+type Engines = Cache<(Digest, TypeId), Entry, ByMemory>;
+
+pub struct Evaluations {
+    engines: Arc<Engines>,
+    builders: Workers,
+    evaluators: Workers,
+    answers: ByteBudget<Name>,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum EvaluationError {
+    #[error("this node has more evaluations than it has time for")]
+    Busy,
+    #[error("this release cannot be evaluated: {0}")]
+    Unfit(Arc<str>),
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// A failure is kept too, because finding it again may take seconds.
+    engine: Result<Arc<dyn Any + Send + Sync>, EvaluationError>,
+    bytes: u64,
+    /// The one that has asked for it first.
+    project: Name,
+    /// Dead once this node no longer holds the release.
+    served: Weak<Served>,
+}
+
+#[derive(Clone)]
+struct ByMemory;
+
+impl<K> Weighter<K, Entry> for ByMemory {
+    fn weight(&self, _: &K, entry: &Entry) -> u64 {
+        entry.bytes
+    }
+}
+
+impl Default for Evaluations {
+    fn default() -> Self {
+        let mut options = OptionsBuilder::new();
+        // An entry must fit into one shard.
+        options.shards(1).estimated_items_capacity(64).weight_capacity(CACHE_BYTES);
+        let options = options.build().expect("capacity, expected items and shards are all given");
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let answers =
+            budget::Options { bytes: ANSWERS_BYTES, waiting: 0, assumed_bytes_per_s: ANSWERS_BYTES };
+        Self {
+            engines: Arc::new(Cache::with_options(options, ByMemory, Default::default(), Default::default())),
+            builders: Workers::new(BUILDERS, MAX_WAITING),
+            evaluators: Workers::new(cores / 2, MAX_WAITING),
+            answers: ByteBudget::new(answers, RetryAfter::default()),
+        }
+    }
+}
+
+impl Evaluations {
+    /// Builds the engine at the first evaluation of a document.
+    pub(crate) async fn engine<E: Engine>(
+        &self,
+        project: &Name,
+        served: &Arc<Served>,
+    ) -> Result<Arc<E>, EvaluationError> {
+        let key = (served.release.digest, TypeId::of::<E>());
+        let engine = match self.engines.get(&key) {
+            Some(entry) => entry.engine,
+            // Boxed, so that other evaluations do not pay for the size of this future.
+            None => {
+                Box::pin(self.build::<E>(key, project, served.clone()))
+                    .await
+                    .ok_or(EvaluationError::Busy)?
+                    .engine
+            }
+        };
+        Ok(engine?.downcast().expect("the key has the type"))
+    }
+
+    async fn build<E: Engine>(
+        &self,
+        key: (Digest, TypeId),
+        project: &Name,
+        served: Arc<Served>,
+    ) -> Option<Entry> {
+        /// An engine without flags is not free.
+        const ENTRY_BYTES: usize = 16 << 10;
+        let turn = self.builders.turn(project, MAX_WAIT).await?;
+        if let Some(built_meanwhile) = self.engines.get(&key) {
+            return Some(built_meanwhile);
+        }
+        let engines = self.engines.clone();
+        let project = project.clone();
+        // The work stores its result, because it continues if the client disconnects.
+        let built = turn.run(move || {
+            engines.retain(|_, entry| entry.served.strong_count() > 0);
+            let document = served.document.open().map_err(|error| error.to_string());
+            let engine = document.and_then(|document| E::build(&document).map_err(|error| error.to_string()));
+            let engine = engine.map_err(|cause| {
+                tracing::warn!(%project, digest = %served.release.digest, cause, "a release cannot be evaluated");
+                EvaluationError::Unfit(cause.into())
+            });
+            // The cache would not keep a heavier one, and each request would then build it again.
+            let bytes = (ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes)).min(MAX_ENGINE_BYTES) as u64;
+            let engine = engine.map(|engine| Arc::new(engine) as Arc<dyn Any + Send + Sync>);
+            let entry = Entry { engine, bytes, project, served: Arc::downgrade(&served) };
+            make_room(&engines, &entry);
+            engines.insert(key, entry.clone());
+            entry
+        });
+        built.await
+    }
+
+    /// Runs an evaluation that is not quick.
+    pub(crate) async fn in_turn<T: Send + 'static>(
+        &self,
+        project: &Name,
+        evaluate: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, EvaluationError> {
+        let turn = self.evaluators.turn(project, MAX_WAIT).await.ok_or(EvaluationError::Busy)?;
+        turn.run(evaluate).await.ok_or(EvaluationError::Busy)
+    }
+
+    /// The same bytes, which hold their share of the budget until they are sent.
+    pub(crate) fn metered(&self, project: &Name, answer: Bytes) -> Result<Bytes, EvaluationError> {
+        struct Metered {
+            answer: Bytes,
+            _held: budget::Held<Name>,
+        }
+        impl AsRef<[u8]> for Metered {
+            fn as_ref(&self) -> &[u8] {
+                &self.answer
+            }
+        }
+        // A larger answer would otherwise take the other projects' half too.
+        let bytes = (answer.len() as u64).min(ANSWERS_BYTES / 2);
+        let held = self.answers.hold(project, bytes).now_or_never().and_then(Result::ok);
+        Ok(Bytes::from_owner(Metered { _held: held.ok_or(EvaluationError::Busy)?, answer }))
+    }
+}
+
+/// In a full cache, a project with more than half of it gives way first. The cache itself would evict any project's engines.
+fn make_room(engines: &Engines, new: &Entry) {
+    if engines.weight() + new.bytes <= CACHE_BYTES {
+        return;
+    }
+    let entries = Vec::from_iter(engines.iter());
+    let mut held = HashMap::<&Name, u64>::new();
+    for entry in entries.iter().map(|(_, entry)| entry).chain([new]) {
+        *held.entry(&entry.project).or_default() += entry.bytes;
+    }
+    for (key, entry) in &entries {
+        let held = held.entry(&entry.project).or_default();
+        if *held > CACHE_BYTES / 2 && engines.weight() + new.bytes > CACHE_BYTES {
+            *held -= entry.bytes;
+            engines.remove(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn large_engines_of_one_project_evict_none_of_another() {
+        let engines = Evaluations::default().engines;
+        let add = |number: u8, project: &str, megabytes: u64| {
+            let key = (Digest([number; 32]), TypeId::of::<()>());
+            let project = project.parse().unwrap();
+            let entry =
+                Entry { engine: Ok(Arc::new(())), bytes: megabytes << 20, project, served: Weak::new() };
+            make_room(&engines, &entry);
+            engines.insert(key, entry);
+            key
+        };
+        let small = Vec::from_iter((0..10).map(|number| add(number, "blog", 20)));
+        for number in 10..20 {
+            let large = add(number, "shop", 200);
+            assert!(engines.get(&large).is_some());
+        }
+        assert!(small.iter().all(|key| engines.contains_key(key)));
+    }
+}

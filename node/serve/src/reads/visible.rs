@@ -1,0 +1,185 @@
+//! What one reader may see of a view. Handlers get their documents only from here, so that a bound key reads
+//! its payload, and a canary key the head of a rollout, in every
+//! protocol.
+
+use std::sync::Arc;
+
+use meridian_model::id_list::IdListName;
+use meridian_model::rollout::Staged;
+use meridian_model::state::Directory;
+use meridian_model::{Digest, Document, EnvironmentRef, Format, KeyKind, Release, Targets, Version};
+use meridian_replication::reads::catalog::{Served, View};
+use meridian_replication::{ReadError, Replica};
+
+use super::payloads::{Audience, Held, Payload, PayloadError, Payloads};
+
+pub struct Visible<'a> {
+    view: Arc<View>,
+    at: &'a EnvironmentRef,
+    kind: KeyKind,
+    /// The release that this node serves to the reader: a payload if the key is bound.
+    served: Option<Arc<Served>>,
+    /// `None` for a reader of whole documents.
+    bound: Option<Box<Bound<'a>>>,
+}
+
+struct Bound<'a> {
+    payloads: &'a Payloads,
+    audience: Audience,
+    /// `None` while the region serves no release.
+    payload: Option<Arc<Payload>>,
+    /// A client that demands a version gets it, even if it has the same payload.
+    at_least_version: Version,
+}
+
+/// A release of the history, as the reader sees it.
+pub(crate) enum Kept {
+    Whole(Arc<Release>),
+    InMemory(Arc<Served>),
+}
+
+impl<'a> Visible<'a> {
+    pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef, kind: KeyKind) -> Self {
+        Self { served: view.served_to(at, kind).cloned(), view, at, kind, bound: None }
+    }
+
+    pub(super) async fn bound(
+        view: Arc<View>,
+        at: &'a EnvironmentRef,
+        kind: KeyKind,
+        targets: Targets,
+        at_least_version: Version,
+        payloads: &'a Payloads,
+    ) -> Result<Self, PayloadError> {
+        let audience = Audience { environment: at.clone(), targets };
+        let payload = match view.served_to(at, kind) {
+            Some(served) => Some(payloads.of_served(&audience, served).await?),
+            None => None,
+        };
+        Ok(Self {
+            view,
+            at,
+            kind,
+            served: payload.as_ref().map(|payload| payload.served.clone()),
+            bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })),
+        })
+    }
+
+    pub(crate) fn environment(&self) -> &'a EnvironmentRef {
+        self.at
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.view.revision
+    }
+
+    /// Not filtered: its releases describe whole documents.
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.view.directory
+    }
+
+    pub(crate) fn is_bound(&self) -> bool {
+        self.bound.is_some()
+    }
+
+    /// Whether the reader may get a release before the other readers of this region.
+    pub(crate) fn is_canary(&self) -> bool {
+        self.kind == KeyKind::Canary
+    }
+
+    pub(crate) fn served(&self) -> Option<&Arc<Served>> {
+        self.served.as_ref()
+    }
+
+    /// The running rollout, if it has not reached the reader.
+    pub(crate) fn awaited(&self) -> Option<Staged> {
+        let staged = self.directory().environment(self.at)?.staged?;
+        (self.view.served_to(self.at, self.kind)?.release.version == staged.from).then_some(staged)
+    }
+
+    /// The digest of what the reader gets from that rollout. A bound key needs [`Self::make_awaited`] first.
+    pub(crate) fn awaited_digest(&self) -> Option<Digest> {
+        let staged = self.awaited()?;
+        if self.is_bound() { Some(self.at_hand(self.head())?.release().digest) } else { Some(staged.digest) }
+    }
+
+    /// An edge cannot make that payload, because it lacks the document.
+    pub(crate) async fn make_awaited(&self) {
+        if self.awaited().is_some() {
+            // The served release must not depend on the next one.
+            let _ = self.kept(self.head()).await;
+        }
+    }
+
+    fn head(&self) -> Version {
+        self.directory().environment(self.at).map_or(0, |environment| environment.head)
+    }
+
+    pub(crate) fn served_as(&self, format: Format) -> Option<&Arc<Served>> {
+        self.served().filter(|served| served.release.format == format)
+    }
+
+    /// The served release, unless the client has it, a newer one, or the same payload.
+    pub(crate) fn update_for(&self, held: Held) -> Option<&Arc<Served>> {
+        self.served().filter(|served| held.is_before(&served.release) && !self.has_same_payload(held))
+    }
+
+    /// Whether a client has the bytes of the served payload.
+    pub(crate) fn has_same_payload(&self, held: Held) -> bool {
+        let Some(Bound { payloads, audience, payload: Some(payload), at_least_version }) =
+            self.bound.as_deref()
+        else {
+            return false;
+        };
+        payloads.recall(audience, held).is_some_and(|held| {
+            held.version >= payload.same_since.max(*at_least_version)
+                && held.digest == payload.served.release.digest
+        })
+    }
+
+    pub(crate) fn has_id_list(&self, name: &IdListName) -> bool {
+        let Some(bound) = &self.bound else { return true };
+        bound.payload.as_ref().is_some_and(|payload| payload.id_lists.contains(name.as_str()))
+    }
+
+    /// A release of the history. `None` if this node does not keep it.
+    pub(crate) async fn kept(&self, version: Version) -> Result<Option<Kept>, PayloadError> {
+        let at_hand = self.at_hand(version);
+        let (None, Some(bound), Some(release)) =
+            (&at_hand, &self.bound, self.directory().release(self.at, version))
+        else {
+            return Ok(at_hand);
+        };
+        let payload = Box::pin(bound.payloads.of_kept(&bound.audience, release)).await?;
+        Ok(payload.map(|payload| Kept::InMemory(payload.served.clone())))
+    }
+
+    /// Like [`Self::kept`], but `None` for a payload that would have to be made.
+    pub(crate) fn at_hand(&self, version: Version) -> Option<Kept> {
+        if let Some(served) = self.served().filter(|served| served.release.version == version) {
+            return Some(Kept::InMemory(served.clone()));
+        }
+        let release = self.directory().release(self.at, version)?;
+        Some(match &self.bound {
+            None => Kept::Whole(release.clone()),
+            Some(bound) => Kept::InMemory(bound.payloads.cached(&bound.audience, release)?.served.clone()),
+        })
+    }
+}
+
+impl Kept {
+    pub(crate) fn release(&self) -> &Arc<Release> {
+        match self {
+            Self::Whole(release) => release,
+            Self::InMemory(served) => &served.release,
+        }
+    }
+
+    /// `None` if the release has left the history meanwhile.
+    pub(crate) async fn load(&self, replica: &dyn Replica) -> Result<Option<Document>, ReadError> {
+        match self {
+            Self::Whole(release) => replica.document(release).await,
+            Self::InMemory(served) => Ok(Some(served.document.clone())),
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! What the clients of this node do with the versions that it serves. Rollouts are judged by this.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `clients` | streams and pollers, by environment and SDK key |
+//! | `ledger` | the counts of one key |
+//! | `life` | one client, and its reports |
+//! | `history` | when the clients of a key have ended |
+//! | `legacy` | the counts for an older leader |
+//! | `kept` | the baselines of all nodes, as the leader hands them out |
+//! | `names` | objects for which Statsig SDKs ask |
+//! | `edges` | the same counts from the edges behind this node |
+//! | `local` | what an agent tells its upstream about its clients |
+//!
+//! The counts begin at 0 after a restart. A request that names no version and no session is not counted.
+
+use std::cell::LazyCell;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use meridian_client::FreshnessProver;
+use meridian_model::{EnvironmentRef, Name};
+use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
+use meridian_proto::relay::{NodeUptake, ReportUptakeRequest, UptakeQuestion, VersionUptake};
+use meridian_replication::{Catalog, Handle};
+use parking_lot::Mutex;
+use prost::Message as _;
+use tokio_util::sync::CancellationToken;
+
+mod clients;
+mod edges;
+mod history;
+mod kept;
+mod ledger;
+mod legacy;
+mod life;
+mod local;
+mod names;
+
+pub use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
+pub use history::{WINDOW_MS, WINDOWS};
+pub use kept::Kept;
+pub use ledger::Poll;
+pub use life::{Report, SUDDEN_MS, Sight};
+pub(crate) use local::MAX_LOCAL_CLIENTS;
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The counts of keys in one answer: those of about 5,000 keys. A rollout whose keys do not fit is held.
+const MAX_TRIAL_BYTES: usize = 256 << 10;
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Leaves room for the names within the upstream's limit of 1 MB for a request.
+const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
+
+pub struct Uptake {
+    catalog: Arc<Catalog>,
+    pub clients: Arc<Clients>,
+    pub names: names::Names,
+    pub edges: Arc<Mutex<edges::Edges>>,
+    /// The holds of this node's controller. Responses carry them, so that any member can show them.
+    pub holds: Mutex<Vec<RolloutHold>>,
+    kept: Mutex<Kept>,
+    /// Tells this run of the node from others. Never 0.
+    boot: u64,
+}
+
+impl Uptake {
+    pub fn new(catalog: Arc<Catalog>) -> Arc<Self> {
+        let (clients, names, edges, holds, kept) = Default::default();
+        Arc::new(Self { catalog, clients, names, edges, holds, kept, boot: fastrand::u64(1..) })
+    }
+
+    /// Frees the counts that have become useless.
+    pub async fn sweep(self: Arc<Self>, stopping: CancellationToken) -> Result<(), Infallible> {
+        let mut ticks = crate::ticks(SWEEP_INTERVAL);
+        let running =
+            |at: &EnvironmentRef| Some(self.catalog.view().directory.environment(at)?.staged?.version);
+        let sweeping = async {
+            loop {
+                ticks.tick().await;
+                self.clients.sweep(running);
+                self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
+            }
+        };
+        stopping.run_until_cancelled(sweeping).await.unwrap_or(Ok(()))
+    }
+
+    /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
+    pub fn respond_to_peers(self: Arc<Self>, handle: &Handle) {
+        let (runtime, id) = (tokio::runtime::Handle::current(), handle.node_id());
+        handle.on_uptake(Box::new(move |request| {
+            let uptake = self.clone();
+            runtime.spawn(async move { uptake.respond(id, request) }).map(Result::unwrap_or_default).boxed()
+        }));
+    }
+
+    /// Sends an edge's counts to its upstream.
+    pub async fn report_to(
+        self: Arc<Self>,
+        upstream: FreshnessProver,
+        stopping: CancellationToken,
+    ) -> Result<(), Infallible> {
+        let (id, mut questions) = (fastrand::u64(..), Vec::new());
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let mut ticks = crate::ticks(REPORT_INTERVAL);
+        let reporting = async {
+            loop {
+                ticks.tick().await;
+                let mut edges = vec![NodeUptake { host: host.trim().to_owned(), ..self.own(id, &questions) }];
+                let mut bytes = 0;
+                edges.extend(self.edges.lock().ask(&questions));
+                edges.retain(|edge| {
+                    bytes += edge.encoded_len();
+                    bytes <= MAX_REPORTED_EDGE_BYTES
+                });
+                let names = self.names.take_changed();
+                let report = ReportUptakeRequest { edges, names: names.clone() };
+                match upstream.report_uptake(report, REPORT_TIMEOUT).await {
+                    Some(response) => questions = response.questions,
+                    None => self.names.restore_changed(names),
+                }
+            }
+        };
+        stopping.run_until_cancelled(reporting).await;
+        let edges = vec![NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[]) }];
+        upstream.report_uptake(ReportUptakeRequest { edges, names: Vec::new() }, REPORT_TIMEOUT).await;
+        Ok(())
+    }
+
+    /// Keeps the report of an edge whose token has this scope, and returns the questions for its next one.
+    pub(crate) fn edge_reported(
+        &self,
+        report: ReportUptakeRequest,
+        address: &str,
+        scope: &[Name],
+    ) -> Vec<UptakeQuestion> {
+        let scope: Vec<_> = scope.iter().map(Name::to_string).collect();
+        let view = self.catalog.view();
+        for used in report.names.into_iter().filter(|used| covers(&scope, &used.environment)) {
+            if parse(&used.environment).is_some_and(|at| view.directory.environment(&at).is_some()) {
+                self.names.record(&used.environment, &used.id, &used.misses);
+            }
+        }
+        self.edges.lock().report(report.edges, address, &scope)
+    }
+
+    fn respond(&self, id: u64, request: UptakeRequest) -> UptakeResponse {
+        let mut kept = self.kept.lock();
+        request.kept.into_iter().for_each(|counts| kept.merge(counts));
+        let recalled = request.questions.iter().filter(|_| request.recall);
+        let recalled = recalled.filter_map(|it| Some(kept.of(&it.environment, it.trial.as_ref()?.rollout)));
+        let recalled = recalled.flatten().cloned().collect();
+        drop(kept);
+        let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
+        UptakeResponse {
+            node: Some(self.own(id, &request.questions)),
+            names: names.collect(),
+            edges: self.edges.lock().ask(&request.questions),
+            holds: self.holds.lock().clone(),
+            kept: recalled,
+        }
+    }
+
+    fn own(&self, id: u64, questions: &[UptakeQuestion]) -> NodeUptake {
+        let view = self.catalog.view();
+        let staged = |at: &EnvironmentRef| view.directory.environment(at)?.staged;
+        let neighbours = LazyCell::new(|| self.clients.neighbours(|at| staged(at).is_some()));
+        let mut bytes = 0;
+        let versions = questions.iter().filter_map(|UptakeQuestion { environment, version, trial }| {
+            let at = parse(environment)?;
+            let serves = view.served(&at).map_or(0, |served| served.release.version);
+            let trial = trial.as_ref().zip(staged(&at)).filter(|(asked, it)| asked.rollout == it.version);
+            let trial = trial.map(|(asked, staged)| {
+                let exposed = match view.directory.running_rollout(&at) {
+                    _ if serves > staged.from => Exposed::All,
+                    // An edge has no such row, and lacks the document.
+                    Some(rollout) if rollout.policy.has_canary_stage => Exposed::CanaryKeys,
+                    Some(_) | None => Exposed::None,
+                };
+                let mut counts = self.clients.trial(&at, *version, asked, exposed, *neighbours);
+                counts.is_truncated = bytes + counts.encoded_len() > MAX_TRIAL_BYTES;
+                if counts.is_truncated {
+                    counts.keys.clear();
+                }
+                bytes += counts.encoded_len();
+                counts
+            });
+            let question =
+                UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
+            Some(VersionUptake {
+                question: Some(question),
+                serves,
+                trial,
+                ..self.clients.progress(&at, *version)
+            })
+        });
+        NodeUptake {
+            id,
+            region: self.catalog.region().to_string(),
+            streams: self.clients.open_streams(),
+            versions: versions.collect(),
+            boot: self.boot,
+            uptime_ms: self.clients.uptime_ms(),
+            ..NodeUptake::default()
+        }
+    }
+}
+
+/// Parses `project/environment`.
+pub fn parse(environment: &str) -> Option<EnvironmentRef> {
+    let (project, environment) = environment.split_once('/')?;
+    EnvironmentRef::parse(project, environment).ok()
+}
+
+/// Whether a token with this scope reads `project/environment`.
+pub fn covers(scope: &[String], environment: &str) -> bool {
+    scope.is_empty() || scope.iter().any(|project| environment.split('/').next() == Some(project))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,392 @@
+//! The clients of one SDK key on this node, and their counts for a rollout.
+//!
+//! A count adds the living clients to a tally of those that have ended, so the arrival of a version needs no work
+//! here. All times are milliseconds since the node's start.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use meridian_model::Version;
+use meridian_proto::relay::{Baseline, KeyCounts, LaggingClient, TrialQuestion, VersionUptake};
+use parking_lot::Mutex;
+
+use super::history::{History, ShortLives, WINDOW_MS};
+use super::legacy::Legacy;
+use super::life::{Exposure, Life, Poller, Polling, SUDDEN_MS, Sight, Stream};
+
+/// Further pollers of a key are not counted.
+pub(crate) const MAX_POLLERS_PER_KEY: usize = 1_000;
+
+/// The rejections of a key that a node lists. 1 % of 50,000 clients are fewer.
+const MAX_REJECTIONS: usize = 1_000;
+
+/// Bounds the hung or rejecting clients of a key that count without a stream.
+const MAX_DEPARTED: usize = 100;
+
+/// The laggards that a node names for one version.
+const MAX_LAGGARDS: usize = 5;
+
+/// A client of this age is established, and its loss needs a replacement.
+const ESTABLISHED_MS: u64 = 60_000;
+
+/// A key stays crowded for this long after a poller was turned away.
+const CROWDED_MS: u64 = 60_000;
+
+/// The client's id, and a serial number.
+pub(super) type Place = (u64, u64);
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) is_canary: bool,
+    /// Each with its beginning. A push locks only the record of its own stream.
+    pub(super) streams: BTreeMap<Place, (u64, Arc<Mutex<Stream>>)>,
+    pub(super) pollers: BTreeMap<u64, Poller>,
+    pub(super) legacy: Legacy,
+    departed: VecDeque<Departed>,
+    history: History,
+    trial: Option<Box<Trial>>,
+    crowded_until: u64,
+}
+
+/// A client that hung or rejected its version, and whose stream has ended.
+struct Departed {
+    at: u64,
+    id: u64,
+    stream: Stream,
+}
+
+/// What has happened since a rollout, or one of its stages, began.
+struct Trial {
+    rollout: Version,
+    /// `None` if the key's clients get the new version.
+    control: Option<Control>,
+    since: u64,
+    /// The hour before.
+    history: History,
+    /// The clients that were there and have ended: their age in seconds when they got the version.
+    ended_ages_s: Vec<u16>,
+    failed: u32,
+    short: ShortLives,
+}
+
+struct Control {
+    stage: u32,
+    before: u32,
+}
+
+/// One request of a poller.
+#[derive(Clone, Copy)]
+pub struct Poll {
+    /// A hash of the session's id, or else of the address.
+    pub session: u64,
+    pub has_session_id: bool,
+    pub names_version: bool,
+    pub address: Option<IpAddr>,
+    /// The version that it is served.
+    pub version: Version,
+}
+
+impl Ledger {
+    pub(super) fn open(&mut self, place: Place, stream: Stream) -> Arc<Mutex<Stream>> {
+        self.departed.retain(|departed| departed.id != place.0);
+        let began = stream.life.began;
+        let stream = Arc::new(Mutex::new(stream));
+        self.streams.insert(place, (began, stream.clone()));
+        stream
+    }
+
+    /// The newest stream of a client that reports.
+    pub(super) fn stream_of(&self, id: u64) -> Option<&Arc<Mutex<Stream>>> {
+        self.streams.range((id, 0)..=(id, u64::MAX)).next_back().map(|(_, (_, stream))| stream)
+    }
+
+    /// A stream that the node has cut is neither a failure nor a short life.
+    pub(super) fn close(&mut self, place: Place, stream: Stream, is_cut: bool, now: u64) {
+        self.streams.remove(&place);
+        let has_hung = stream.is_overdue(now);
+        if stream.is_left_out() {
+            return;
+        }
+        let mut life = stream.life;
+        life.exposure.iter_mut().for_each(|exposure| exposure.was_there &= !stream.is_sick);
+        self.end(&life, End { heard: now, noticed: now, is_cut, has_hung });
+        if (has_hung || stream.rejected.is_some()) && !is_cut && self.stream_of(place.0).is_none() {
+            if self.departed.len() == MAX_DEPARTED {
+                self.departed.pop_front();
+            }
+            self.departed.push_back(Departed { at: now, id: place.0, stream });
+        }
+    }
+
+    /// Returns whether it has added a poller, which needs `has_room`. An unchanged poll does not call `sight`.
+    pub(super) fn poll(
+        &mut self,
+        poll: Poll,
+        sight: impl FnOnce() -> Sight,
+        has_room: bool,
+        now: u64,
+    ) -> bool {
+        if let Some(poller) = self.pollers.get_mut(&poll.session) {
+            let silent = *poller;
+            let has_ended = poller.state != Polling::Ended && now >= poller.ends_at();
+            if has_ended {
+                poller.state = Polling::Ended;
+            }
+            poller.hear(now, poll.names_version);
+            if poller.life.sent != poll.version {
+                poller.life.see(sight(), now);
+            }
+            if has_ended {
+                self.end_poller(&silent);
+            }
+            return false;
+        }
+        if !has_room || self.pollers.len() >= MAX_POLLERS_PER_KEY {
+            self.crowded_until = now + CROWDED_MS;
+            return false;
+        }
+        let state = match (poll.has_session_id, poll.names_version) {
+            (false, _) => Polling::Glimpsed,
+            (true, false) => Polling::Starting,
+            (true, true) => Polling::Present,
+        };
+        let mut poller = Poller::new(now, poll.address, state);
+        poller.life.see(sight(), now);
+        self.pollers.insert(poll.session, poller);
+        true
+    }
+
+    /// Ends the silent pollers, and forgets what is old. Returns the number of pollers that it has removed.
+    pub(super) fn expire(&mut self, now: u64) -> usize {
+        let count = self.pollers.len();
+        let is_crowded = now < self.crowded_until;
+        let mut silent = Vec::new();
+        self.pollers.retain(|_, poller| {
+            if poller.state != Polling::Ended && now >= poller.ends_at() {
+                silent.push(*poller);
+                poller.state = Polling::Ended;
+            }
+            poller.state != Polling::Ended || (!is_crowded && now < poller.heard + WINDOW_MS)
+        });
+        silent.sort_by_key(Poller::ends_at);
+        silent.iter().for_each(|poller| self.end_poller(poller));
+        self.departed.retain(|departed| now < departed.at + WINDOW_MS);
+        count - self.pollers.len()
+    }
+
+    /// Forgets the counts of any rollout but the running one, and ends that are older than an hour.
+    pub(super) fn forget(&mut self, running: Option<Version>, now: u64) {
+        self.trial.take_if(|trial| Some(trial.rollout) != running);
+        self.history.expire(now);
+    }
+
+    /// Whether no count of a running rollout needs it.
+    pub(super) fn is_idle(&self) -> bool {
+        self.streams.is_empty() && self.pollers.is_empty() && self.trial.is_none()
+    }
+
+    pub(super) fn has_history(&self) -> bool {
+        !self.history.is_empty()
+    }
+
+    fn end_poller(&mut self, poller: &Poller) {
+        if poller.state != Polling::Glimpsed {
+            let end = End { heard: poller.heard, noticed: poller.ends_at(), is_cut: false, has_hung: false };
+            self.end(&poller.life, end);
+        }
+    }
+
+    fn end(&mut self, life: &Life, end: End) {
+        let is_short = !end.is_cut && !life.is_reconnect && end.heard < life.began + WINDOW_MS;
+        let newest = self.trial.as_ref().map_or(0, |trial| trial.rollout);
+        if let Some(exposure) = life.exposure.filter(|exposure| exposure.rollout >= newest) {
+            let trial = self.trial(exposure.rollout, None, end.noticed);
+            if exposure.was_there {
+                trial.ended_ages_s.push((age_ms(life, exposure) / 1_000) as u16);
+                trial.failed +=
+                    u32::from(!end.is_cut && (end.has_hung || end.heard <= exposure.at + SUDDEN_MS));
+            } else if is_short {
+                trial.short.add(life.began, end.noticed);
+            }
+        } else if let Some(trial) = &mut self.trial
+            && trial.control.is_some()
+            && is_short
+            && life.began >= trial.since
+        {
+            trial.short.add(life.began, end.noticed);
+        }
+        self.history.add(end.noticed, life.sent, is_short);
+    }
+
+    /// Begins the trial if it is new. A control group begins anew with each stage.
+    fn trial(&mut self, rollout: Version, control: Option<Control>, now: u64) -> &mut Trial {
+        // A late question must not erase what has happened since it was asked.
+        let is_over = |old: &Control| control.as_ref().is_none_or(|new| new.stage > old.stage);
+        self.trial.take_if(|trial| trial.rollout != rollout || trial.control.as_ref().is_some_and(is_over));
+        self.trial.get_or_insert_with(|| {
+            Box::new(Trial {
+                rollout,
+                control,
+                since: now,
+                history: self.history.clone(),
+                ended_ages_s: Vec::new(),
+                failed: 0,
+                short: ShortLives::default(),
+            })
+        })
+    }
+
+    fn present_pollers(&self) -> impl Iterator<Item = &Poller> {
+        self.pollers.values().filter(|poller| poller.state == Polling::Present)
+    }
+
+    /// The counts of a key whose clients have the old version.
+    pub(super) fn count_control(&mut self, asked: &TrialQuestion, now: u64) -> KeyCounts {
+        let streams = self.streams.values().filter(|(_, stream)| stream.lock().rejected.is_none());
+        let present = (streams.count() + self.present_pollers().count()) as u32;
+        let trial = self.trial(asked.rollout, Some(Control { stage: asked.stage, before: present }), now);
+        let before = trial.control.as_ref().map_or(present, |control| control.before);
+        KeyCounts {
+            baseline: Some(Baseline { before, ..Baseline::default() }),
+            present,
+            short: trial.short.recent(now),
+            rounds: trial.short.rounds(now),
+            ..KeyCounts::default()
+        }
+    }
+
+    /// The counts of a key whose clients get the new version.
+    pub(super) fn count_exposed(&mut self, version: Version, asked: &TrialQuestion, now: u64) -> KeyCounts {
+        let trial = self.trial(asked.rollout, None, now);
+        let mut baseline = trial.history.baseline(trial.since, &asked.taken_back);
+        baseline.failed = trial.failed;
+        let mut was_there = |age_ms: u64| {
+            baseline.before += 1;
+            baseline.established += u32::from(age_ms >= asked.proof_ms.min(ESTABLISHED_MS));
+            baseline.steady += u32::from(age_ms >= asked.proof_ms);
+        };
+        trial.ended_ages_s.iter().for_each(|age_s| was_there(u64::from(*age_s) * 1_000));
+        let mut counts = KeyCounts {
+            is_exposed: true,
+            short: trial.short.recent(now),
+            rounds: trial.short.rounds(now),
+            is_crowded: now < self.crowded_until,
+            ..KeyCounts::default()
+        };
+        for ((id, _), (_, stream)) in &self.streams {
+            let stream = stream.lock();
+            let Some(exposure) = stream.life.exposure_to(asked.rollout) else {
+                counts.awaited += u32::from(stream.life.sent < version);
+                continue;
+            };
+            if stream.is_left_out() {
+                continue;
+            }
+            if exposure.was_there && !stream.is_sick {
+                was_there(age_ms(&stream.life, exposure));
+            }
+            let has_lasted = now >= exposure.at + asked.proof_ms;
+            counts.present += 1;
+            counts.settled += u32::from(has_lasted);
+            let owes = stream.asked_at.is_some() && (has_lasted || stream.obstacle.is_some());
+            object(&mut counts, *id, &stream, exposure, owes || stream.is_overdue(now));
+        }
+        for Departed { id, stream, .. } in &self.departed {
+            if let Some(exposure) = stream.life.exposure_to(asked.rollout) {
+                object(&mut counts, *id, stream, exposure, false);
+            }
+        }
+        for poller in self.pollers.values().filter(|poller| poller.state != Polling::Ended) {
+            let is_present = poller.state == Polling::Present;
+            let Some(exposure) = poller.life.exposure_to(asked.rollout) else {
+                counts.awaited += u32::from(is_present && poller.life.sent < version);
+                continue;
+            };
+            if exposure.was_there {
+                was_there(age_ms(&poller.life, exposure));
+            }
+            counts.present += u32::from(is_present);
+            counts.settled += u32::from(is_present && poller.heard >= exposure.at + asked.proof_ms);
+        }
+        KeyCounts { baseline: Some(baseline), ..counts }
+    }
+
+    /// Adds how many clients have a version, and names some that lack it.
+    pub(super) fn add_progress(&self, sum: &mut VersionUptake, key: u64, version: Version, now: u64) {
+        let mut add = |id: u64, stream: &Stream, disconnected: bool| {
+            let is_updated = stream.has_read() >= version;
+            let obstacle =
+                stream.obstacle.as_deref().or(stream.is_unread.then_some("it does not read its stream"));
+            Legacy::add_stream(sum, id, stream, version);
+            add_client(sum, is_updated, || LaggingClient {
+                unreported_ms: stream.asked_at.map(|at| now.saturating_sub(at)),
+                rejected: stream.rejection(version).map(str::to_owned),
+                obstacle: obstacle.unwrap_or_default().to_owned(),
+                disconnected,
+                has: stream.has_read(),
+                ..laggard(&stream.life, key)
+            });
+        };
+        for departed in self.departed.iter().filter(|departed| departed.stream.life.sent == version) {
+            add(departed.id, &departed.stream, true);
+        }
+        for ((id, _), (_, stream)) in &self.streams {
+            add(*id, &stream.lock(), false);
+        }
+        for poller in self.present_pollers() {
+            add_client(sum, poller.life.sent >= version, || laggard(&poller.life, key));
+        }
+    }
+}
+
+struct End {
+    /// The client's last sign of life.
+    heard: u64,
+    noticed: u64,
+    is_cut: bool,
+    has_hung: bool,
+}
+
+/// No proof time is longer than the window.
+fn age_ms(life: &Life, exposure: Exposure) -> u64 {
+    exposure.at.saturating_sub(life.began).min(WINDOW_MS)
+}
+
+/// Adds what a client has reported, or has failed to report.
+fn object(counts: &mut KeyCounts, id: u64, stream: &Stream, exposure: Exposure, is_unconfirmed: bool) {
+    if let Some(reason) = stream.rejection(exposure.rollout)
+        && counts.rejected_by.len() < MAX_REJECTIONS
+    {
+        counts.rejected_by.push(id);
+        if exposure.was_there {
+            counts.turned.push(id);
+        }
+        if counts.rejection.is_empty() {
+            reason.clone_into(&mut counts.rejection);
+        }
+    }
+    counts.unconfirmed += u32::from(is_unconfirmed);
+    if let Some(obstacle) = stream.obstacle.as_deref() {
+        obstacle.clone_into(&mut counts.obstacle);
+    }
+}
+
+fn laggard(life: &Life, key: u64) -> LaggingClient {
+    let address = life.address.map(|address| address.to_string()).unwrap_or_default();
+    LaggingClient { address, key, has: life.sent, ..LaggingClient::default() }
+}
+
+/// Keeps the laggards that reject the version first.
+fn add_client(sum: &mut VersionUptake, is_updated: bool, laggard: impl FnOnce() -> LaggingClient) {
+    sum.clients += 1;
+    sum.updated += u32::from(is_updated);
+    let rejecting = sum.laggards.iter().take_while(|laggard| laggard.rejected.is_some()).count();
+    let has_room = sum.laggards.len() < MAX_LAGGARDS || rejecting < sum.rejected_by.len().min(MAX_LAGGARDS);
+    if !is_updated && has_room {
+        let laggard = laggard();
+        let rank = if laggard.rejected.is_some() { rejecting } else { sum.laggards.len() };
+        sum.laggards.insert(rank, laggard);
+        sum.laggards.truncate(MAX_LAGGARDS);
+    }
+}

@@ -1,0 +1,205 @@
+//! What a node knows of one client: a stream, or the polls of one session.
+//!
+//! All times are milliseconds since the node's start.
+
+use std::net::IpAddr;
+
+use meridian_model::Version;
+
+use super::history::WINDOW_MS;
+
+/// A client that ends within this time of getting a version has failed. A confirmation may be as late.
+pub const SUDDEN_MS: u64 = 15_000;
+
+/// A poller has ended after three of its intervals without a poll, and at least this time.
+const MIN_SILENCE_MS: u64 = 60_000;
+
+/// Fits into the reason of a revert, beside key and region.
+const MAX_REASON_BYTES: usize = 128;
+
+/// What a client is served.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sight {
+    pub version: Version,
+    /// The running rollout that brings this version, if that changes the client's payload.
+    pub rollout: Option<Version>,
+    /// The version that this rollout replaces.
+    pub from: Version,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Life {
+    pub(super) began: u64,
+    /// The newest version that it was sent, or did not need. 0 before the first message.
+    pub(super) sent: Version,
+    pub(super) exposure: Option<Exposure>,
+    pub(super) address: Option<IpAddr>,
+    /// It was connected before, so its end does not show a process that has just started.
+    pub(super) is_reconnect: bool,
+}
+
+/// The first time that a client got a version of a rollout. A switch does not change it.
+#[derive(Clone, Copy)]
+pub(super) struct Exposure {
+    pub(super) rollout: Version,
+    pub(super) at: u64,
+    /// It had the old version before.
+    pub(super) was_there: bool,
+}
+
+impl Life {
+    pub(super) fn see(&mut self, sight: Sight, now: u64) {
+        if let Some(rollout) = sight.rollout
+            && self.exposure_to(rollout).is_none()
+        {
+            self.exposure = Some(Exposure { rollout, at: now, was_there: self.sent > 0 });
+        }
+        self.sent = sight.version;
+    }
+
+    pub(super) fn exposure_to(&self, rollout: Version) -> Option<Exposure> {
+        self.exposure.filter(|exposure| exposure.rollout == rollout)
+    }
+}
+
+/// A client has a version once it was sent, or, if the node asked for a report, once that report came.
+#[derive(Clone, Default)]
+pub(super) struct Stream {
+    pub(super) life: Life,
+    /// 0: the node asks it for no reports.
+    pub(super) report_within_ms: u32,
+    /// The version of its document, if known. Lower than `sent` if its payload has stayed the same.
+    pub(super) document: Version,
+    /// What it had before that document.
+    had: Version,
+    pub(super) asked_at: Option<u64>,
+    pub(super) rejected: Option<Box<str>>,
+    /// Why it cannot confirm the version, such as a full disk.
+    pub(super) obstacle: Option<Box<str>>,
+    /// It rejects the old version too, so its rejection says nothing about the new one.
+    pub(super) is_sick: bool,
+    /// Its newest document is still on its way.
+    pub(super) is_unread: bool,
+    /// Whether a rollout brought its document.
+    is_on_trial: bool,
+}
+
+/// What a client says about a version.
+#[derive(Clone, Copy)]
+pub enum Report<'a> {
+    Applied(Version),
+    Rejected { version: Version, reason: &'a str, old_too: bool },
+    Obstacle(&'a str),
+}
+
+impl Stream {
+    pub(super) fn new(life: Life, report_within_ms: u32) -> Self {
+        Self { life, report_within_ms, ..Self::default() }
+    }
+
+    pub(super) fn has(&self) -> Version {
+        if self.asked_at.is_some() || self.rejected.is_some() { self.had } else { self.life.sent }
+    }
+
+    /// Like [`Self::has`], without a document that a hung client has not read.
+    pub(super) fn has_read(&self) -> Version {
+        if self.is_unread { self.had } else { self.has() }
+    }
+
+    /// Records a message, and returns its `report_within_ms`.
+    pub(super) fn send(&mut self, sight: Sight, has_document: bool, now: u64) -> u32 {
+        if sight.rollout.is_none_or(|rollout| self.life.exposure_to(rollout).is_none()) {
+            // A document that a rollout brought and took away again is not the old version.
+            self.is_sick = self.rejected.is_some() && (!self.is_on_trial || self.document == sight.from);
+        }
+        self.had = self.has();
+        self.life.see(sight, now);
+        self.is_on_trial = sight.rollout.is_some();
+        self.document = if has_document { sight.version } else { 0 };
+        self.asked_at = (self.is_on_trial && self.report_within_ms > 0).then_some(now);
+        self.rejected = None;
+        self.obstacle = None;
+        if self.is_on_trial { self.report_within_ms } else { 0 }
+    }
+
+    pub(super) fn report(&mut self, report: Report<'_>) {
+        let shortened = |reason: &str| Box::from(&reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]);
+        match report {
+            Report::Obstacle(reason) => self.obstacle = self.asked_at.map(|_| shortened(reason)),
+            Report::Applied(version) | Report::Rejected { version, .. } if version < self.document => {}
+            // A client may bring a newer version from another region.
+            Report::Rejected { version, reason, old_too } if version <= self.life.sent => {
+                self.asked_at = None;
+                self.obstacle = None;
+                self.document = version;
+                self.rejected = Some(shortened(reason));
+                self.is_sick |= old_too;
+            }
+            Report::Applied(_) | Report::Rejected { .. } => {
+                self.asked_at = None;
+                self.obstacle = None;
+            }
+        }
+    }
+
+    /// Its rejection of this version. A version that leaves its payload as it is cannot be the cause of one.
+    pub(super) fn rejection(&self, version: Version) -> Option<&str> {
+        self.rejected.as_deref().filter(|_| self.document >= version)
+    }
+
+    /// A sick client counts only once it has accepted the version.
+    pub(super) fn is_left_out(&self) -> bool {
+        self.is_sick && (self.rejected.is_some() || self.asked_at.is_some())
+    }
+
+    pub(super) fn is_overdue(&self, now: u64) -> bool {
+        self.asked_at.is_some_and(|at| now >= at + u64::from(self.report_within_ms) + SUDDEN_MS)
+    }
+}
+
+/// Only its polls prove that it lives.
+#[derive(Clone, Copy)]
+pub(super) struct Poller {
+    pub(super) life: Life,
+    pub(super) heard: u64,
+    /// The longest recent time between two polls.
+    interval_ms: u32,
+    pub(super) state: Polling,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Polling {
+    /// An address has polled once, as a single fetch does too.
+    Glimpsed,
+    /// A session has not named a version yet.
+    Starting,
+    Present,
+    /// Kept for a while, to learn an interval above [`MIN_SILENCE_MS`].
+    Ended,
+}
+
+impl Poller {
+    pub(super) fn new(now: u64, address: Option<IpAddr>, state: Polling) -> Self {
+        Self { life: Life { began: now, address, ..Life::default() }, heard: now, interval_ms: 0, state }
+    }
+
+    /// Records a further poll.
+    pub(super) fn hear(&mut self, now: u64, names_version: bool) {
+        let gap_ms = now.saturating_sub(self.heard).min(WINDOW_MS) as u32;
+        self.interval_ms = gap_ms.max(self.interval_ms / 4 * 3);
+        self.heard = now;
+        if self.state == Polling::Ended {
+            self.life =
+                Life { began: now, address: self.life.address, is_reconnect: true, ..Life::default() };
+            self.state = Polling::Starting;
+        }
+        if names_version {
+            self.state = Polling::Present;
+        }
+    }
+
+    /// The time at which it has ended, unless it polls again.
+    pub(super) fn ends_at(&self) -> u64 {
+        self.heard + MIN_SILENCE_MS.max(3 * u64::from(self.interval_ms))
+    }
+}

@@ -21,7 +21,7 @@ use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::line;
 use file::FollowedFile;
-use install::{Installer, Verdict};
+use install::{InstallOutcome, Installer};
 use newest::Newest;
 
 /// How often the command looks at the file, and repeats a write that failed.
@@ -58,7 +58,7 @@ pub struct Follow {
 struct Report {
     version: u64,
     #[serde(flatten)]
-    verdict: Verdict,
+    outcome: InstallOutcome,
 }
 
 /// Runs until a signal, or until a node refuses for good. Without a node the file stays as it is.
@@ -102,15 +102,15 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
             }
         };
         let version = report.version;
-        match &report.verdict {
-            Verdict::Applied | Verdict::Unchanged => reporter.applied(version),
-            Verdict::Rejected(reason) => reporter.rejected(version, reason),
-            Verdict::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
+        match &report.outcome {
+            InstallOutcome::Applied | InstallOutcome::Unchanged => reporter.applied(version),
+            InstallOutcome::Rejected(reason) => reporter.rejected(version, reason),
+            InstallOutcome::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
         }
-        output.show(&line(report, |report, _| match &report.verdict {
-            Verdict::Applied => format!("{name} has version {version}"),
-            Verdict::Unchanged => format!("{name} has version {version} already"),
-            Verdict::Rejected(reason) | Verdict::RejectedLikeOld(reason) => {
+        output.show(&line(report, |report, _| match &report.outcome {
+            InstallOutcome::Applied => format!("{name} has version {version}"),
+            InstallOutcome::Unchanged => format!("{name} has version {version} already"),
+            InstallOutcome::Rejected(reason) | InstallOutcome::RejectedLikeOld(reason) => {
                 format!("rejected version {version}: {reason}")
             }
         }))?;
@@ -120,7 +120,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
 struct Follower<'a> {
     installer: Installer<'a>,
     newest: Newest,
-    /// The version of the last verdict.
+    /// The version of the last outcome.
     judged: u64,
 }
 
@@ -153,14 +153,14 @@ impl Follower<'_> {
             if is_outdated && !std::mem::replace(&mut has_skipped, true) {
                 continue;
             }
-            let verdict = self.installer.carry_out(plan).await?;
+            let outcome = self.installer.carry_out(plan).await?;
             self.judged = version;
-            return Ok(Pass::Judged(Report { version, verdict }));
+            return Ok(Pass::Judged(Report { version, outcome }));
         }
         Ok(Pass::Idle)
     }
 
-    /// The newest version, unless it has a verdict.
+    /// The newest version, unless it has an outcome.
     fn pending(&self) -> Option<Config> {
         self.newest.get().ok()?.filter(|config| config.release.version > self.judged)
     }

@@ -3,10 +3,10 @@
 mod config;
 mod formats;
 mod lists;
-mod look;
 mod repeat;
 mod source;
 pub(super) mod status;
+mod sync;
 
 use std::path::PathBuf;
 

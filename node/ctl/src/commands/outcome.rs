@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use meridian_client::{Client, Outcome as Answer};
+use meridian_client::{Client, Outcome};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ pub struct OutcomeArgs {
 
 pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> Result<(), Exit> {
     let OutcomeArgs { request_id, settle } = args;
-    let outcome = Outcome::new(request_id, client.outcome(&request_id.to_string(), settle).await?);
+    let outcome = OutcomeView::new(request_id, client.outcome(&request_id.to_string(), settle).await?);
     output.show(&outcome)?;
     if !settle && matches!(outcome.state, State::Abandoned) {
         output.note(crate::error::SETTLED_HINT);
@@ -36,7 +36,7 @@ pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> R
 }
 
 #[derive(Serialize)]
-pub(crate) struct Outcome {
+pub(crate) struct OutcomeView {
     request_id: String,
     #[serde(flatten)]
     state: State,
@@ -51,13 +51,13 @@ enum State {
     Abandoned,
 }
 
-impl Outcome {
-    pub(crate) fn new(request_id: Uuid, answer: Answer) -> Self {
+impl OutcomeView {
+    pub(crate) fn new(request_id: Uuid, answer: Outcome) -> Self {
         let state = match answer {
-            Answer::Undecided { revision } => State::Undecided { revision },
-            Answer::Done { version, time_ms } => State::Done { version, time_ms },
-            Answer::Refused { reason, message } => State::Refused { reason, message },
-            Answer::Abandoned => State::Abandoned,
+            Outcome::Undecided { revision } => State::Undecided { revision },
+            Outcome::Done { version, time_ms } => State::Done { version, time_ms },
+            Outcome::Refused { reason, message } => State::Refused { reason, message },
+            Outcome::Abandoned => State::Abandoned,
         };
         Self { request_id: request_id.to_string(), state }
     }
@@ -71,7 +71,7 @@ impl Outcome {
     }
 }
 
-impl View for Outcome {
+impl View for OutcomeView {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let Self { request_id, state } = self;
         match state {
@@ -100,32 +100,32 @@ mod tests {
     #[test]
     fn outcome_states_match_golden_and_exit_code() {
         let id = "00000000-0000-0000-0000-000000000007";
-        let shown = |answer: Answer, code: u8, text: &str, json: &str| {
-            let outcome = Outcome::new(Uuid::from_u128(7), answer);
+        let shown = |answer: Outcome, code: u8, text: &str, json: &str| {
+            let outcome = OutcomeView::new(Uuid::from_u128(7), answer);
             assert_eq!(outcome.exit_code(), code, "{text}");
             check(&outcome, &format!("{text}\n"), &format!(r#"{{"request_id":"{id}",{json}}}"#));
         };
         shown(
-            Answer::Done { version: 5, time_ms: NOW_MS - 5_000 },
+            Outcome::Done { version: 5, time_ms: NOW_MS - 5_000 },
             exit::OK,
             "done 5s ago, as version 5",
             r#""state":"done","version":5,"time_ms":1727999995000"#,
         );
         shown(
-            Answer::Done { version: 0, time_ms: NOW_MS },
+            Outcome::Done { version: 0, time_ms: NOW_MS },
             exit::OK,
             "done now",
             r#""state":"done","version":0,"time_ms":1728000000000"#,
         );
         shown(
-            Answer::Refused { reason: "exists".into(), message: "shop exists".into() },
+            Outcome::Refused { reason: "exists".into(), message: "shop exists".into() },
             exit::FAILED,
             "refused, nothing was changed: shop exists",
             r#""state":"refused","reason":"exists","message":"shop exists""#,
         );
-        shown(Answer::Abandoned, exit::FAILED, "not done, and it never will be", r#""state":"abandoned""#);
+        shown(Outcome::Abandoned, exit::FAILED, "not done, and it never will be", r#""state":"abandoned""#);
         shown(
-            Answer::Undecided { revision: 99 },
+            Outcome::Undecided { revision: 99 },
             exit::OUTCOME_UNKNOWN,
             &format!(
                 "not decided up to revision 99; an attempt that is still on its way may be. Repeat the change with \

@@ -14,7 +14,7 @@ const BEFORE_TOO: &str = "; the version before failed too";
 
 #[derive(Serialize)]
 #[serde(tag = "result", content = "reason", rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(super) enum InstallOutcome {
     Applied,
     Unchanged,
     Rejected(String),
@@ -35,13 +35,13 @@ pub(super) enum Plan {
         staged: tempfile::TempPath,
         old: Option<Vec<u8>>,
     },
-    Reject(Verdict),
+    Reject(InstallOutcome),
 }
 
 pub(super) struct Installer<'a> {
     args: &'a Follow,
     file: FollowedFile,
-    /// The file's content after the last verdict; `None` if there was no file, or the file is being replaced.
+    /// The file's content after the last outcome; `None` if there was no file, or the file is being replaced.
     left: Option<Vec<u8>>,
     has_rejected: bool,
     output: Output,
@@ -67,43 +67,48 @@ impl<'a> Installer<'a> {
         // A copy, because a check may change its file.
         let copy = old.as_deref().and_then(|old| self.file.stage(old).ok());
         Ok(Plan::Reject(match copy {
-            Some(copy) if self.check(&copy).await.is_err() => Verdict::RejectedLikeOld(reason + OLD_TOO),
+            Some(copy) if self.check(&copy).await.is_err() => {
+                InstallOutcome::RejectedLikeOld(reason + OLD_TOO)
+            }
             // Without a file, this host has taken no version yet.
-            None if old.is_none() && self.has_rejected => Verdict::RejectedLikeOld(reason + BEFORE_TOO),
-            Some(_) | None => Verdict::Rejected(reason),
+            None if old.is_none() && self.has_rejected => {
+                InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
+            }
+            Some(_) | None => InstallOutcome::Rejected(reason),
         }))
     }
 
     /// The caller must not drop the future, because that would kill a reload.
-    pub(super) async fn carry_out(&mut self, plan: Plan) -> io::Result<Verdict> {
-        let verdict = match plan {
-            Plan::Nothing => Verdict::Unchanged,
+    pub(super) async fn carry_out(&mut self, plan: Plan) -> io::Result<InstallOutcome> {
+        let outcome = match plan {
+            Plan::Nothing => InstallOutcome::Unchanged,
             Plan::Reload { has_fallback } => match self.try_file(has_fallback).await? {
-                Verdict::Rejected(reason) if !has_fallback && self.has_rejected => {
-                    Verdict::RejectedLikeOld(reason + BEFORE_TOO)
+                InstallOutcome::Rejected(reason) if !has_fallback && self.has_rejected => {
+                    InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
                 }
-                verdict => verdict,
+                outcome => outcome,
             },
             Plan::Replace { staged, old } => {
                 self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
                 self.left = None;
                 self.try_file(old.is_some()).await?
             }
-            Plan::Reject(verdict) => {
+            Plan::Reject(outcome) => {
                 if self.file.awaits_reload() {
                     self.file.restore()?;
                     self.left = None;
                     self.reload_or_warn().await?;
                 }
-                verdict
+                outcome
             }
         };
-        self.has_rejected = matches!(verdict, Verdict::Rejected(_) | Verdict::RejectedLikeOld(_));
+        self.has_rejected =
+            matches!(outcome, InstallOutcome::Rejected(_) | InstallOutcome::RejectedLikeOld(_));
         self.left = self.file.read()?;
-        Ok(verdict)
+        Ok(outcome)
     }
 
-    /// Undoes what has happened to the file since the last verdict. It needs no node.
+    /// Undoes what has happened to the file since the last outcome. It needs no node.
     pub(super) async fn repair(&mut self) -> io::Result<()> {
         let found = self.file.read()?;
         let Some(left) = self.left.as_deref().filter(|left| found.as_deref() != Some(left)) else {
@@ -133,16 +138,16 @@ impl<'a> Installer<'a> {
     }
 
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.
-    async fn try_file(&mut self, has_fallback: bool) -> io::Result<Verdict> {
-        let Err(mut reason) = self.reload().await? else { return Ok(Verdict::Applied) };
+    async fn try_file(&mut self, has_fallback: bool) -> io::Result<InstallOutcome> {
+        let Err(mut reason) = self.reload().await? else { return Ok(InstallOutcome::Applied) };
         if has_fallback {
             if let Err(error) = self.file.restore() {
                 reason += &format!("; the old file cannot be restored: {error}");
             } else if self.reload().await?.is_err() {
-                return Ok(Verdict::RejectedLikeOld(reason + OLD_TOO));
+                return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
             }
         }
-        Ok(Verdict::Rejected(reason))
+        Ok(InstallOutcome::Rejected(reason))
     }
 
     async fn reload_or_warn(&self) -> io::Result<()> {

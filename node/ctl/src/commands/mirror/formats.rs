@@ -10,16 +10,16 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::lists::Files;
-use super::source::{Download, Failure, Visit};
+use super::source::{Download, Failure, SourceClient};
 use crate::format::DocumentFormat;
 
 type Fetching<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
 /// Gives `None` if the source has nothing newer than the download with this validator.
-type Fetch = for<'a> fn(&'a Visit<'a>, Option<&'a str>) -> Fetching<'a, Option<Download>>;
+type Fetch = for<'a> fn(&'a SourceClient<'a>, Option<&'a str>) -> Fetching<'a, Option<Download>>;
 
 /// Brings the files up to date. Gives `false` if the source has no index of lists.
-type FetchLists = for<'a> fn(&'a Visit<'a>, &'a mut Files) -> Fetching<'a, bool>;
+type FetchLists = for<'a> fn(&'a SourceClient<'a>, &'a mut Files) -> Fetching<'a, bool>;
 
 pub(super) struct Vendor {
     pub(super) default_url: Option<&'static str>,

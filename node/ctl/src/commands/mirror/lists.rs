@@ -1,4 +1,4 @@
-//! Copies a source's ID lists beside the looks, so that a slow download delays no kill switch.
+//! Copies a source's ID lists beside the syncs, so that a slow download delays no kill switch.
 //!
 //! The leader leaves out what is pinned, and deletes only lists that no rule names.
 
@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::formats::Vendor;
-use super::look::{Outcome, Target};
-use super::source::{Failure, Source, Visit};
+use super::source::{Failure, Source, SourceClient};
+use super::sync::{Outcome, Target};
 use crate::error::CommandError;
 
 /// The interval of the source's own SDKs.
@@ -87,7 +87,7 @@ impl Lists {
             let copied = async {
                 let key = source.args.key(source.format)?;
                 let target = Target { client: &client, at: &at, source: identity };
-                let copied = copy(&target, source.vendor, &source.visit(&key)?, &mut files).await?;
+                let copied = copy(&target, source.vendor, &source.client(&key)?, &mut files).await?;
                 Ok(Copied { document, ..copied })
             };
             let copied = copied.await;
@@ -117,7 +117,7 @@ impl Lists {
 async fn copy(
     target: &Target<'_>,
     vendor: &Vendor,
-    visit: &Visit<'_>,
+    source_client: &SourceClient<'_>,
     files: &mut Files,
 ) -> Result<Copied, Error> {
     let mut copied = Copied::default();
@@ -126,7 +126,7 @@ async fn copy(
     let (project, environment) = target.at.parts();
     let own = target.client.id_lists(ListIdListsRequest { project, environment }).await?;
     let own = BTreeMap::from_iter(own.into_iter().map(|list| (list.name, list.checksum)));
-    match fetch(visit, files).await {
+    match fetch(source_client, files).await {
         Ok(true) => copied.is_complete = true,
         Ok(false) => return Ok(copied),
         Err(failure) => return Ok(Copied { failure: Some(about("the ID lists", failure)), ..copied }),

@@ -1,4 +1,4 @@
-//! Repeats the looks of mirrors, and tells what is new.
+//! Repeats the syncs of mirrors, and tells what is new.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use meridian_client::proto::admin_v2::MirrorState;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::look::{Memory, Mirror, Outcome};
 use super::source::Source;
 use super::status::state_name;
+use super::sync::{Memory, Mirror, Outcome};
 use crate::commands::follow::Stop;
 use crate::error::{CommandError, Kind};
 use crate::exit;
@@ -76,19 +76,19 @@ pub(super) async fn run(
     }
 }
 
-/// Returns an exit code. After its first look, a mirror ends only if its environment is no longer mirrored.
+/// Returns an exit code. After its first sync, a mirror ends only if its environment is no longer mirrored.
 async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
-    // The error that the operator has seen last. `None` before the first look.
+    // The error that the operator has seen last. `None` before the first sync.
     let mut told: Option<String> = None;
     let mut warned = Vec::new();
     let mut backoff = mirror.source.interval;
     loop {
-        let mut result = mirror.look().await;
+        let mut result = mirror.sync().await;
         for _ in 0..MAX_CONFLICTS {
             if !result.as_ref().is_err_and(|error| error.code == Kind::VersionConflict) {
                 break;
             }
-            result = mirror.look().await;
+            result = mirror.sync().await;
         }
         let mut delay = mirror.source.interval;
         let (error, is_final) = match result {
@@ -133,27 +133,27 @@ async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
     }
 }
 
-fn error_of(at: &EnvironmentName, Outcome { look, .. }: &Outcome) -> Option<CommandError> {
-    let kind = match look.state() {
+fn error_of(at: &EnvironmentName, Outcome { status, .. }: &Outcome) -> Option<CommandError> {
+    let kind = match status.state() {
         MirrorState::Current => return None,
         MirrorState::Waiting | MirrorState::Paused => Kind::VersionConflict,
         MirrorState::Held | MirrorState::Older => Kind::DocumentRefused,
         MirrorState::KeyRefused => Kind::NotAllowed,
         _ => Kind::Unavailable,
     };
-    let state = state_name(look.state());
+    let state = state_name(status.state());
     let subject = format!("{at} ({})", state.replace('_', " "));
-    Some(CommandError::new(kind, &*look.problem).reason(&state.replace('_', "-")).about(&subject))
+    Some(CommandError::new(kind, &*status.problem).reason(&state.replace('_', "-")).about(&subject))
 }
 
-/// Prints nothing about a look that has changed nothing, unless `always`. A closed stdout does not end a mirror.
+/// Prints nothing about a sync that has changed nothing, unless `always`. A closed stdout does not end a mirror.
 fn show(at: &EnvironmentName, outcome: Outcome, always: bool, output: Output) {
-    let Outcome { look, version, has_released, switched_off, switched_on, changed_lists, .. } = outcome;
+    let Outcome { status, version, has_released, switched_off, switched_on, changed_lists, .. } = outcome;
     if !always && !has_released && changed_lists.is_empty() {
         return;
     }
     let (project, environment) = at.parts();
-    let state = state_name(look.state());
+    let state = state_name(status.state());
     let report = Report {
         project,
         environment,

@@ -26,7 +26,7 @@ const KEY_VARIABLE: &str = "MERIDIAN_SOURCE_KEY";
 /// Holds a bundle of certificates, and far more than a key or headers.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// A look at a file costs the source nothing.
+/// A sync of a file costs the source nothing.
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For a source that has gone silent, and for the largest document on a link of 4 Mbit/s.
@@ -64,8 +64,8 @@ pub(super) struct Source {
     http: Client,
 }
 
-/// A source with the credentials of one look.
-pub(super) struct Visit<'a> {
+/// A source with the credentials of one sync.
+pub(super) struct SourceClient<'a> {
     source: &'a Source,
     /// Empty if the source needs none.
     pub(super) key: &'a str,
@@ -145,12 +145,12 @@ impl Source {
         Ok(Self { format, vendor, interval, args, url, http })
     }
 
-    pub(super) fn visit<'a>(&'a self, key: &'a Secret) -> Result<Visit<'a>, CommandError> {
-        Ok(Visit { source: self, key: key.expose(), headers: self.args.headers()? })
+    pub(super) fn client<'a>(&'a self, key: &'a Secret) -> Result<SourceClient<'a>, CommandError> {
+        Ok(SourceClient { source: self, key: key.expose(), headers: self.args.headers()? })
     }
 }
 
-impl Visit<'_> {
+impl SourceClient<'_> {
     /// The source's document, which is JSON. `None` if it has nothing newer than the download with this validator.
     pub(super) async fn fetch(&self, validator: Option<&str>) -> Result<Option<Download>, Failure> {
         let Some(download) = (self.source.vendor.fetch)(self, validator).await? else {

@@ -34,7 +34,7 @@ pub(crate) struct Mirror {
     state: String,
     /// Empty if the mirror is current.
     problem: String,
-    /// The time since the last look, or since the pause began. `None` if this leader has had no report.
+    /// The time since the last sync, or since the pause began. `None` if this leader has had no report.
     look_age_ms: Option<u64>,
     overdue: bool,
     changed_at_ms: u64,

@@ -9,7 +9,7 @@ use reqwest::header::{CONTENT_TYPE, TE};
 use reqwest::{Method, RequestBuilder, Url};
 
 use super::Vendor;
-use crate::commands::mirror::source::{Download, Failure, Visit, send};
+use crate::commands::mirror::source::{Download, Failure, SourceClient, send};
 use crate::format::DocumentFormat;
 use crate::input;
 
@@ -18,7 +18,7 @@ pub(super) const VENDOR: Vendor = Vendor {
     schemes: &["file", "grpc", "grpcs"],
     needs_key: false,
     interval: Duration::from_secs(5),
-    fetch: |visit, etag| Box::pin(fetch(visit, etag)),
+    fetch: |source, etag| Box::pin(fetch(source, etag)),
     fetch_lists: None,
 };
 
@@ -28,12 +28,12 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 /// The flag for compression, and the length of a gRPC message.
 const PREFIX_BYTES: usize = 5;
 
-async fn fetch(visit: &Visit<'_>, etag: Option<&str>) -> Result<Option<Download>, Failure> {
-    let url = visit.url();
+async fn fetch(source: &SourceClient<'_>, etag: Option<&str>) -> Result<Option<Download>, Failure> {
+    let url = source.url();
     let download = match url.scheme() {
         "file" => Some(read_file(url).await?),
-        "grpc" | "grpcs" => Some(first_message(visit).await?),
-        _ => visit.get_if_changed(authorized(visit, Method::GET, url.clone()), etag).await?,
+        "grpc" | "grpcs" => Some(first_message(source).await?),
+        _ => source.get_if_changed(authorized(source, Method::GET, url.clone()), etag).await?,
     };
     let Some(Download { content, validator }) = download else { return Ok(None) };
     // The rest of a path may be a secret.
@@ -43,9 +43,9 @@ async fn fetch(visit: &Visit<'_>, etag: Option<&str>) -> Result<Option<Download>
     Ok(Some(Download { content: content.map_err(|error| Failure::new(error.message))?, validator }))
 }
 
-fn authorized(visit: &Visit<'_>, method: Method, url: Url) -> RequestBuilder {
-    let request = visit.request(method, url);
-    if visit.key.is_empty() { request } else { request.bearer_auth(visit.key) }
+fn authorized(source: &SourceClient<'_>, method: Method, url: Url) -> RequestBuilder {
+    let request = source.request(method, url);
+    if source.key.is_empty() { request } else { request.bearer_auth(source.key) }
 }
 
 async fn read_file(url: &Url) -> Result<Download, Failure> {
@@ -62,14 +62,14 @@ async fn read_file(url: &Url) -> Result<Download, Failure> {
     Ok(Download { content: content.into(), validator: None })
 }
 
-/// Opens `SyncFlags` for each look. A message on a lasting stream could be older than the version that the mirror has read.
-async fn first_message(visit: &Visit<'_>) -> Result<Download, Failure> {
-    let address = visit.url().as_str().replacen("grpc", "http", 1);
+/// Opens `SyncFlags` for each sync. A message on a lasting stream could be older than the version that the mirror has read.
+async fn first_message(source: &SourceClient<'_>) -> Result<Download, Failure> {
+    let address = source.url().as_str().replacen("grpc", "http", 1);
     let url = Url::parse(&address).and_then(|url| url.join("/flagd.sync.v1.FlagSyncService/SyncFlags"));
-    let request = authorized(visit, Method::POST, url.map_err(Failure::new)?);
+    let request = authorized(source, Method::POST, url.map_err(Failure::new)?);
     // Older servers read the selector only from the message.
     let selector =
-        visit.headers.get("flagd-selector").and_then(|value| value.to_str().ok()).unwrap_or_default();
+        source.headers.get("flagd-selector").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let message =
         SyncFlagsRequest { provider_id: "meridian-mirror".to_owned(), selector: selector.to_owned() };
     let body = [&[0][..], &(message.encoded_len() as u32).to_be_bytes(), &message.encode_to_vec()].concat();

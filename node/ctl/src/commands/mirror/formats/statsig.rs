@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::Vendor;
 use crate::commands::mirror::lists::{File, Files};
-use crate::commands::mirror::source::{Download, Failure, Visit, body, checked, send};
+use crate::commands::mirror::source::{Download, Failure, SourceClient, body, checked, send};
 
 const CDN: &str = "https://api.statsigcdn.com/";
 
@@ -19,8 +19,8 @@ pub(super) const VENDOR: Vendor = Vendor {
     schemes: &[],
     needs_key: true,
     interval: Duration::from_secs(10),
-    fetch: |visit, since| Box::pin(fetch(visit, since)),
-    fetch_lists: Some(|visit, files| Box::pin(fetch_lists(visit, files))),
+    fetch: |source, since| Box::pin(fetch(source, since)),
+    fetch_lists: Some(|source, files| Box::pin(fetch_lists(source, files))),
 };
 
 /// The address of an SDK may end with one of these.
@@ -47,12 +47,12 @@ struct Listed {
     size: usize,
 }
 
-async fn fetch(visit: &Visit<'_>, since: Option<&str>) -> Result<Option<Download>, Failure> {
-    let mut url = visit.below(&VERSIONS, &["v2", "download_config_specs", &format!("{}.json", visit.key)]);
+async fn fetch(source: &SourceClient<'_>, since: Option<&str>) -> Result<Option<Download>, Failure> {
+    let mut url = source.below(&VERSIONS, &["v2", "download_config_specs", &format!("{}.json", source.key)]);
     if let Some(since) = since {
         url.query_pairs_mut().append_pair("sinceTime", since);
     }
-    let response = send(visit.request(Method::GET, url)).await?;
+    let response = send(source.request(Method::GET, url)).await?;
     if response.status() == StatusCode::NO_CONTENT && since.is_some() {
         return Ok(None);
     }
@@ -64,16 +64,16 @@ async fn fetch(visit: &Visit<'_>, since: Option<&str>) -> Result<Option<Download
     })
 }
 
-async fn fetch_lists(visit: &Visit<'_>, files: &mut Files) -> Result<bool, Failure> {
+async fn fetch_lists(source: &SourceClient<'_>, files: &mut Files) -> Result<bool, Failure> {
     // The CDN takes the key only in the path, and the forward proxy only in the header.
-    let request = if visit.url().as_str().starts_with(CDN) {
-        visit.request(
+    let request = if source.url().as_str().starts_with(CDN) {
+        source.request(
             Method::GET,
-            visit.below(&VERSIONS, &["v1", "get_id_lists", &format!("{}.json", visit.key)]),
+            source.below(&VERSIONS, &["v1", "get_id_lists", &format!("{}.json", source.key)]),
         )
     } else {
-        let request = visit.request(Method::POST, visit.below(&VERSIONS, &["v1", "get_id_lists"]));
-        request.header(API_KEY, visit.key).header(CONTENT_TYPE, "application/json").body("{}")
+        let request = source.request(Method::POST, source.below(&VERSIONS, &["v1", "get_id_lists"]));
+        request.header(API_KEY, source.key).header(CONTENT_TYPE, "application/json").body("{}")
     };
     let response = request.send().await?;
     if response.status() == StatusCode::NOT_FOUND {
@@ -84,13 +84,13 @@ async fn fetch_lists(visit: &Visit<'_>, files: &mut Files) -> Result<bool, Failu
     files.retain(|name, _| index.contains_key(name));
     for (name, listed) in index {
         let file = files.entry(name).or_default();
-        file.failure = update(visit, file, listed).await.err();
+        file.failure = update(source, file, listed).await.err();
     }
     Ok(true)
 }
 
 /// Changes the file only when all announced bytes have arrived.
-async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed) -> Result<(), Failure> {
+async fn update(source: &SourceClient<'_>, file: &mut File, listed: Listed) -> Result<(), Failure> {
     let Listed { url: Some(url), file_id: Some(id), created_ms, size } = listed else { return Ok(()) };
     let created_ms = created_ms.unwrap_or_default();
     let is_new = file.id.as_ref() != Some(&id);
@@ -101,7 +101,7 @@ async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed) -> Result<()
     }
     let entries = match size - offset {
         0 => Vec::new(),
-        _ => entries(&download(visit, &url, offset, size).await?)?,
+        _ => entries(&download(source, &url, offset, size).await?)?,
     };
     if is_new {
         *file = File { id: Some(id), created_ms, ..File::default() };
@@ -111,12 +111,17 @@ async fn update(visit: &Visit<'_>, file: &mut File, listed: Listed) -> Result<()
     Ok(())
 }
 
-async fn download(visit: &Visit<'_>, url: &str, offset: usize, size: usize) -> Result<bytes::Bytes, Failure> {
+async fn download(
+    source: &SourceClient<'_>,
+    url: &str,
+    offset: usize,
+    size: usize,
+) -> Result<bytes::Bytes, Failure> {
     let url = Url::parse(url).map_err(|_| Failure::new("its address is not a URL"))?;
     // Other hosts get neither the key nor the operator's headers.
-    let request = match url.origin() == visit.url().origin() {
-        true => visit.request(Method::GET, url).header(API_KEY, visit.key),
-        false => visit.request_elsewhere(url)?,
+    let request = match url.origin() == source.url().origin() {
+        true => source.request(Method::GET, url).header(API_KEY, source.key),
+        false => source.request_elsewhere(url)?,
     };
     let response = send(request.header(RANGE, format!("bytes={offset}-"))).await?;
     // A server may ignore the range.

@@ -6,20 +6,20 @@ use reqwest::Method;
 use reqwest::header::AUTHORIZATION;
 
 use super::Vendor;
-use crate::commands::mirror::source::{Download, Failure, Visit};
+use crate::commands::mirror::source::{Download, Failure, SourceClient};
 
 pub(super) const VENDOR: Vendor = Vendor {
     default_url: None,
     schemes: &[],
     needs_key: true,
     interval: Duration::from_secs(15),
-    fetch: |visit, etag| Box::pin(fetch(visit, etag)),
+    fetch: |source, etag| Box::pin(fetch(source, etag)),
     fetch_lists: None,
 };
 
-async fn fetch(visit: &Visit<'_>, etag: Option<&str>) -> Result<Option<Download>, Failure> {
-    let request = visit.request(Method::GET, visit.below(&["api"], &["api", "client", "features"]));
+async fn fetch(source: &SourceClient<'_>, etag: Option<&str>) -> Result<Option<Download>, Failure> {
+    let request = source.request(Method::GET, source.below(&["api"], &["api", "client", "features"]));
     // Without this version, Unleash writes the segments into the strategies.
     let request = request.header("unleash-client-spec", "5.2.0").header("unleash-appname", "meridian-mirror");
-    visit.get_if_changed(request.header(AUTHORIZATION, visit.key), etag).await
+    source.get_if_changed(request.header(AUTHORIZATION, source.key), etag).await
 }

@@ -1,7 +1,7 @@
-//! One look of a mirror.
+//! One sync of a mirror. The contract calls its status a `Look`.
 //!
 //! The mirror reads the newest version, then asks the source, and then writes with that version as `expect_version`.
-//! Two mirrors therefore need no lease: the slow one gets a conflict, and looks again.
+//! Two mirrors therefore need no lease: the slow one gets a conflict, and syncs again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) struct Mirror {
     pub(super) at: EnvironmentName,
     pub(super) source: Arc<Source>,
     pub(super) memory: Memory,
-    /// A look waits for its lists, because no other look follows.
+    /// A sync waits for its lists, because no other sync follows.
     pub(super) awaits_lists: bool,
 }
 
@@ -51,7 +51,7 @@ struct Sent {
     hold: Option<Look>,
 }
 
-/// The environment, with the calls of one look.
+/// The environment, with the calls of one sync.
 pub(super) struct Target<'a> {
     pub(super) client: &'a Client,
     pub(super) at: &'a EnvironmentName,
@@ -60,7 +60,7 @@ pub(super) struct Target<'a> {
 
 #[derive(Default)]
 pub(super) struct Outcome {
-    pub(super) look: Look,
+    pub(super) status: Look,
     /// The newest version afterwards.
     pub(super) version: u64,
     pub(super) has_released: bool,
@@ -75,38 +75,38 @@ pub(super) struct Outcome {
 
 impl Mirror {
     /// An error is about the cluster or about a local file. A failure of the source is an outcome.
-    pub(super) async fn look(&mut self) -> Result<Outcome, CommandError> {
+    pub(super) async fn sync(&mut self) -> Result<Outcome, CommandError> {
         let Self { client, at, source, memory, awaits_lists } = self;
         let key = source.args.key(source.format)?;
-        let visit = source.visit(&key)?;
+        let source_client = source.client(&key)?;
         let target = Target { client, at, source: identity(source.format, &key) };
         let begun = target.report(None).await?;
         let mut outcome = Outcome { version: begun.newest_version, ..Outcome::default() };
         if let Some(pause) = begun.pause {
             memory.sent = None;
-            return Ok(Outcome { look: pause, ..outcome });
+            return Ok(Outcome { status: pause, ..outcome });
         }
         memory.sent.take_if(|sent| {
             sent.stamp != begun.stamp
                 || sent.at.elapsed() >= if sent.hold.is_some() { RECHECK_OF_HOLD } else { RECHECK }
         });
         let validator = memory.sent.as_ref().and_then(|sent| sent.validator.clone());
-        outcome.look = match visit.fetch(validator.as_deref()).await {
+        outcome.status = match source_client.fetch(validator.as_deref()).await {
             Ok(download) => {
                 memory.copy(&target, source, *awaits_lists, download, begun.stamp, &mut outcome).await?
             }
             Err(failure) => {
                 outcome.retry_after = Some(failure.retry_after);
-                look(failure.state, failure.text)
+                status(failure.state, failure.text)
             }
         };
         // A finding quotes the document, in which a source may repeat the key.
-        if !visit.key.is_empty() {
-            for text in outcome.warnings.iter_mut().chain([&mut outcome.look.problem]) {
-                *text = text.replace(visit.key, "…");
+        if !source_client.key.is_empty() {
+            for text in outcome.warnings.iter_mut().chain([&mut outcome.status.problem]) {
+                *text = text.replace(source_client.key, "…");
             }
         }
-        target.report(Some(outcome.look.clone())).await?;
+        target.report(Some(outcome.status.clone())).await?;
         Ok(outcome)
     }
 }
@@ -143,7 +143,7 @@ impl Memory {
                 (Some(new), Some(copied)) => {
                     hold = target.offer(&new.content, !copied.is_complete, outcome).await?
                 }
-                // The next look asks for the document again, and may find its lists.
+                // The next sync asks for the document again, and may find its lists.
                 (Some(_), None) => is_judged = false,
                 (None, _) => {}
             }
@@ -158,8 +158,8 @@ impl Memory {
             });
         }
         Ok(match self.lists.failure.clone() {
-            Some(failure) if hold.is_none() || waits(&hold) => look(failure.state, failure.text),
-            _ => hold.unwrap_or_else(|| look(MirrorState::Current, String::new())),
+            Some(failure) if hold.is_none() || waits(&hold) => status(failure.state, failure.text),
+            _ => hold.unwrap_or_else(|| status(MirrorState::Current, String::new())),
         })
     }
 }
@@ -217,18 +217,18 @@ impl Target<'_> {
         }
     }
 
-    async fn report(&self, look: Option<Look>) -> Result<ReportLookResponse, Error> {
+    async fn report(&self, status: Option<Look>) -> Result<ReportLookResponse, Error> {
         let mut request = ReportLookRequest::default();
         (request.project, request.environment) = self.at.parts();
         request.source = Some(self.source.clone());
-        request.look = look;
+        request.look = status;
         self.client.report_look(request).await
     }
 }
 
-fn look(state: MirrorState, problem: String) -> Look {
-    let mut look = Look::default();
-    look.set_state(state);
-    look.problem = problem;
-    look
+fn status(state: MirrorState, problem: String) -> Look {
+    let mut status = Look::default();
+    status.set_state(state);
+    status.problem = problem;
+    status
 }

@@ -10,6 +10,7 @@
 //! | [`documents`] | document formats, and the types of their objects | nodes, the command |
 //! | [`formats`] | versions of stored formats | the disk |
 //! | [`reason`] | the reasons of refusals | operators, clients |
+//! | [`rule`] | the rules of findings that clients act on | operators |
 //!
 //! The types of `config` and `admin` never change. Those of `admin_v2` are `#[non_exhaustive]` and gain fields: begin
 //! with `default()`, and assign fields.
@@ -25,6 +26,7 @@ pub mod codec;
 pub mod documents;
 pub mod formats;
 pub mod reason;
+pub mod rule;
 
 pub use meridian::admin::v1 as admin;
 pub use meridian::admin::v2 as admin_v2;
@@ -58,6 +60,19 @@ mod meridian {
 
             /// The revision of this contract, for the field `needs` of a request.
             pub const REVISION: u32 = 2;
+
+            impl Advice {
+                pub fn new(fact: &str, remedies: &[Remedy]) -> Self {
+                    Self {
+                        fact: fact.to_owned(),
+                        remedies: remedies.iter().copied().map(i32::from).collect(),
+                    }
+                }
+
+                pub fn offers(&self, remedy: Remedy) -> bool {
+                    self.remedies.contains(&remedy.into())
+                }
+            }
         }
     }
     pub mod raft {

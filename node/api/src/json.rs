@@ -3,16 +3,13 @@
 use meridian_proto::admin::{
     ClusterStatusResponse, Diagnosis, Finding, GetServiceLevelsResponse, ListReferencesResponse, LiveEvent,
 };
-use meridian_proto::admin_v2::{
-    CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, TryUserResponse, WriteRequest,
-    WriteResponse,
-};
+use meridian_proto::admin_v2::{CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, TryUserResponse, WriteRequest, WriteResponse, Origin};
 use meridian_proto::config;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::rollouts::DescribedRollout;
-use crate::views;
+use crate::{views, released_texts};
 
 /// As `meridian status`.
 pub fn status(answer: ClusterStatusResponse) -> Value {
@@ -49,9 +46,15 @@ pub fn object_change(request: &WriteRequest, answer: WriteResponse) -> Value {
     value(&views::ChangedObjects::new(request, answer))
 }
 
-/// As an item of `meridian flag history`.
+/// As an item of `meridian flag history`, with the part of the message that the operator wrote.
 pub fn history_entry(entry: HistoryEntry) -> Value {
-    value(&views::Entry::from(entry))
+    let is_of_objects = entry.origin() == Origin::Objects;
+    let entry = views::Entry::from(entry);
+    let message = entry.release.message.as_str();
+    let mut json = value(&entry);
+    json["operator_message"] =
+        if is_of_objects { released_texts::operator_message(message) } else { message }.into();
+    json
 }
 
 /// As `meridian flag copy` without an id.

@@ -8,6 +8,7 @@
 
 pub mod json;
 pub mod provider;
+pub mod released_texts;
 pub mod rollouts;
 pub mod secret;
 pub mod views;

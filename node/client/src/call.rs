@@ -146,7 +146,11 @@ impl Caller {
                 peer.answered(sent);
                 return Ok(response);
             }
-            Ok(Err(status)) => classify_on(&status, &handshake),
+            Ok(Err(status)) => {
+                let failure = classify_on(&status, &handshake);
+                crate::details::record(&failure, &status);
+                failure
+            }
             Err(_) => AttemptError::Silent,
         };
         match &failure {

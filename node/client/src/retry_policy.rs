@@ -169,7 +169,7 @@ fn is_max_age(status: &Status) -> bool {
     info.is_some_and(|info| info.domain == backpressure::DOMAIN && info.reason == STREAM_AGE)
 }
 
-fn detail<M: prost::Message + Default>(status: &Status, type_url: &str) -> Option<M> {
+pub(crate) fn detail<M: prost::Message + Default>(status: &Status, type_url: &str) -> Option<M> {
     let details = tonic_types::Status::decode(status.details()).ok()?.details;
     let any = details.into_iter().find(|any| any.type_url.ends_with(type_url))?;
     M::decode(any.value.as_slice()).ok()

@@ -48,7 +48,7 @@ export function requestId() {
 }
 
 /**
- * Sends a GET, or a POST of the JSON text `body`. An error has the node's `status`, `reason` and `findings`, if it answered.
+ * Sends a GET, or a POST of the JSON text `body`. An error has the node's `status` and the fields of its refusal, if it answered.
  * @param {string} path
  * @param {{body?: string, secret?: string | null}} [options]
  */

@@ -1,5 +1,6 @@
 //! Maps the errors of changes to gRPC statuses. Each match is exhaustive, so that a new variant forces a decision here.
 
+use meridian_api::released_texts;
 use meridian_flags::formats::{Finding, Severity};
 use meridian_model::RequestId;
 use meridian_proto::reason;
@@ -7,8 +8,10 @@ use meridian_replication::{ChangeError, DrillError, Leader, ProposeError, Transf
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
+mod advice;
 mod writes;
 
+pub(crate) use advice::{advice_of, with_advice};
 pub(crate) use meridian_serve::grpc::status::*;
 pub(crate) use writes::pinned;
 
@@ -62,7 +65,11 @@ pub(crate) fn members(error: &ChangeError) -> Status {
                     severity: Severity::Error,
                 })
                 .collect();
-            with_findings(Code::FailedPrecondition, reason::MEMBER_RULES, text, &findings)
+            let advice = released_texts::advice(reason::MEMBER_RULES, &text);
+            with_advice(
+                with_findings(Code::FailedPrecondition, reason::MEMBER_RULES, text, &findings),
+                &advice,
+            )
         }
         ChangeError::Busy => because(Code::Aborted, reason::CHANGE_UNDER_WAY, text),
         ChangeError::Unknown => Status::deadline_exceeded(text),

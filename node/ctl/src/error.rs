@@ -2,9 +2,11 @@
 
 use std::fmt::Write as _;
 
+use meridian_api::released_texts;
 use meridian_api::views::FindingView;
 use meridian_client::Error;
-use meridian_client::proto::reason;
+use meridian_client::proto::admin_v2::{Advice, Remedy};
+use meridian_client::proto::{reason, rule};
 use serde::Serialize;
 
 use crate::exit;
@@ -151,7 +153,7 @@ impl CommandError {
         // Findings without a path are already in the message, and so is a single pin.
         let is_told = |finding: &FindingView| {
             finding.path.is_empty()
-                || finding.rule == "pin/stops"
+                || finding.rule == rule::PIN_STOPS
                     && self.findings.len() == 1
                     && self.message.contains(&finding.message)
         };
@@ -177,9 +179,16 @@ impl CommandError {
 
 impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
+        Self::of_call(error, None)
+    }
+}
+
+impl CommandError {
+    pub(crate) fn of_call(error: Error, advice: Option<Advice>) -> Self {
         let message = error.to_string();
         match error {
             Error::Refused { reason, findings, current_version, .. } => {
+                let advice = advice.unwrap_or_else(|| released_texts::advice(&reason, &message));
                 let (kind, hint) = match reason.as_str() {
                     reason::VERSION_CONFLICT => {
                         let hint = format!(
@@ -224,7 +233,7 @@ impl From<Error> for CommandError {
                         (Kind::Failed, hint.to_owned())
                     }
                     // Other rules cannot be forced, and their messages contain their own advice.
-                    reason::MEMBER_RULES if message.contains("(can be forced)") => {
+                    reason::MEMBER_RULES if advice.offers(Remedy::Force) => {
                         let hint = "`--force` does it all the same, unless a rule without that mark speaks against it";
                         (Kind::Failed, hint.to_owned())
                     }

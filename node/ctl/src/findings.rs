@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use meridian_api::views::FindingView;
+use meridian_client::proto::rule;
 
 use crate::text::clean;
 
@@ -19,5 +20,5 @@ pub(crate) fn write<'a>(
 
 /// Whether it goes before the line of success, because an operator in a hurry reads only the first line.
 pub(crate) fn is_urgent(finding: &FindingView) -> bool {
-    ["stop/ended", "stop/unforced"].contains(&finding.rule.as_str())
+    [rule::STOP_ENDED, rule::STOP_UNFORCED].contains(&finding.rule.as_str())
 }

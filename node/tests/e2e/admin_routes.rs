@@ -79,6 +79,13 @@ fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
         assert_eq!(port.post(&webhook, &alert("resolved"), 200)["ignored"], "the alert is resolved");
         let pause = r#"{"action": "pause", "reason": "look"}"#;
         assert_eq!(port.post(ROLLOUT, pause, 200)["rollout"]["state"], "paused");
+        let refused = port.post(OBJECTS, r#"{"merge": {"gate/checkout": {"salt": "other"}}}"#, 409);
+        assert_eq!(refused["remedies"], json!(["wait", "replace", "now"]), "{refused}");
+        let fact = refused["fact"].as_str().unwrap();
+        assert!(
+            fact.ends_with("(look)") && refused["error"].as_str().unwrap().starts_with(fact),
+            "{refused}"
+        );
         let rollout = &port.post(&webhook, &alert("firing"), 200)["rollout"];
         assert_eq!(rollout["state"], "aborted");
         assert!(rollout["reason"].as_str().unwrap().starts_with("alert Cart: errors doubled!"), "{rollout}");
@@ -86,6 +93,20 @@ fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
         assert_eq!(port.post(ROLLOUT, pause, 409)["reason"], "rollout-moved");
         assert!(port.post(&format!("{ROLLOUT}?action=pause&reason=x"), "text", 200)["ignored"].is_string());
     }
+}
+
+#[test]
+fn history_has_the_message_of_the_operator_apart() {
+    let at = Fixture::staged("routes-message", "json", r#"{"a": 1}"#);
+    let port = Port::new(&at.cluster.admin["solo"], &at.cluster.operator_token);
+    port.post(
+        &format!("/objects/{}", at.environment),
+        r#"{"put": {"entry/a": 2}, "message": "INC-8: slow"}"#,
+        200,
+    );
+    let newest = &port.get(&format!("/history/{}", at.environment), 200)["entries"][0];
+    assert_eq!(newest["operator_message"], "INC-8: slow");
+    assert_ne!(newest["message"], newest["operator_message"]);
 }
 
 #[test]

@@ -1,10 +1,19 @@
 //! Bake times of single stages, required checks, and what publishers hear about a rollout.
 
+use meridian_client::{Client, Options, with_details};
 use meridian_proto::admin::rollout_policy::Stage;
-use meridian_proto::admin::{RolloutPolicy, SetRolloutPolicyRequest};
+use meridian_proto::admin::{ListRolloutsRequest, PublishRequest, RolloutPolicy, SetRolloutPolicyRequest};
+use meridian_proto::admin_v2::{Remedy, StageVerdict};
+use meridian_proto::config::Format;
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::support::{CommandOutput, Fixture, admin, bearer, until};
+
+fn client(at: &Fixture) -> Client {
+    let options = Options::new([at.cluster.solo().parse().unwrap()]);
+    Client::new(Options { token: Some(at.cluster.operator_token.as_str().into()), ..options }).unwrap()
+}
 
 /// An environment with a policy of its own name. The guards are not the subject, and a loaded machine misses its service levels.
 fn under(project: &str, options: &str) -> Fixture {
@@ -78,6 +87,15 @@ fn required_check_holds_until_it_passes_after_the_bake_time() {
     let runs = std::fs::read_to_string(at.path("runs")).unwrap();
     assert!(runs.starts_with("1 solo 2\n") && runs.ends_with("2 solo 2\n"), "{runs}");
     assert_eq!(at.run("rollout wait ENV --output json").json()["untested_stages"], json!([1, 2]));
+    let (project, environment) = at.environment.split_once('/').unwrap();
+    let asked = ListRolloutsRequest {
+        project: project.into(),
+        environment: environment.into(),
+        version: 2,
+        running: false,
+    };
+    let described = Runtime::new().unwrap().block_on(async { client(&at).describe_rollouts(asked).await });
+    assert_eq!(Vec::from_iter(described.unwrap().verdicts()), [StageVerdict::TestedNothing; 2]);
     check(&at, "erors", "true", &[]).fails(3, &["requires no check erors", "it requires errors"]);
     check(&at, "errors", "false", &[]).says(&["done: all regions serve"]);
 }
@@ -113,7 +131,7 @@ fn directory_sets_the_additions_and_an_older_client_keeps_them() {
     let stages = vec![Stage { regions: vec!["solo".to_owned()] }];
     let old = RolloutPolicy { name: "added".to_owned(), stages, bake_ms: 5_000, ..Default::default() };
     let request = SetRolloutPolicyRequest { policy: Some(old), ..Default::default() };
-    let warnings = tokio::runtime::Runtime::new().unwrap().block_on(async {
+    let warnings = Runtime::new().unwrap().block_on(async {
         let mut client = admin(&at.cluster.grpc["solo"]).await;
         client
             .set_rollout_policy(bearer(&at.cluster.operator_token, request))
@@ -132,4 +150,25 @@ fn directory_sets_the_additions_and_an_older_client_keeps_them() {
     at.says("drift DIR", 2, &["required_checks"]);
     at.write("ENV.json", r#"{"v":2}"#);
     at.says("apply DIR --wait", 0, &["done: all regions serve", "warning: stage 2 tested nothing"]);
+}
+
+#[test]
+fn refused_publish_has_fact_and_remedies_apart() {
+    let at = Fixture::staged("checks-advice", "json", r#"{"v":1}"#);
+    at.cluster.publish(&at.environment, "json", r#"{"v":2}"#, &[]).ok();
+    let (project, environment) = at.environment.split_once('/').unwrap();
+    let request = PublishRequest {
+        project: project.into(),
+        environment: environment.into(),
+        format: Format::Json.into(),
+        document: r#"{"v":3}"#.into(),
+        ..Default::default()
+    };
+    let published =
+        Runtime::new().unwrap().block_on(async { with_details(client(&at).publish(request)).await });
+    let refused = published.unwrap_err();
+    assert_eq!(refused.code, Some(tonic::Code::FailedPrecondition));
+    let advice = refused.advice.unwrap();
+    assert_eq!(Vec::from_iter(advice.remedies()), [Remedy::Wait, Remedy::Replace, Remedy::Now]);
+    assert!(refused.error.to_string().starts_with(&format!("{}: wait with ", advice.fact)), "{advice:?}");
 }

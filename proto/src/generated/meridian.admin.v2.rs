@@ -1087,6 +1087,9 @@ pub struct DescribeRolloutsResponse {
     /// If the request names a version: clients lack it because they reject the running rollout.
     #[prost(bool, tag = "5")]
     pub is_rollout_rejected: bool,
+    /// One for each of `results`. Nodes before 0.3.0 send none.
+    #[prost(enumeration = "StageVerdict", repeated, tag = "6")]
+    pub verdicts: ::prost::alloc::vec::Vec<i32>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1517,6 +1520,17 @@ pub struct SignInResponse {
     #[prost(string, repeated, tag = "3")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+/// A status detail that may follow `meridian.admin.v1.Refusal`, in both services. The status message names commands and their
+/// options. With this detail, a program can offer the remedies in its own way.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Advice {
+    /// For people: the status message without its remedies. Empty: show the status message.
+    #[prost(string, tag = "1")]
+    pub fact: ::prost::alloc::string::String,
+    #[prost(enumeration = "Remedy", repeated, tag = "2")]
+    pub remedies: ::prost::alloc::vec::Vec<i32>,
+}
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1836,6 +1850,49 @@ impl PinMode {
         }
     }
 }
+/// What the guards concluded about a stage that has ended.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StageVerdict {
+    /// The guards did not end the stage: an operator advanced it, for example.
+    Unspecified = 0,
+    Good = 1,
+    Bad = 2,
+    Unclear = 3,
+    /// The guard is off.
+    NotJudged = 4,
+    /// No client stayed with the version, or a node lost its counts.
+    TestedNothing = 5,
+}
+impl StageVerdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STAGE_VERDICT_UNSPECIFIED",
+            Self::Good => "STAGE_VERDICT_GOOD",
+            Self::Bad => "STAGE_VERDICT_BAD",
+            Self::Unclear => "STAGE_VERDICT_UNCLEAR",
+            Self::NotJudged => "STAGE_VERDICT_NOT_JUDGED",
+            Self::TestedNothing => "STAGE_VERDICT_TESTED_NOTHING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STAGE_VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "STAGE_VERDICT_GOOD" => Some(Self::Good),
+            "STAGE_VERDICT_BAD" => Some(Self::Bad),
+            "STAGE_VERDICT_UNCLEAR" => Some(Self::Unclear),
+            "STAGE_VERDICT_NOT_JUDGED" => Some(Self::NotJudged),
+            "STAGE_VERDICT_TESTED_NOTHING" => Some(Self::TestedNothing),
+            _ => None,
+        }
+    }
+}
 /// What the clients of a key are to a rollout. A kind other than the first needs state version 4.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1870,6 +1927,62 @@ impl KeyKind {
             "KEY_KIND_CANARY" => Some(Self::Canary),
             "KEY_KIND_JOB" => Some(Self::Job),
             "KEY_KIND_PUBLIC" => Some(Self::Public),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Remedy {
+    Unspecified = 0,
+    /// Repeat the request when the running rollout has ended.
+    Wait = 1,
+    /// Publish a whole document that replaces the running rollout.
+    Replace = 2,
+    /// Write to all regions at once, with a reason.
+    Now = 3,
+    /// Abort the running rollout.
+    Abort = 4,
+    /// Only switch the object, or merge single fields.
+    Narrow = 5,
+    /// Confirm that what was taken back is to be served again.
+    Again = 6,
+    /// Accept the findings.
+    Accept = 7,
+    /// Force the change of members. That overrides at least one of the findings.
+    Force = 8,
+}
+impl Remedy {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REMEDY_UNSPECIFIED",
+            Self::Wait => "REMEDY_WAIT",
+            Self::Replace => "REMEDY_REPLACE",
+            Self::Now => "REMEDY_NOW",
+            Self::Abort => "REMEDY_ABORT",
+            Self::Narrow => "REMEDY_NARROW",
+            Self::Again => "REMEDY_AGAIN",
+            Self::Accept => "REMEDY_ACCEPT",
+            Self::Force => "REMEDY_FORCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REMEDY_UNSPECIFIED" => Some(Self::Unspecified),
+            "REMEDY_WAIT" => Some(Self::Wait),
+            "REMEDY_REPLACE" => Some(Self::Replace),
+            "REMEDY_NOW" => Some(Self::Now),
+            "REMEDY_ABORT" => Some(Self::Abort),
+            "REMEDY_NARROW" => Some(Self::Narrow),
+            "REMEDY_AGAIN" => Some(Self::Again),
+            "REMEDY_ACCEPT" => Some(Self::Accept),
+            "REMEDY_FORCE" => Some(Self::Force),
             _ => None,
         }
     }

@@ -2155,6 +2155,9 @@ pub struct RolloutHold {
     pub reason: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub held_ms: u64,
+    /// `reason` without the commands that abort or advance. Leaders before 0.3.0 leave it empty.
+    #[prost(string, tag = "6")]
+    pub fact: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod peer_service_client {

@@ -3,7 +3,7 @@
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{Consequence, Edit, Effect, Mode, Objects, WriteRequest, WriteResponse};
-use meridian_proto::{admin, config};
+use meridian_proto::{admin, config, rule};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -51,6 +51,8 @@ pub struct Stop {
 pub struct Changed {
     pub id: String,
     pub effect: String,
+    #[serde(skip)]
+    pub is_deleted: bool,
     pub before: String,
     pub after: String,
     /// `on` or `off` if the change has moved the switch.
@@ -67,6 +69,10 @@ impl Changed {
     fn new(admin::Changed { id, effect }: admin::Changed, consequence: Consequence) -> Self {
         Self {
             id,
+            is_deleted: match consequence.change.as_str() {
+                "" => crate::released_texts::is_deletion(&effect),
+                change => change == "deleted",
+            },
             effect,
             before: consequence.before,
             after: consequence.after,
@@ -115,8 +121,9 @@ impl ChangedObjects {
             freshness: response.freshness.map(Freshness::from),
         };
         // A node from 0.3.0 on lists each stop, or says why it does not hold.
-        let explains =
-            |warning: &FindingView| warning.rule.starts_with("stop/") || warning.rule == "pin/full";
+        let explains = |warning: &FindingView| {
+            warning.rule.starts_with(rule::STOP_PREFIX) || warning.rule == rule::PIN_FULL
+        };
         if view.is_stop && view.stops.is_empty() && !view.warnings.iter().any(explains) {
             view.warnings.insert(0, unconfirmed_stop());
         }
@@ -130,7 +137,7 @@ fn unconfirmed_stop() -> FindingView {
     FindingView::from(admin::Finding {
         severity: admin::finding::Severity::Warning.into(),
         path: "$".to_owned(),
-        rule: "stop/unguarded".to_owned(),
+        rule: rule::STOP_UNGUARDED.to_owned(),
         message: message.to_owned(),
     })
 }

@@ -132,8 +132,7 @@ function item(page, { id, object }, entry, isNewest) {
     before && after && before !== after
       ? [h("bdi", { class: "empty" }, before), icon("arrow"), h("span", { class: "unseen" }, "became"), h("bdi", {}, after)]
       : [h("bdi", {}, after || (mark ? "" : "Changed"))];
-  // The message of a change of objects begins with what was done, which the entry shows already.
-  const why = entry.reason || (entry.origin === "objects" ? entry.message.replace(/^.*?(: |$)/, "") : entry.message);
+  const why = entry.reason || entry.operator_message;
   const way = isNewest
     ? previous && change !== "added" && restore("Undo", `Undo version ${version}`, previous)
     : change !== "deleted" && restore("Restore", `Restore version ${version}`, version);

@@ -262,7 +262,7 @@ class Review {
 
   /** The node's messages name options of commands, so the page words the common refusals itself.
    * @type {(error: Refusal, isCheck: boolean) => void} */
-  showRefusal({ message, reason: cause, findings = [], status = 500 }, isCheck) {
+  showRefusal({ message, fact = message, remedies = [], reason: cause, findings = [], status = 500 }, isCheck) {
     /** @type {(fields: object) => HTMLElement} */
     const goOn = (fields) =>
       button("Go on anyway", () => {
@@ -277,11 +277,11 @@ class Review {
     if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
     else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
     else if (cause === "rollout-running") {
-      text = `${sentence(message.replace(/: (wait with|switch it|take it back) .*$/s, ""))} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
-    } else if (cause === "reverted-before") {
+      text = `${sentence(fact)} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
+    } else if (remedies.includes("again")) {
       text = "The same change was rolled out before, and taken back.";
       way = goOn({ again: true });
-    } else if (cause === "unaccepted-change") {
+    } else if (remedies.includes("accept")) {
       text = "This change looks like a mistake.";
       way = goOn({ accept: [...(this.#overrides.accept ?? []), ...findings.map(({ rule }) => rule.split("/").at(-1))] });
     } else if (status === 401 || status === 403) {

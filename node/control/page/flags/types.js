@@ -6,7 +6,7 @@
  * @typedef {{id: string, cause: string, version: number, by: string, reason: string, time_ms: number, text: string}} Pin
  * @typedef {{ids: string[], by: string, message: string, time_ms: number, paused: boolean}} Queued
  * @typedef {{path: string, rule: string, message: string, id?: string, field?: string}} Finding
- * @typedef {Error & {status?: number, reason?: string, findings?: Finding[], inDoubt?: boolean}} Refusal
+ * @typedef {Error & {status?: number, reason?: string, fact?: string, remedies?: string[], findings?: Finding[], inDoubt?: boolean}} Refusal
  * @typedef {{operator: string, may_publish: boolean, environments: string[], formats: {name: string, form: Abilities}[]}} Session
  */
 
@@ -134,7 +134,7 @@
  */
 
 /**
- * @typedef {Release & {change: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
+ * @typedef {Release & {change: string, operator_message: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
  */
 

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_client::tls::Identity;
-use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
+use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls, with_details};
 use meridian_proto::admin::Refusal;
 use meridian_replication::Handle;
 use meridian_replication::platform::offload;
@@ -29,7 +29,7 @@ pub(super) async fn client(
             .filter_map(|it| format!("{scheme}://{}", it.member.grpc_address).parse::<Endpoint>().ok());
         Client::new(Options { token, tls, ..Options::new(endpoints) })
     });
-    made.await.map_err(|_| status::stopping())?.map_err(into_status)
+    made.await.map_err(|_| status::stopping())?.map_err(|error| into_status(error, None))
 }
 
 /// Trusts the voters' CA and the system's, because either may have signed the leader's public certificate.
@@ -50,11 +50,19 @@ fn tls(peers: Option<&PeerTls>) -> Tls {
     Tls { ca_pem: Some(ca_pem), identity: Some(Identity { certificate_pem, key_pem }), server_name: None }
 }
 
-pub(super) fn into_status(error: Error) -> Status {
+/// Awaits a call of a [`client`]. A refusal keeps the leader's code and advice.
+pub(super) async fn call<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Status> {
+    with_details(call).await.map_err(|failed| {
+        status::with_advice(into_status(failed.error, failed.code), &failed.advice.unwrap_or_default())
+    })
+}
+
+fn into_status(error: Error, code: Option<Code>) -> Status {
     let text = error.to_string();
     match error {
         Error::Refused { reason, findings, current_version, .. } => {
-            status::refused(Code::FailedPrecondition, text, Refusal { reason, findings, current_version })
+            let code = code.unwrap_or(Code::FailedPrecondition);
+            status::refused(code, text, Refusal { reason, findings, current_version })
         }
         Error::NotFound { reason, .. } => {
             status::refused(Code::NotFound, text, Refusal { reason, ..Default::default() })

@@ -157,7 +157,7 @@ impl Session {
         };
         match AdminV2::write(&self.console.0.admin, self.request(asked.clone())).await {
             Err(status) if !is_dry_run && (status.code() == Code::Unavailable || is_overtaken(&status)) => {
-                self.leader().await?.write(asked).await.map_err(forward::into_status)
+                forward::call(self.leader().await?.write(asked)).await
             }
             answer => answer.map(Response::into_inner),
         }
@@ -166,7 +166,7 @@ impl Session {
     pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {
         match self.console.0.admin.change_rollout(self.request(asked.clone())).await {
             Err(status) if status.code() == Code::Unavailable => {
-                self.leader().await?.change_rollout(asked).await.map_err(forward::into_status)
+                forward::call(self.leader().await?.change_rollout(asked)).await
             }
             answer => Ok(answer?.into_inner().rollout.unwrap_or_default()),
         }
@@ -189,7 +189,7 @@ impl Session {
         let asked = SignOutRequest::default();
         match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {
             Err(status) if status.code() == Code::Unavailable => {
-                self.leader().await?.sign_out(asked).await.map(drop).map_err(forward::into_status)
+                forward::call(self.leader().await?.sign_out(asked)).await.map(drop)
             }
             answer => answer.map(drop),
         }

@@ -210,7 +210,7 @@ impl Console {
             return patiently(|| admin.exchange(request.clone(), auth::origin(from))).await.map(drop);
         }
         let leader = forward::client(admin.handle(), self.0.tls.clone(), None).await?;
-        leader.sign_in(request).await.map(drop).map_err(forward::into_status)
+        forward::call(leader.sign_in(request)).await.map(drop)
     }
 
     /// A follower learns of the token after the leader has answered, and the page's next request comes at once.

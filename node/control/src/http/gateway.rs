@@ -159,10 +159,16 @@ fn interrupted(_: tokio::task::JoinError) -> Status {
 }
 
 pub(super) fn refused(status: &Status) -> Response {
-    let ((code, hint), details) = (http_status(status), status::details(status));
+    let (code, hint) = http_status(status);
+    let details = status::details(status);
+    let advice = status::advice_of(status);
+    let fact = if advice.fact.is_empty() { status.message() } else { &advice.fact };
+    let remedies = advice.remedies().map(|it| it.as_str_name().trim_start_matches("REMEDY_").to_lowercase());
     let findings: Vec<Value> = details.findings.into_iter().map(finding).collect();
-    let body =
-        json!({ "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings });
+    let body = json!({
+        "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings,
+        "fact": fact, "remedies": Value::from_iter(remedies),
+    });
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()
 }
 
@@ -186,11 +192,7 @@ pub(super) fn http_status(status: &Status) -> (StatusCode, &'static str) {
         (Code::PermissionDenied, _) => (StatusCode::FORBIDDEN, TOKEN),
         (Code::NotFound, _) => (StatusCode::NOT_FOUND, "check the name"),
         (Code::OutOfRange, _) => (StatusCode::PAYLOAD_TOO_LARGE, "send less at once"),
-        // A refusal that was passed on has its reason, but not its code.
-        (Code::InvalidArgument, _)
-        | (_, reason::AMBIGUOUS_OBJECT | reason::INVALID_DOCUMENT | reason::REQUEST_ID_REUSED) => {
-            (StatusCode::BAD_REQUEST, "nothing was changed: correct the request")
-        }
+        (Code::InvalidArgument, _) => (StatusCode::BAD_REQUEST, "nothing was changed: correct the request"),
         (Code::FailedPrecondition | Code::Aborted | Code::AlreadyExists, _) | (_, reason::LIMIT_REACHED) => {
             (StatusCode::CONFLICT, "nothing was changed: look at the current state first")
         }

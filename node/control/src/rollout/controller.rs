@@ -30,6 +30,7 @@ use uuid::Uuid;
 use super::Metrics;
 use super::judge::{Decision, Evidence, Seen};
 use super::survey::{Survey, question};
+use super::words::Hold;
 use crate::writes::{Author, Options, Sender, To, What, Write, Writes};
 
 /// The actor in the audit log.
@@ -162,25 +163,25 @@ impl Controller {
             let is_compared = memory.removed.contains_key(&(at.clone(), rollout.newest));
             let key = (at.clone(), version, stage);
             let seen = memory.seen.entry(key.clone()).or_insert(seen_before.remove(&key).unwrap_or_default());
-            let reason = match evidence.judge(seen, millis(since.elapsed())) {
-                Decision::Propose(Step::Baked { .. }, _) if !is_compared => {
-                    format!(
-                        "the leader has not compared versions {} and {} yet",
-                        rollout.from, rollout.newest
-                    )
-                }
+            let Hold { fact, text: reason } = match evidence.judge(seen, millis(since.elapsed())) {
+                Decision::Propose(Step::Baked { .. }, _) if !is_compared => format!(
+                    "the leader has not compared versions {} and {} yet",
+                    rollout.from, rollout.newest
+                )
+                .into(),
                 Decision::Propose(step, reason) => {
                     proposals.push(self.propose(at, version, step, reason));
                     continue;
                 }
-                Decision::Hold(reason) => reason,
+                Decision::Hold(hold) => hold,
                 Decision::Wait => continue,
             };
             let since = held_before.get(&key).copied().unwrap_or_else(Instant::now);
             memory.held_since.insert(key, since);
             if since.elapsed() >= SHOW_HOLD_AFTER {
                 let held_ms = millis(since.elapsed());
-                holds.push(RolloutHold { environment: at.to_string(), version, stage, reason, held_ms });
+                let environment = at.to_string();
+                holds.push(RolloutHold { environment, version, stage, reason, held_ms, fact });
             }
         }
         memory.kept = survey.kept;

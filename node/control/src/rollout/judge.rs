@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_api::released_texts::WOULD_HOLD;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
 use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::ServiceLevel;
@@ -13,7 +14,7 @@ use meridian_serve::config::Slo;
 use super::groups::{Group, is_in_stage, proof_ms};
 use super::rule::{Doubt, Verdict};
 use super::survey::{Answer, Survey};
-use super::words::{WOULD_HOLD, Words};
+use super::words::{Hold, Words};
 
 /// A silent node is ignored after this time, because its clients use the other nodes of its region.
 const IGNORE_SILENT_MS: u64 = 10_000;
@@ -28,7 +29,7 @@ const ARRIVAL_SLACK_MS: u64 = 4_000;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Propose(Step, String),
-    Hold(String),
+    Hold(Hold),
     /// The stage bakes, or waits for an operator.
     Wait,
 }
@@ -73,7 +74,7 @@ impl Evidence<'_> {
             let Some(reason) = finding.map(|finding| format!("{signal}: {finding}")) else { continue };
             match self.mode(signal) {
                 GuardMode::On if signal.reverts() => return Decision::Propose(Step::Revert(signal), reason),
-                GuardMode::On => hold = hold.or(Some(reason)),
+                GuardMode::On => hold = hold.or(Some(Hold::from(reason))),
                 GuardMode::Watch if !self.is_recorded(signal) => {
                     return Decision::Propose(Step::Verdict(signal), reason);
                 }
@@ -97,9 +98,9 @@ impl Evidence<'_> {
             Decision::Hold(self.words().hold(&reason))
         } else if let Some(first) = missing.first() {
             let missing = missing.join(", ");
-            Decision::Hold(format!(
-                "waits for {missing}; run `meridian rollout check {at} {first} --run CMD`"
-            ))
+            Decision::Hold(
+                format!("waits for {missing}; run `meridian rollout check {at} {first} --run CMD`").into(),
+            )
         } else if rollout.may_advance(ticks) || planted("advance-unbaked") {
             let result = self.words().result(&Vec::from_iter(seen.passed.values()), true);
             Decision::Propose(Step::Baked { stage: rollout.stage() }, result)
@@ -147,8 +148,9 @@ impl Evidence<'_> {
                 seen.doubted.get(&place).filter(|it| now_ms < it.0 + clear_ms && must_stay_clear)
             {
                 let left = duration_text((at_ms + clear_ms - now_ms).div_ceil(1_000));
-                hold =
-                    hold.or_else(|| Some(format!("must stay clear for {left} more, after this: {reason}")));
+                hold = hold.or_else(|| {
+                    Some(format!("must stay clear for {left} more, after this: {reason}").into())
+                });
             } else if !has_baked || is_newly_seen || (watching.is_some() && !is_late) {
                 waits = true;
             } else if let Some((signal, doubt)) = watching.filter(|(signal, _)| !self.is_recorded(*signal)) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_api::released_texts::hold_fact;
 use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
@@ -17,7 +18,7 @@ use meridian_replication::Handle;
 use meridian_serve::uptake::{Kept, covers};
 
 use super::groups::{is_in_stage, proof_ms};
-use super::words::{WAYS_OUT, Words};
+use super::words::Words;
 
 /// The versions before a rollout that may have been taken back within the hour that nodes remember.
 const RECENT_VERSIONS: u64 = 32;
@@ -185,9 +186,13 @@ impl Survey {
 
     /// Why the leader holds this rollout.
     pub fn hold(&self, at: &EnvironmentRef, rollout: &Rollout) -> Option<&str> {
+        self.hold_of(at, rollout).map(|hold| hold.reason.as_str())
+    }
+
+    fn hold_of(&self, at: &EnvironmentRef, rollout: &Rollout) -> Option<&RolloutHold> {
         let held = (&at.to_string(), rollout.version, rollout.stage());
         let hold = self.holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held)?;
-        rollout.is_running().then_some(&hold.reason)
+        rollout.is_running().then_some(hold)
     }
 
     /// One stage of a running rollout.
@@ -207,11 +212,9 @@ impl Survey {
             described.updated_clients = 0;
         }
         if stage == rollout.stage() {
-            described.result = match self.hold(at, rollout) {
-                // The rest of a hold says what to type.
-                Some(reason) => {
-                    format!("held: {}", reason.rsplit_once(WAYS_OUT).map_or(reason, |(fact, _)| fact))
-                }
+            described.result = match self.hold_of(at, rollout) {
+                Some(hold) if hold.fact.is_empty() => format!("held: {}", hold_fact(&hold.reason)),
+                Some(hold) => format!("held: {}", hold.fact),
                 None => self.result(at, rollout, &answers),
             };
         }

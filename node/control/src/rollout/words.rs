@@ -1,7 +1,8 @@
 //! The sentences of verdicts. Each names the key, the region and the counts.
 //!
-//! Released clients read a stage's result by its first words: `good`, `bad`, `not judged` and `tested nothing`.
+//! The log stores only the sentence, so [`meridian_api::released_texts`] and released clients read its first words.
 
+use meridian_api::released_texts::would_only_hold;
 use meridian_model::EnvironmentRef;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, duration_text};
 use meridian_serve::uptake::{SUDDEN_MS, WINDOW_MS};
@@ -10,11 +11,19 @@ use super::groups::{Group, proof_ms};
 use super::rule::{Counts, Doubt, Verdict};
 use super::survey::Survey;
 
-/// Follows the signal in the verdict of a watching guard that would not have reverted.
-pub(super) const WOULD_HOLD: &str = " would only hold: ";
+/// Why a rollout does not advance.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Hold {
+    pub(super) fact: String,
+    /// The fact, and the commands that abort or advance where an operator has to choose.
+    pub(super) text: String,
+}
 
-/// Ends the facts of a hold.
-pub(super) const WAYS_OUT: &str = ". Take it back with ";
+impl From<String> for Hold {
+    fn from(fact: String) -> Self {
+        Self { text: fact.clone(), fact }
+    }
+}
 
 pub(super) struct Words<'a> {
     pub(super) at: &'a EnvironmentRef,
@@ -91,12 +100,13 @@ impl Words<'_> {
     }
 
     /// A hold, with the two ways out of it.
-    pub(super) fn hold(&self, reason: &str) -> String {
+    pub(super) fn hold(&self, fact: &str) -> Hold {
         let at = self.at;
-        format!(
-            "{reason}{WAYS_OUT}`meridian rollout abort {at} --reason TEXT`, \
+        let text = format!(
+            "{fact}. Take it back with `meridian rollout abort {at} --reason TEXT`, \
              or go on with `meridian rollout advance {at} --reason TEXT`"
-        )
+        );
+        Hold { fact: fact.to_owned(), text }
     }
 
     /// What the groups of the current stage have shown.
@@ -111,9 +121,7 @@ impl Words<'_> {
         let clients = sum(|it| it.before.max(it.present));
 
         let mut recorded = rollout.verdicts.iter().filter(|verdict| verdict.stage == rollout.stage());
-        if let Some(bad) =
-            recorded.clone().find(|it| !it.reason.starts_with(&format!("{}{WOULD_HOLD}", it.signal)))
-        {
+        if let Some(bad) = recorded.clone().find(|it| !would_only_hold(&it.signal.to_string(), &it.reason)) {
             return format!("bad: {}", bad.reason);
         }
         if let Some((signal, _, group)) = verdicts().find(|(_, verdict, _)| *verdict == Verdict::Bad) {

@@ -7,14 +7,16 @@ use meridian_proto::reason;
 use tonic::{Code, Status};
 
 use crate::status::{
-    barrier, because, busy, invalid_document, object, propose, read, refusal, with_findings,
+    advice_of, barrier, because, busy, invalid_document, object, propose, read, refusal, with_advice,
+    with_findings,
 };
 use crate::writes::{Conflict, WriteError};
 
 impl From<WriteError> for Status {
     fn from(error: WriteError) -> Self {
         let text = error.to_string();
-        match error {
+        let advice = error.advice();
+        let status = match error {
             WriteError::Invalid(_) => Self::invalid_argument(text),
             WriteError::InvalidDocument(findings) => invalid_document(&findings),
             WriteError::Unaccepted { findings, .. } => {
@@ -37,7 +39,9 @@ impl From<WriteError> for Status {
             WriteError::Read(error) => read(&error),
             WriteError::Barrier(error) => barrier(&error),
             WriteError::Propose { error, id } => propose(&error, id),
-        }
+        };
+        let advice = advice.unwrap_or_else(|| advice_of(&status));
+        with_advice(status, &advice)
     }
 }
 

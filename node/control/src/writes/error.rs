@@ -4,6 +4,7 @@ use meridian_flags::formats::Finding;
 use meridian_flags::objects::{Id, ObjectError};
 use meridian_flags::pins::Met;
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
+use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
 use meridian_serve::objects;
 
@@ -65,15 +66,11 @@ pub(crate) enum Conflict {
     /// Ids with their problems. Never empty.
     #[error("{}{} {}", Shown(&.0[0].0), and_more(.0.len() - 1), .0[0].1)]
     Objects(Vec<(Id, String)>),
-    #[error(
-        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once: \
-         switch it, or merge single fields",
-        Shown(.0)
-    )]
+    #[error("{}: switch it, or merge single fields", untested_object(.0))]
     UntestedObject(Id),
     #[error(
-        "version {version} has the document that {at} is rolling out: take it back with `meridian rollout abort`, or \
-         publish it in all regions with --now --reason TEXT"
+        "{}: take it back with `meridian rollout abort`, or publish it in all regions with --now --reason TEXT",
+        untested_version(.at, *.version)
     )]
     UntestedVersion { at: EnvironmentRef, version: Version },
     #[error(
@@ -134,6 +131,20 @@ pub(crate) enum Conflict {
 }
 
 impl WriteError {
+    /// `None` if the reason of the refusal decides its remedies, or if the log has worded it.
+    pub(crate) fn advice(&self) -> Option<Advice> {
+        Some(match self {
+            Self::RolloutRunning(fact) => Advice::new(fact, &[Remedy::Wait, Remedy::Replace, Remedy::Now]),
+            Self::Conflict(Conflict::UntestedObject(id)) => {
+                Advice::new(&untested_object(id), &[Remedy::Narrow])
+            }
+            Self::Conflict(Conflict::UntestedVersion { at, version }) => {
+                Advice::new(&untested_version(at, *version), &[Remedy::Abort, Remedy::Now])
+            }
+            _ => return None,
+        })
+    }
+
     /// Whether it judges the request, and not the condition of the cluster.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
@@ -159,6 +170,17 @@ impl WriteError {
             | Self::Propose { .. } => false,
         }
     }
+}
+
+fn untested_object(id: &str) -> String {
+    format!(
+        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once",
+        Shown(id)
+    )
+}
+
+fn untested_version(at: &EnvironmentRef, version: Version) -> String {
+    format!("version {version} has the document that {at} is rolling out")
 }
 
 fn first(findings: &[Finding]) -> String {

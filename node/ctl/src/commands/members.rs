@@ -4,15 +4,16 @@ use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
 use meridian_api::views::Node;
-use meridian_client::Client;
 use meridian_client::proto::admin::change_members_request::Change;
 use meridian_client::proto::admin::{
     self, AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
 };
+use meridian_client::{Client, with_details};
 use serde::Serialize;
 
 use super::placement::find_leader;
 use super::status::MEMBER_COLUMNS;
+use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::node_id;
 use crate::output::{Exit, Output};
@@ -136,7 +137,8 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
         Change::Add(_) | Change::Demote(_) | Change::Remove(_) => Vec::new(),
     };
     let request = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
-    let response = client.change_members(request).await?;
+    let response = with_details(client.change_members(request)).await;
+    let response = response.map_err(|failed| CommandError::of_call(failed.error, failed.advice))?;
     let warnings = promotion_warnings(client, &promoted).await;
     output.show(&ChangedMembers {
         warnings,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use clap::Args;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Document, Options, WriteRequest, WriteResponse};
-use meridian_client::proto::reason;
+use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, Error};
 
 use super::operators;
@@ -79,13 +79,13 @@ pub(super) async fn send(
 }
 
 fn is_pinned(error: &Error) -> bool {
-    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == "pin/stops"))
+    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == rule::PIN_STOPS))
 }
 
 /// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
 fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
-    let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
+    let stops = findings.iter().filter(|finding| finding.rule == rule::PIN_STOPS);
     let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));
     ids.sort_unstable();
     ids.dedup();

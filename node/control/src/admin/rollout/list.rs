@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meridian_api::released_texts::stage_verdict;
 use meridian_model::rollout::{Rollout, Rollouts};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name, Version};
@@ -116,6 +117,7 @@ impl Caller {
         {
             let results = rollout.stages.iter().map(|stage| stage.result.clone());
             response.results = results.take_while(|result| !result.is_empty()).collect();
+            response.verdicts = response.results.iter().map(|result| stage_verdict(result).into()).collect();
         }
         response.is_rollout_rejected = awaited.as_ref().zip(survey).is_some_and(|((at, _), survey)| {
             directory.running_rollout(at).is_some()

@@ -119,7 +119,7 @@ impl Case {
                 format!("record {reason}")
             }
             Decision::Propose(step, _) => panic!("{step:?}"),
-            Decision::Hold(reason) => format!("hold {reason}"),
+            Decision::Hold(hold) => format!("hold {}", hold.text),
             Decision::Wait => "wait".to_owned(),
         }
     }

@@ -8,7 +8,7 @@ use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
 use meridian_client::proto::config::Release;
-use meridian_client::proto::reason;
+use meridian_client::proto::{reason, rule};
 use meridian_client::{Accept, Client, Error};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -228,7 +228,7 @@ pub(super) async fn plan(
         false => Undoes::of(client, state, &candidate, &history, &dry_run).await?,
     };
     // The plan shows these pins itself.
-    let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != "pin/ended");
+    let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != rule::PIN_ENDED);
     let shown = format!("{at} version {}", head.version);
     Ok(Some(PlannedRelease {
         project,

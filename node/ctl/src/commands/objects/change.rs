@@ -3,13 +3,14 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use meridian_api::released_texts;
 use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, WhenBusy};
-use meridian_client::proto::reason;
-use meridian_client::{Client, Error};
+use meridian_client::proto::admin_v2::{Mode, Objects, Remedy, WhenBusy};
+use meridian_client::proto::{reason, rule};
+use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
 
 use super::arrival::Arrival;
@@ -68,7 +69,8 @@ pub(super) async fn send(
         options.set_mode(Mode::DryRun);
     }
     let request = write::request(at, What::Objects(objects.clone()), options, &retry);
-    let response = client.write(request.clone()).await.map_err(|error| with_hint(error, now, queue))?;
+    let response =
+        with_details(client.write(request.clone())).await.map_err(|error| with_hint(*error, now, queue))?;
     let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
     let mut report = Report::new(ChangedObjects::new(&request, response), &objects);
     let change = &report.change;
@@ -90,9 +92,10 @@ pub(super) async fn send(
 }
 
 /// Replaces the advice that names options of `meridian publish`.
-fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
+fn with_hint(detailed: DetailedError, is_now: bool, may_queue: bool) -> CommandError {
+    let DetailedError { mut error, advice, .. } = detailed;
     if let Error::Refused { message, findings, .. } = &mut error
-        && findings.first().is_some_and(|finding| finding.rule == "objects/rules")
+        && findings.first().is_some_and(|finding| finding.rule == rule::OBJECTS_RULES)
     {
         "the flag is refused".clone_into(message);
         return CommandError::from(error).hint("");
@@ -103,8 +106,11 @@ fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
     let hint = match reason.as_str() {
         reason::ROLLOUT_RUNNING if is_now => "use `meridian flag disable` or `meridian object set --merge`",
         reason::ROLLOUT_RUNNING => {
-            // The log's text offers --replace. It cannot change, because refusals are part of the hashed state.
-            message.truncate(message.rfind(": wait with ").unwrap_or(message.len()));
+            // The message offers --replace, which these commands lack.
+            let advice = advice.unwrap_or_else(|| released_texts::advice(reason, message));
+            if advice.offers(Remedy::Replace) && !advice.fact.is_empty() {
+                *message = advice.fact;
+            }
             "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once"
         }
         reason::OBJECT_CONFLICT if may_queue => {
@@ -136,10 +142,10 @@ struct Report {
 fn line(changed: &Changed, asked: Option<&str>) -> String {
     let Changed { id, effect, .. } = changed;
     match (asked, &changed.switch) {
-        (Some(state), _) if effect != "deleted" => format!("{id} is {state}, {effect}"),
+        (Some(state), _) if !changed.is_deleted => format!("{id} is {state}, {effect}"),
         (Some(_), _) => format!("{id} is deleted, because it was only the stub of a stop"),
         (None, Some(state)) => format!("{id} is changed and switched {state}, {effect}"),
-        (None, None) if effect.contains(' ') => format!("{id} is changed, {effect}"),
+        (None, None) if released_texts::describes_users(effect) => format!("{id} is changed, {effect}"),
         (None, None) => format!("{id} is {effect}"),
     }
 }
@@ -160,7 +166,7 @@ fn words(changed: &Changed) -> Vec<String> {
 
 impl Report {
     fn new(change: ChangedObjects, objects: &Objects) -> Self {
-        let is_unforced = change.warnings.iter().any(|warning| warning.rule == "stop/unforced");
+        let is_unforced = change.warnings.iter().any(|warning| warning.rule == rule::STOP_UNFORCED);
         let switch = match objects.changes.first().and_then(|first| first.change.as_ref()) {
             _ if is_unforced => Some("off"),
             Some(Change::Enabled(on)) => Some(if *on { "on" } else { "off" }),
@@ -183,7 +189,7 @@ impl View for Report {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let change = &self.change;
         let is_first = |warning: &&FindingView| {
-            findings::is_urgent(warning) || change.is_stop && warning.rule == "objects/opens"
+            findings::is_urgent(warning) || change.is_stop && warning.rule == rule::OBJECTS_OPENS
         };
         findings::write(change.warnings.iter().filter(is_first), to)?;
         let diff = change.diff.lines().filter(|_| change.validate_only);

@@ -1,14 +1,11 @@
 //! What a wait says about the ended stages, so that a finished rollout does not read as a tested one.
 
+use meridian_api::released_texts;
 use meridian_client::proto::admin::Rollout;
-use meridian_client::proto::admin_v2::DescribeRolloutsResponse;
+use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, StageVerdict};
 use serde::Serialize;
 
 use crate::text::clean;
-
-/// The beginnings of results are part of the released interface.
-const GOOD: &str = "good";
-const TESTED_NOTHING: &str = "tested nothing";
 
 #[derive(Clone, Default, Serialize)]
 pub(crate) struct Results {
@@ -18,6 +15,8 @@ pub(crate) struct Results {
     /// The numbers of the stages that tested nothing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     untested_stages: Vec<u32>,
+    #[serde(skip)]
+    verdicts: Vec<StageVerdict>,
 }
 
 impl Results {
@@ -33,17 +32,21 @@ impl Results {
         } else {
             described.results.clone()
         };
-        let untested = (1..).zip(&results).filter(|(_, result)| result.starts_with(TESTED_NOTHING));
-        Self { untested_stages: untested.map(|(stage, _)| stage).collect(), results }
+        let mut verdicts = Vec::from_iter(described.verdicts());
+        if verdicts.len() != results.len() {
+            verdicts = results.iter().map(|result| released_texts::stage_verdict(result)).collect();
+        }
+        let untested = (1..).zip(&verdicts).filter(|(_, verdict)| **verdict == StageVerdict::TestedNothing);
+        Self { untested_stages: untested.map(|(stage, _)| stage).collect(), results, verdicts }
     }
 
     /// Adds a line for each stage that was not good to the line of a wait.
     pub(crate) fn after(&self, mut text: String) -> String {
-        for (stage, result) in (1u32..).zip(&self.results).filter(|(_, result)| !result.starts_with(GOOD)) {
-            let line = if self.untested_stages.contains(&stage) {
-                format!("warning: stage {stage} {result}")
-            } else {
-                format!("stage {stage} ended with: {result}")
+        for ((stage, result), verdict) in (1u32..).zip(&self.results).zip(&self.verdicts) {
+            let line = match verdict {
+                StageVerdict::Good => continue,
+                StageVerdict::TestedNothing => format!("warning: stage {stage} {result}"),
+                _ => format!("stage {stage} ended with: {result}"),
             };
             text = format!("{text}\n{}", clean(&line));
         }

@@ -1,0 +1,15 @@
+//! The values of `Finding.rule` that clients act on.
+//!
+//! The other rules stay with the validation, because each change here rebuilds every crate.
+
+pub const OBJECTS_OPENS: &str = "objects/opens";
+pub const OBJECTS_RULES: &str = "objects/rules";
+pub const PIN_ENDED: &str = "pin/ended";
+pub const PIN_FULL: &str = "pin/full";
+pub const PIN_STOPS: &str = "pin/stops";
+pub const STOP_ENDED: &str = "stop/ended";
+pub const STOP_UNFORCED: &str = "stop/unforced";
+pub const STOP_UNGUARDED: &str = "stop/unguarded";
+
+/// Begins each rule about a stop.
+pub const STOP_PREFIX: &str = "stop/";

@@ -1,17 +1,14 @@
 //! The admin calls of one HTTP request. They run the handlers of gRPC, with the same rights and audit.
 
 use axum::http::{Extensions, HeaderMap};
+use futures::future::BoxFuture;
 use meridian_client::{Client, Secret};
 use meridian_flags::rules;
 use meridian_model::{Format, Role};
-use meridian_proto::admin::admin_service_server::AdminService as _;
+use meridian_proto::admin::admin_service_server::AdminService as AdminV1;
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
-use meridian_proto::admin_v2::{
-    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
-    HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest, TryUserResponse, WriteRequest,
-    WriteResponse,
-};
+use meridian_proto::admin_v2::{Mode, SignOutRequest, WriteRequest, WriteResponse};
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::shares::{Holder, Share, holders};
@@ -21,6 +18,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Caller, Console, forward};
+use crate::admin::Admin;
 use crate::admin::permission::{AdminRequest, Permission};
 use crate::status;
 
@@ -33,6 +31,8 @@ const MAX_SESSIONS_PER_TOKEN: usize = 6;
 /// For the tokens of one project. It leaves room for the aborts of other projects.
 const MAX_SESSIONS_PER_PROJECT: usize = 8;
 
+type Method<'a, T, R> = fn(&'a Admin, Request<T>) -> BoxFuture<'a, Result<Response<R>, Status>>;
+
 /// Queries never take room from changes, so that readers cannot keep an abort out.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Account {
@@ -43,7 +43,7 @@ pub(super) struct Account {
 /// An authorized request whose body may not have arrived yet.
 pub struct Session {
     console: Console,
-    caller: Caller,
+    pub(crate) caller: Caller,
     /// Holds the operator and the origin.
     extensions: Extensions,
     token: Secret,
@@ -121,30 +121,10 @@ impl Session {
         }))
     }
 
-    pub async fn describe_objects(
-        &self,
-        asked: DescribeObjectsRequest,
-    ) -> Result<DescribeObjectsResponse, Status> {
-        AdminV2::describe_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
-    }
-
-    pub async fn references(&self, asked: ListReferencesRequest) -> Result<ListReferencesResponse, Status> {
-        self.console.0.admin.list_references(self.request(asked)).await.map(Response::into_inner)
-    }
-
-    pub async fn history(&self, asked: HistoryRequest) -> Result<HistoryResponse, Status> {
-        AdminV2::history(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
-    }
-
-    pub async fn compare_objects(
-        &self,
-        asked: CompareObjectsRequest,
-    ) -> Result<CompareObjectsResponse, Status> {
-        AdminV2::compare_objects(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
-    }
-
-    pub async fn try_user(&self, asked: TryUserRequest) -> Result<TryUserResponse, Status> {
-        AdminV2::try_user(&self.console.0.admin, self.request(asked)).await.map(Response::into_inner)
+    /// Runs a method of an admin service on this node.
+    pub(crate) async fn call<'a, T, R>(&'a self, method: Method<'a, T, R>, asked: T) -> Result<R, Status> {
+        let request = Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked);
+        method(&self.console.0.admin, request).await.map(Response::into_inner)
     }
 
     /// Runs a dry run on this node, because an onlooker has no token to pass on.
@@ -155,39 +135,26 @@ impl Session {
             [reason::VERSION_CONFLICT, reason::ROLLOUT_MOVED]
                 .contains(&status::details(status).reason.as_str())
         };
-        match AdminV2::write(&self.console.0.admin, self.request(asked.clone())).await {
+        match self.call(AdminV2::write, asked.clone()).await {
             Err(status) if !is_dry_run && (status.code() == Code::Unavailable || is_overtaken(&status)) => {
                 forward::call(self.leader().await?.write(asked)).await
             }
-            answer => answer.map(Response::into_inner),
+            answer => answer,
         }
     }
 
     pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {
-        match self.console.0.admin.change_rollout(self.request(asked.clone())).await {
+        match self.call(AdminV1::change_rollout, asked.clone()).await {
             Err(status) if status.code() == Code::Unavailable => {
                 forward::call(self.leader().await?.change_rollout(asked)).await
             }
-            answer => Ok(answer?.into_inner().rollout.unwrap_or_default()),
+            answer => Ok(answer?.rollout.unwrap_or_default()),
         }
-    }
-
-    /// What `meridian.admin.v1` leaves out of the answer to a step.
-    pub(crate) fn additions_to(
-        &self,
-        answer: &Rollout,
-    ) -> Option<meridian_proto::admin_v2::RolloutAdditions> {
-        self.caller.additions_to(answer)
-    }
-
-    /// `None` if this node cannot tell, because it lags.
-    pub(crate) async fn undone_by_abort(&self, aborted: &Rollout) -> Option<Vec<String>> {
-        self.caller.undone_by_abort(aborted).await
     }
 
     pub async fn sign_out(&self) -> Result<(), Status> {
         let asked = SignOutRequest::default();
-        match AdminV2::sign_out(&self.console.0.admin, self.request(asked.clone())).await {
+        match self.call(AdminV2::sign_out, asked.clone()).await {
             Err(status) if status.code() == Code::Unavailable => {
                 forward::call(self.leader().await?.sign_out(asked)).await.map(drop)
             }
@@ -199,14 +166,10 @@ impl Session {
     pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
         let (project, environment) = (project.to_owned(), environment.to_owned());
         let asked = ListRolloutsRequest { project, environment, running: true, ..Default::default() };
-        Ok(self.console.0.admin.list_rollouts(self.request(asked)).await?.get_ref().environments.is_empty())
+        Ok(self.call(AdminV1::list_rollouts, asked).await?.environments.is_empty())
     }
 
     async fn leader(&self) -> Result<Client, Status> {
         forward::client(self.caller.handle(), self.console.0.tls.clone(), Some(self.token.clone())).await
-    }
-
-    fn request<T>(&self, asked: T) -> Request<T> {
-        Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked)
     }
 }

@@ -9,11 +9,12 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Json;
 use axum::body::{Body, HttpBody as _};
-use axum::extract::Request;
+use axum::extract::{Path, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, X_CONTENT_TYPE_OPTIONS};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_flags::formats::rule;
 use meridian_model::Role;
@@ -97,16 +98,48 @@ impl Source {
     }
 }
 
+/// An authorized request about the environment in its path.
+pub(super) struct Call {
+    pub(super) session: Session,
+    pub(super) project: String,
+    pub(super) environment: String,
+    pub(super) query: Query,
+    pub(super) body: Body,
+}
+
+/// Serves a path that ends with `{project}/{environment}`, for a sender who has the role there.
+pub(super) fn in_environment<F>(
+    method: MethodFilter,
+    role: fn(&Query) -> Role,
+    handle: fn(Call) -> F,
+) -> MethodRouter<Source>
+where
+    F: Future<Output = Result<Response, Status>> + Send + 'static,
+{
+    on(method, move |source: State<Source>, path: Path<(String, String)>, request: Request| async move {
+        let Path((project, environment)) = path;
+        let query = Query::of(&request);
+        let role = role(&query);
+        let scope = format!("{project}/{environment}");
+        let call = move |session, body| handle(Call { session, project, environment, query, body });
+        source.serve(request, role, Some(scope), call).await
+    })
+}
+
 /// The parameters in the address of a request.
 pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
-    pub(super) fn of(request: &Request) -> Self {
+    fn of(request: &Request) -> Self {
         Self(
             form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes())
                 .into_owned()
                 .collect(),
         )
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(given, _)| given == name)
     }
 
     pub(super) fn text(&mut self, name: &str) -> Option<String> {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
 use axum::response::Response;
-use axum::routing::post;
+use axum::routing::MethodFilter;
 use http_body_util::BodyExt as _;
+use meridian_api::json;
 use meridian_api::rollouts::DescribedRollout;
 use meridian_flags::formats::rule;
 use meridian_model::Role;
@@ -23,7 +23,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::gateway::{self, Query, Source};
+use super::gateway::{self, Call, Query, Source, in_environment};
 
 /// Fits a group of about a thousand alerts.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -37,7 +37,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_REASON: &str = "webhook";
 
 pub fn routes() -> Router<Source> {
-    Router::new().route("/rollout/{project}/{environment}", post(change))
+    let change = in_environment(MethodFilter::POST, |_| Role::Publisher, change);
+    Router::new().route("/rollout/{project}/{environment}", change)
 }
 
 #[derive(Default, Deserialize)]
@@ -50,75 +51,49 @@ struct Step {
     request_id: String,
 }
 
-async fn change(
-    State(source): State<Source>,
-    Path((project, environment)): Path<(String, String)>,
-    request: Request,
-) -> Response {
-    let mut query = Query::of(&request);
-    let served = source.serve(
-        request,
-        Role::Publisher,
-        Some(format!("{project}/{environment}")),
-        |session, body| async move {
-            let webhook = Webhook::of(&mut query)?;
-            query.finish("action, and reason and version with it")?;
-            let is_webhook = webhook.is_some();
-            let step = match webhook {
-                Some(webhook) => webhook.step(body).await,
-                None => {
-                    Some(gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?)
-                }
-            };
-            let Some(Step { action, reason, version, stage, request_id }) = step else {
-                return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await;
-            };
-            let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
-            let action = action
-                .ok_or_else(|| {
-                    Status::invalid_argument(
-                        "action is missing or unknown: use pause, resume, advance or abort",
-                    )
-                })?
-                .into();
-            let asked =
-                ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
-            match session.change_rollout(asked.clone()).await {
-                Ok(rollout) => {
-                    let additions = session.additions_to(&rollout);
-                    let undone = match asked.action() {
-                        Action::Abort if !is_webhook => Some(session.undone_by_abort(&rollout).await),
-                        _ => None,
-                    };
-                    let rollout = DescribedRollout::new(rollout, additions);
-                    let json = move || {
-                        let mut json = json!({ "rollout": meridian_api::json::rollout(rollout) });
-                        if let Some(undone) = undone {
-                            json["warnings"] =
-                                undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());
-                        }
-                        json
-                    };
-                    gateway::respond(json).await
-                }
-                // Alerts also fire between rollouts, and their sender would report a failed notification.
-                Err(status)
-                    if is_webhook
-                        && status.code() == Code::FailedPrecondition
-                        && session.is_idle(&asked.project, &asked.environment).await? =>
-                {
-                    gateway::respond(|| json!({ "ignored": "no rollout is running" })).await
-                }
-                Err(status) => Err(status),
+async fn change(call: Call) -> Result<Response, Status> {
+    let Call { session, project, environment, mut query, body } = call;
+    let webhook = Webhook::of(&mut query)?;
+    query.finish("action, and reason and version with it")?;
+    let is_webhook = webhook.is_some();
+    let step = match webhook {
+        Some(webhook) => webhook.step(body).await,
+        None => Some(gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?),
+    };
+    let Some(Step { action, reason, version, stage, request_id }) = step else {
+        return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await;
+    };
+    let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
+    let unknown = "action is missing or unknown: use pause, resume, advance or abort";
+    let action = action.ok_or_else(|| Status::invalid_argument(unknown))?.into();
+    let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
+    match session.change_rollout(asked.clone()).await {
+        Ok(rollout) => {
+            let additions = session.caller.additions_to(&rollout);
+            let described = DescribedRollout::new(rollout.clone(), additions);
+            let mut body = json!({ "rollout": json::rollout(described) });
+            if asked.action() == Action::Abort && !is_webhook {
+                // Null if this node cannot tell, because it lags.
+                let undone = session.caller.undone_by_abort(&rollout).await;
+                body["warnings"] = undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());
             }
-        },
-    );
-    served.await
+            gateway::respond(move || body).await
+        }
+        // Alerts also fire between rollouts, and their sender would report a failed notification.
+        Err(status)
+            if is_webhook
+                && status.code() == Code::FailedPrecondition
+                && session.is_idle(&asked.project, &asked.environment).await? =>
+        {
+            gateway::respond(|| json!({ "ignored": "no rollout is running" })).await
+        }
+        Err(status) => Err(status),
+    }
 }
 
 fn pin_ended(message: String) -> Value {
     let severity = Severity::Warning.into();
-    meridian_api::json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
+    json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
 }
 
 /// The parameters in the address.

@@ -71,13 +71,13 @@ pub(crate) struct Finished {
 }
 
 /// An issuer of people, and its console that has a given page.
-struct Place {
+struct RelyingParty {
     issuer: Arc<Issuer>,
     scope: String,
     console: Url,
 }
 
-impl Place {
+impl RelyingParty {
     fn redirect_uri(&self) -> String {
         provider::redirect_uri(self.console.as_str())
     }
@@ -99,9 +99,9 @@ impl Console {
         from: &Extensions,
     ) -> Result<Started, Status> {
         self.check_origin(from)?;
-        let place = self.place(&issuer, &page)?;
+        let party = self.relying_party(&issuer, &page)?;
         let published =
-            patiently(|| async { Ok(self.0.admin.shared.issuers.published(&place.issuer.url).await?) })
+            patiently(|| async { Ok(self.0.admin.shared.issuers.published(&party.issuer.url).await?) })
                 .await?;
         let endpoint =
             published.provider.needs(&published.metadata.authorization_endpoint, "sign-in for people");
@@ -110,15 +110,15 @@ impl Console {
         let attempt = Attempt { issuer, page, state: random()?, nonce: random()?, verifier: random()? };
         location.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
-            ("client_id", &place.issuer.audience),
-            ("redirect_uri", &place.redirect_uri()),
-            ("scope", &place.scope),
+            ("client_id", &party.issuer.audience),
+            ("redirect_uri", &party.redirect_uri()),
+            ("scope", &party.scope),
             ("state", &attempt.state),
             ("nonce", &attempt.nonce),
             ("code_challenge", &provider::challenge(&attempt.verifier)),
             ("code_challenge_method", "S256"),
         ]);
-        Ok(Started { attempt, console: place.console, location })
+        Ok(Started { attempt, console: party.console, location })
     }
 
     pub(crate) async fn finish_sign_in(
@@ -128,14 +128,14 @@ impl Console {
         from: &Extensions,
     ) -> Result<Finished, Status> {
         self.check_origin(from)?;
-        let place = self.place(&attempt.issuer, &attempt.page)?;
-        if returned.state != attempt.state || returned.iss.is_some_and(|iss| iss != place.issuer.url) {
+        let party = self.relying_party(&attempt.issuer, &attempt.page)?;
+        if returned.state != attempt.state || returned.iss.is_some_and(|iss| iss != party.issuer.url) {
             return Err(not_this_attempt());
         }
-        let identity_token = self.redeem(&place, attempt, &returned.code).await?;
+        let identity_token = self.redeem(&party, attempt, &returned.code).await?;
         // The leader verifies the token.
         let claims = identity::unverified(&identity_token)?;
-        if claims.text("nonce") != Some(&attempt.nonce) || claims.text("iss") != Some(&place.issuer.url) {
+        if claims.text("nonce") != Some(&attempt.nonce) || claims.text("iss") != Some(&party.issuer.url) {
             return Err(not_this_attempt());
         }
 
@@ -154,11 +154,11 @@ impl Console {
             }
         })?;
         self.until_known(&token).await;
-        Ok(Finished { console: place.console, token, valid_for_ms: place.issuer.valid_for_ms })
+        Ok(Finished { console: party.console, token, valid_for_ms: party.issuer.valid_for_ms })
     }
 
     /// Refuses a page outside of the issuer's consoles, because the browser returns there with a code.
-    fn place(&self, name: &str, page: &str) -> Result<Place, Status> {
+    fn relying_party(&self, name: &str, page: &str) -> Result<RelyingParty, Status> {
         let view = self.0.admin.public_view()?;
         let issuer = name.parse().ok().and_then(|name| view.directory.issuer(&name));
         let Some((issuer, People { scopes, consoles })) =
@@ -179,25 +179,25 @@ impl Console {
                  to add it with `meridian issuer set --console`"
             ))
         })?;
-        Ok(Place { issuer: issuer.clone(), scope: provider::scope(scopes), console })
+        Ok(RelyingParty { issuer: issuer.clone(), scope: provider::scope(scopes), console })
     }
 
     /// Exchanges the code for an identity token.
-    async fn redeem(&self, place: &Place, attempt: &Attempt, code: &str) -> Result<String, Status> {
+    async fn redeem(&self, party: &RelyingParty, attempt: &Attempt, code: &str) -> Result<String, Status> {
         let _slot = self
             .0
             .code_exchanges
             .try_acquire()
             .map_err(|_| status::busy("too many sign-ins are under way"))?;
         let published =
-            patiently(|| async { Ok(self.0.admin.shared.issuers.published(&place.issuer.url).await?) })
+            patiently(|| async { Ok(self.0.admin.shared.issuers.published(&party.issuer.url).await?) })
                 .await?;
         let endpoint = published.provider.needs(&published.metadata.token_endpoint, "sign-in for people");
         let form = [
             ("grant_type", "authorization_code"),
             ("code", code),
-            ("client_id", &place.issuer.audience),
-            ("redirect_uri", &place.redirect_uri()),
+            ("client_id", &party.issuer.audience),
+            ("redirect_uri", &party.redirect_uri()),
             ("code_verifier", &attempt.verifier),
         ];
         let tokens = published.provider.post::<Tokens>(endpoint.map_err(of_provider)?, &form).await;

@@ -13,7 +13,7 @@ use meridian_serve::config::Slo;
 
 use super::groups::{Group, is_in_stage, proof_ms};
 use super::rule::{Doubt, Verdict};
-use super::survey::{Answer, Survey};
+use super::survey::{NodeCounts, Survey};
 use super::words::{Hold, Words};
 
 /// A silent node is ignored after this time, because its clients use the other nodes of its region.
@@ -177,7 +177,7 @@ impl Evidence<'_> {
     }
 
     /// Why the counts of a node that answers are useless. That does not matter if no guard may act on them.
-    fn blindness(&self, current: &[Answer<'_>]) -> Option<String> {
+    fn blindness(&self, current: &[NodeCounts<'_>]) -> Option<String> {
         if [Signal::CrashLoop, Signal::Rejected].iter().all(|signal| self.mode(*signal) != GuardMode::On) {
             return None;
         }
@@ -249,7 +249,7 @@ impl Evidence<'_> {
         Some(format!("`{}` of {} has the alert `page`", level.slo, level.region))
     }
 
-    fn silence(&self, current: &[Answer<'_>]) -> Option<String> {
+    fn silence(&self, current: &[NodeCounts<'_>]) -> Option<String> {
         let Self { rollout, survey, .. } = *self;
         let members = || survey.nodes.iter().filter(|node| node.edge.is_none());
         if members().all(|node| node.silent_ms.is_some()) {
@@ -276,9 +276,9 @@ impl Evidence<'_> {
 }
 
 /// Why the nodes that have to answer for a region do not show what it does.
-fn region_silence(region: &Name, nodes: &[Answer<'_>], rollout: &Rollout) -> Option<String> {
+fn region_silence(region: &Name, nodes: &[NodeCounts<'_>], rollout: &Rollout) -> Option<String> {
     let version = rollout.newest;
-    let serves = |&(node, counts): &Answer<'_>| {
+    let serves = |&(node, counts): &NodeCounts<'_>| {
         counts.is_some_and(|it| match rollout.is_canary_stage() {
             true => it.trial.is_some() || node.is_older(),
             false => it.serves >= version,

@@ -26,7 +26,7 @@ mod fleets;
 mod traffic;
 
 use fleets::{End, Fleet};
-use traffic::{Answer, Connection, Event, NEIGHBOUR_KEY, Traffic};
+use traffic::{Connection, Event, NEIGHBOUR_KEY, Reaction, Traffic};
 
 const OLD: Sight = Sight { version: 41, rollout: None, from: 0 };
 const NEW: Sight = Sight { version: 42, rollout: Some(42), from: 41 };
@@ -86,11 +86,11 @@ impl World {
         let sight = self.sight(connection);
         stream.sent(sight, true);
         let version = sight.version;
-        let report = match (connection.answer, sight.rollout) {
-            (Answer::Sick, _) => Report::Rejected { version, reason: "no program", old_too: true },
-            (Answer::Rejects, Some(_)) => Report::Rejected { version, reason: "no", old_too: false },
-            (Answer::Silent, Some(_)) => return,
-            (Answer::Accepts, _) | (_, None) => Report::Applied(version),
+        let report = match (connection.reaction, sight.rollout) {
+            (Reaction::Sick, _) => Report::Rejected { version, reason: "no program", old_too: true },
+            (Reaction::Rejects, Some(_)) => Report::Rejected { version, reason: "no", old_too: false },
+            (Reaction::Silent, Some(_)) => return,
+            (Reaction::Accepts, _) | (_, None) => Report::Applied(version),
         };
         self.nodes[connection.node].0.report(connection.key, connection.id, report);
     }

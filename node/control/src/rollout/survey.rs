@@ -69,7 +69,7 @@ pub(crate) enum EdgeClients {
 }
 
 /// A node with its counts for one version, if it has answered.
-pub(super) type Answer<'a> = (&'a Node, Option<&'a VersionUptake>);
+pub(super) type NodeCounts<'a> = (&'a Node, Option<&'a VersionUptake>);
 
 impl Node {
     pub(super) fn new(id: u64, region: Name, answer: NodeUptake) -> Self {
@@ -290,7 +290,7 @@ impl Survey {
     }
 
     /// What the clients of the current stage show at this moment.
-    fn result(&self, at: &EnvironmentRef, rollout: &Rollout, answers: &[Answer<'_>]) -> String {
+    fn result(&self, at: &EnvironmentRef, rollout: &Rollout, answers: &[NodeCounts<'_>]) -> String {
         if !answers.is_empty() && answered(answers).next().is_none() {
             return "unknown: no node answers".to_owned();
         }
@@ -305,7 +305,7 @@ impl Survey {
         at: &EnvironmentRef,
         version: Version,
         rollout: Option<&Rollout>,
-    ) -> Vec<Answer<'_>> {
+    ) -> Vec<NodeCounts<'_>> {
         let question = (at.to_string(), version);
         let is_named =
             |region| rollout.is_some_and(|it| it.policy.stage_of(region) < it.policy.stage_count());
@@ -323,7 +323,7 @@ impl Survey {
             .collect()
     }
 
-    pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<Answer<'_>> {
+    pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<NodeCounts<'_>> {
         let mut answers = self.answers(at, rollout.newest, Some(rollout));
         answers.retain(|(node, _)| match rollout.policy.is_canary_stage(stage) {
             true => node.edge.is_none(),
@@ -380,7 +380,7 @@ pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rol
 }
 
 /// The clients of canary keys, and those of them that have the version.
-fn canary_clients(answers: &[Answer<'_>]) -> (u64, u64) {
+fn canary_clients(answers: &[NodeCounts<'_>]) -> (u64, u64) {
     let keys = answered(answers).flat_map(|it| &it.trial).flat_map(|trial| &trial.keys);
     keys.filter(|counts| counts.is_canary).fold((0, 0), |(clients, updated), counts| {
         let present = u64::from(counts.present);
@@ -389,11 +389,11 @@ fn canary_clients(answers: &[Answer<'_>]) -> (u64, u64) {
     })
 }
 
-fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
+fn answered<'a>(answers: &[NodeCounts<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
     answers.iter().filter_map(|(_, counts)| *counts)
 }
 
-fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
+fn sum(answers: &[NodeCounts<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
     answered(answers).map(|it| u64::from(count(it))).sum()
 }
 

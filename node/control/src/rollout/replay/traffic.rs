@@ -14,7 +14,7 @@ const HISTORY: f64 = 3_600.0;
 const NEVER: f64 = f64::INFINITY;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Reaction {
     Accepts,
     Rejects,
     Silent,
@@ -28,7 +28,7 @@ pub(super) struct Connection {
     pub(super) key: u64,
     pub(super) id: u64,
     pub(super) is_reconnect: bool,
-    pub(super) answer: Answer,
+    pub(super) reaction: Reaction,
 }
 
 #[derive(Clone, Copy)]
@@ -50,7 +50,7 @@ pub(super) struct Traffic {
 
 struct Process {
     life: Range<f64>,
-    answer: Answer,
+    reaction: Reaction,
 }
 
 /// Where a service runs.
@@ -110,7 +110,7 @@ impl Traffic {
 
     fn connect(&mut self, fleet: &Fleet, processes: Vec<Process>, site: Site, rng: &mut Rng) {
         let reports = fleet.has_ids || matches!(fleet.harm, Harm::Rejects | Harm::NeverConfirms);
-        for Process { life, answer } in processes.into_iter().filter(|it| it.life.end > -HISTORY) {
+        for Process { life, reaction } in processes.into_iter().filter(|it| it.life.end > -HISTORY) {
             let id = if reports { rng.u64(1..) } else { 0 };
             let end = life.end.min(fleet.until);
             let mut at = life.start;
@@ -118,7 +118,7 @@ impl Traffic {
                 let number = self.connections.len();
                 let node = site.first_node + usize::from(at >= site.cut || rng.bool());
                 let is_reconnect = fleet.has_ids && at > life.start;
-                self.connections.push(Connection { node, key: site.key, id, is_reconnect, answer });
+                self.connections.push(Connection { node, key: site.key, id, is_reconnect, reaction });
                 if let Some(interval) = fleet.poll_interval {
                     // Polls long before the version change no count.
                     let skipped = ((-HISTORY - 700.0 - at) / interval).max(0.0) as u32;
@@ -183,11 +183,11 @@ fn processes(fleet: &Fleet, rng: &mut Rng) -> Vec<Process> {
     for (number, host) in hosts(fleet, rng).into_iter().enumerate() {
         let is_hit = number < fleet.hit || fleet.hit == fleet.size;
         let is_sick = (fleet.size - fleet.sick..fleet.size).contains(&number);
-        let answer = match fleet.harm {
-            Harm::Rejects if is_sick => Answer::Sick,
-            Harm::Rejects if is_hit => Answer::Rejects,
-            Harm::NeverConfirms if is_hit => Answer::Silent,
-            _ => Answer::Accepts,
+        let reaction = match fleet.harm {
+            Harm::Rejects if is_sick => Reaction::Sick,
+            Harm::Rejects if is_hit => Reaction::Rejects,
+            Harm::NeverConfirms if is_hit => Reaction::Silent,
+            _ => Reaction::Accepts,
         };
         let turns: Vec<_> = deployments.iter().map(|at| at + within(rng, 0.0..180.0)).collect();
         let mut start = host.start;
@@ -196,7 +196,7 @@ fn processes(fleet: &Fleet, rng: &mut Rng) -> Vec<Process> {
             let turn = turns.iter().copied().filter(|turn| *turn > start + 21.0).fold(NEVER, f64::min);
             let end = (start + exponential(rng, fleet.life)).min(turn).min(host.end);
             let crash = crash(fleet, start, is_hit, is_sick, rng);
-            processes.push(Process { life: start..end.min(crash), answer });
+            processes.push(Process { life: start..end.min(crash), reaction });
             if crash >= end {
                 // A deployment starts the successor first.
                 start = if end == turn { end - 20.0 } else { end + within(rng, 3.0..30.0) };
@@ -218,7 +218,7 @@ fn processes(fleet: &Fleet, rng: &mut Rng) -> Vec<Process> {
         let first = within(rng, jobs.first.clone());
         for start in (0..jobs.runs).map(|run| first + f64::from(run) * jobs.period) {
             let life = start..start + jobs.length * within(rng, 0.7..1.3);
-            processes.push(Process { life, answer: Answer::Accepts });
+            processes.push(Process { life, reaction: Reaction::Accepts });
         }
     }
     processes

@@ -5,21 +5,25 @@
 //! |---|---|
 //! | `pipeline` | the steps of every write: begin here |
 //! | `request`, `answer`, `error` | what goes in and comes out |
+//! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
 //! | `mirror` | the writes of mirrors, their looks, and the rule that off wins |
+//! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
 //! | `faults` | the warnings about flags that nodes cannot evaluate |
-//! | `pins` | asking the model what a write does to pins and stops, and the warnings about that |
+//! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
 mod answer;
+mod attempt;
 mod checks;
 mod documents;
 mod draft;
 mod error;
 mod faults;
 mod lists;
+mod log;
 mod mirror;
 mod objects;
 mod pins;

@@ -7,14 +7,11 @@ use meridian_flags::formats::change::{self, Content};
 use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_flags::objects::TooManyObjects;
 use meridian_model::rollout::Limits;
-use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Release};
-use meridian_proto::raft::UptakeRequest;
-use meridian_proto::raft::uptake_request::Names;
 
-use super::pipeline::Job;
+use super::attempt::Attempt;
+use super::documents::Documents;
 use super::targets::Keys;
-use super::validation::run;
 use super::{Mode, WriteError};
 
 /// Without a policy, a publish compares objects only if the size changes by more than both of these. The
@@ -37,112 +34,100 @@ pub(super) enum Candidate<'a> {
     },
 }
 
-impl Job<'_> {
-    /// The findings about a whole document. Those that refuse it are errors. A version conflict takes precedence.
-    pub(super) async fn check_change(
-        &self,
-        directory: &Directory,
-        candidate: Candidate<'_>,
-    ) -> Result<Vec<Finding>, WriteError> {
-        let (at, options) = (&self.write.at, &self.write.options);
-        let is_expected = |head| options.expect_version.is_none_or(|expected| expected == head);
-        let old =
-            directory.environment(at).filter(|found| is_expected(found.head)).and(directory.settled(at));
-        let Some(old) = old else { return Ok(Vec::new()) };
-        let (format, digest, content) = match candidate {
-            Candidate::Published { document, content } => (document.format, document.digest, content),
-            Candidate::Restored { release, content, .. } => (release.format, release.digest, content),
-        };
-        let mut findings = Vec::from_iter(change::format(old.format, format, &options.accepted));
-        if let Candidate::Restored { may_change_format: true, .. } = candidate {
-            findings.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
-        }
-        // Spares an ordinary publish the read of the old document.
-        if content != Content::Filled && old.digest != digest {
-            findings.extend(change::emptied(Box::pin(self.content(old)).await?, content, &options.accepted));
-        }
-        if let Candidate::Published { document, .. } = candidate {
-            // The log refuses an unknown policy.
-            let policy = directory.policy_for(at, &self.pace()).ok().flatten();
-            findings.extend(
-                self.check_limits(directory, old, document, policy.map(|(_, policy)| policy.limits)).await?,
-            );
-        }
-        Ok(findings)
+/// The findings about a whole document. Those that refuse it are errors. A version conflict takes precedence.
+pub(super) async fn check_change(
+    attempt: &Attempt<'_>,
+    candidate: Candidate<'_>,
+) -> Result<Vec<Finding>, WriteError> {
+    let directory = attempt.directory;
+    let (at, options) = (&attempt.write.at, &attempt.write.options);
+    let is_expected = |head| options.expect_version.is_none_or(|expected| expected == head);
+    let old = directory.environment(at).filter(|found| is_expected(found.head)).and(directory.settled(at));
+    let Some(old) = old else { return Ok(Vec::new()) };
+    let (format, digest, content) = match candidate {
+        Candidate::Published { document, content } => (document.format, document.digest, content),
+        Candidate::Restored { release, content, .. } => (release.format, release.digest, content),
+    };
+    let mut findings = Vec::from_iter(change::format(old.format, format, &options.accepted));
+    if let Candidate::Restored { may_change_format: true, .. } = candidate {
+        findings.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
     }
+    // Spares an ordinary publish the read of the old document.
+    if content != Content::Filled && old.digest != digest {
+        findings.extend(change::emptied(
+            Box::pin(attempt.documents.content(old)).await?,
+            content,
+            &options.accepted,
+        ));
+    }
+    if let Candidate::Published { document, .. } = candidate {
+        // The log refuses an unknown policy.
+        let policy = directory.policy_for(at, &attempt.write.options.pace.for_log()).ok().flatten();
+        findings.extend(check_limits(attempt, old, document, policy.map(|(_, policy)| policy.limits)).await?);
+    }
+    Ok(findings)
+}
 
-    /// `policy` has the limits of the policy that the write follows.
-    pub(super) async fn check_limits(
-        &self,
-        directory: &Directory,
-        old: &Release,
-        new: &Document,
-        policy: Option<Limits>,
-    ) -> Result<Vec<Finding>, WriteError> {
-        let options = &self.write.options;
-        let limits = policy.unwrap_or_default();
-        let mut findings = Vec::from_iter(checks::size(old.size_bytes, new.size_bytes, &limits));
-        let is_notable = old.size_bytes.abs_diff(new.size_bytes)
-            > NOTABLE_BYTES.max(old.size_bytes * NOTABLE_PERCENT / 100);
-        let is_thorough = policy.is_some() || options.mode != Mode::Commit;
-        let mut unchecked = None;
-        if old.format == new.format && (is_thorough || is_notable) {
-            if options.mode == Mode::Commit {
-                self.check_leader()?;
-            }
-            let targets = policy.map(|_| Keys::of(directory, &self.write.at).targets).unwrap_or_default();
-            // Boxed, so that it does not enlarge the future of an ordinary publish.
-            match Box::pin(self.compare_objects(old, new, limits, targets)).await {
-                Ok(Ok(Comparison { findings: found, removed })) => {
-                    findings.extend(found);
-                    // A silent node delays the answer.
-                    if is_thorough && !removed.is_empty() {
-                        findings.extend(checks::in_use(&Box::pin(self.names_in_use(removed)).await));
-                    }
+/// `policy` has the limits of the policy that the write follows.
+pub(super) async fn check_limits(
+    attempt: &Attempt<'_>,
+    old: &Release,
+    new: &Document,
+    policy: Option<Limits>,
+) -> Result<Vec<Finding>, WriteError> {
+    let options = &attempt.write.options;
+    let limits = policy.unwrap_or_default();
+    let mut findings = Vec::from_iter(checks::size(old.size_bytes, new.size_bytes, &limits));
+    let is_notable =
+        old.size_bytes.abs_diff(new.size_bytes) > NOTABLE_BYTES.max(old.size_bytes * NOTABLE_PERCENT / 100);
+    let is_thorough = policy.is_some() || options.mode != Mode::Commit;
+    let mut unchecked = None;
+    if old.format == new.format && (is_thorough || is_notable) {
+        attempt.documents.check_leader_for_commit()?;
+        let targets =
+            policy.map(|_| Keys::of(attempt.directory, &attempt.write.at).targets).unwrap_or_default();
+        // Boxed, so that it does not enlarge the future of an ordinary publish.
+        match Box::pin(compare_objects(attempt.documents, old, new, limits, targets)).await {
+            Ok(Ok(Comparison { findings: found, removed })) => {
+                findings.extend(found);
+                // A silent node delays the answer.
+                if is_thorough && !removed.is_empty() {
+                    findings.extend(checks::in_use(&Box::pin(attempt.documents.names_in_use(removed)).await));
                 }
-                Ok(Err(cause)) => unchecked = Some(checks::unchecked(&cause)),
-                Err(error) if is_thorough => return Err(error),
-                // A publish does not fail for a warning.
-                Err(_) => {}
             }
+            Ok(Err(cause)) => unchecked = Some(checks::unchecked(&cause)),
+            Err(error) if is_thorough => return Err(error),
+            // A publish does not fail for a warning.
+            Err(_) => {}
         }
-        // A rule that the whole document breaks says nothing new about a payload.
-        let mut rules = BTreeSet::new();
-        findings.retain(|finding| rules.insert(finding.rule));
-        for finding in findings.iter_mut().filter(|_| policy.is_some()) {
-            let may_accept = !options.reason.is_empty() || finding.rule == rule::CHANGE_EMPTIED;
-            finding.severity =
-                if may_accept { options.accepted.severity(finding.rule) } else { Severity::Error };
-        }
-        findings.extend(unchecked);
-        Ok(findings)
     }
+    // A rule that the whole document breaks says nothing new about a payload.
+    let mut rules = BTreeSet::new();
+    findings.retain(|finding| rules.insert(finding.rule));
+    for finding in findings.iter_mut().filter(|_| policy.is_some()) {
+        let may_accept = !options.reason.is_empty() || finding.rule == rule::CHANGE_EMPTIED;
+        finding.severity = if may_accept { options.accepted.severity(finding.rule) } else { Severity::Error };
+    }
+    findings.extend(unchecked);
+    Ok(findings)
+}
 
-    /// Compares the documents, and the payloads of these targets.
-    async fn compare_objects(
-        &self,
-        old: &Release,
-        new: &Document,
-        limits: Limits,
-        targets: BTreeSet<String>,
-    ) -> Result<Result<Comparison, TooManyObjects>, WriteError> {
-        let (old, new) = (self.index_of(old).await?, self.index(new).await?);
-        let compare = move || {
-            let (old, new) = (old?, new?);
-            let mut comparison = checks::objects(&old, &new, &limits);
-            comparison.findings.extend(checks::payloads(&old, &new, &targets, &limits));
-            Ok(comparison)
-        };
-        run(self.turn().await?, move || Ok(compare())).await
-    }
-
-    /// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
-    async fn names_in_use(&self, ids: Vec<String>) -> Vec<String> {
-        let names = vec![Names { environment: self.write.at.to_string(), ids }];
-        let responses = self.handle().uptake(&UptakeRequest { names, ..UptakeRequest::default() }).await;
-        let used = responses.into_iter().flat_map(|(_, response)| response.names).map(|used| used.id);
-        BTreeSet::from_iter(used).into_iter().collect()
-    }
+/// Compares the documents, and the payloads of these targets.
+async fn compare_objects(
+    documents: &Documents<'_>,
+    old: &Release,
+    new: &Document,
+    limits: Limits,
+    targets: BTreeSet<String>,
+) -> Result<Result<Comparison, TooManyObjects>, WriteError> {
+    let (old, new) = (documents.index_of(old).await?, documents.index(new).await?);
+    let compare = move || {
+        let (old, new) = (old?, new?);
+        let mut comparison = checks::objects(&old, &new, &limits);
+        comparison.findings.extend(checks::payloads(&old, &new, &targets, &limits));
+        Ok(comparison)
+    };
+    documents.run(move || Ok(compare())).await
 }
 
 /// Refuses unless all findings are accepted.

@@ -2,33 +2,75 @@
 //!
 //! All work waits in the lanes of writes, so the questions of readers never delay a kill switch.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_flags::formats::change::Content;
 use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Format, Release};
+use meridian_proto::raft::UptakeRequest;
+use meridian_proto::raft::uptake_request::Names;
+use meridian_replication::platform::offload;
 use meridian_serve::objects;
 use meridian_serve::render::cache;
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::pipeline::Job;
-use super::validation::run;
-use super::{Mode, What, WriteError};
+use super::{Author, Mode, Sender, Shared, What, Write, WriteError};
 
 pub(super) type Indexed = Result<Arc<Index>, TooManyObjects>;
 
-/// The indexes that one write has used, so that it makes none twice.
-#[derive(Default)]
-pub(super) struct Indexes(Mutex<Vec<((Format, Digest), Indexed)>>);
+/// Per operator, so that another operator's plan waits for only a few.
+const MAX_WAITING_DRY_RUNS: usize = 2;
 
-impl Indexes {
-    pub(super) fn add(&self, document: &Document, index: Arc<Index>) {
-        self.0.lock().push(((document.format, document.digest), Ok(index)));
-    }
+/// The documents of one write.
+pub(super) struct Documents<'a> {
+    shared: &'a Shared,
+    sender: &'a Sender,
+    write: &'a Write,
+    /// The indexes that the write has used, so that it makes none twice.
+    indexes: Mutex<Vec<((Format, Digest), Indexed)>>,
 }
 
-impl Job<'_> {
+impl<'a> Documents<'a> {
+    pub(super) fn new(shared: &'a Shared, sender: &'a Sender, write: &'a Write) -> Self {
+        Self { shared, sender, write, indexes: Mutex::default() }
+    }
+
+    /// Runs blocking work in the lane of this write.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, WriteError> + Send + 'static,
+    ) -> Result<T, WriteError> {
+        run(self.turn().await?, work).await
+    }
+
+    /// Spares a follower the comparison of documents, because it cannot commit the result.
+    pub(super) fn check_leader_for_commit(&self) -> Result<(), WriteError> {
+        if self.write.options.mode != Mode::Commit {
+            return Ok(());
+        }
+        self.shared.handle.check_leader().map_err(|error| WriteError::Propose { error, id: self.write.id })
+    }
+
+    /// The node's cache of indexes.
+    pub(super) fn cache(&self) -> &objects::Objects {
+        &self.shared.access.objects
+    }
+
+    pub(super) fn add_index(&self, document: &Document, index: Arc<Index>) {
+        self.indexes.lock().push(((document.format, document.digest), Ok(index)));
+    }
+
+    /// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
+    pub(super) async fn names_in_use(&self, ids: Vec<String>) -> Vec<String> {
+        let names = vec![Names { environment: self.write.at.to_string(), ids }];
+        let responses = self.shared.handle.uptake(&UptakeRequest { names, ..UptakeRequest::default() }).await;
+        let used = responses.into_iter().flat_map(|(_, response)| response.names).map(|used| used.id);
+        BTreeSet::from_iter(used).into_iter().collect()
+    }
+
     pub(super) async fn index(&self, document: &Document) -> Result<Indexed, WriteError> {
         self.index_with((document.format, document.digest), async { Ok(document.clone()) }).await
     }
@@ -60,7 +102,7 @@ impl Job<'_> {
     }
 
     pub(super) async fn stored(&self, release: &Release) -> Result<Document, WriteError> {
-        let kept = self.handle().document(release).await?.ok_or(WriteError::ReleaseGone)?;
+        let kept = self.shared.handle.document(release).await?.ok_or(WriteError::ReleaseGone)?;
         // Releases of two formats can share their bytes.
         Ok(Document { format: release.format, ..kept })
     }
@@ -71,7 +113,7 @@ impl Job<'_> {
         load: impl Future<Output = Result<Document, WriteError>>,
     ) -> Result<Indexed, WriteError> {
         let known =
-            self.indexes.0.lock().iter().find(|(known, _)| *known == key).map(|(_, index)| index.clone());
+            self.indexes.lock().iter().find(|(known, _)| *known == key).map(|(_, index)| index.clone());
         if let Some(index) = known {
             return Ok(index);
         }
@@ -94,7 +136,35 @@ impl Job<'_> {
                 .await?
             }
         };
-        self.indexes.0.lock().push((key, index.clone()));
+        self.indexes.lock().push((key, index.clone()));
         Ok(index)
     }
+
+    /// Waits for a core in the lane of this write.
+    async fn turn(&self) -> Result<OwnedSemaphorePermit, WriteError> {
+        let busy = |text: &str| WriteError::Busy(text.to_owned());
+        let (lane, _place) = match &self.sender.author {
+            Author::Operator(operator) if self.write.options.mode != Mode::Commit => {
+                let place = self.shared.waiting_dry_runs.take(1, vec![(operator.id(), MAX_WAITING_DRY_RUNS)]);
+                let place =
+                    place.map_err(|_| busy("too many dry runs of this token wait: send fewer at once"))?;
+                (&self.shared.dry_runs, Some(place))
+            }
+            Author::Operator(_) | Author::Cluster(_) => (&self.shared.validations, None),
+        };
+        let turn = lane.take(&self.write.at.project, self.sender.time_left()).await;
+        turn.ok_or_else(|| busy("too many large documents are being checked: try again soon"))
+    }
+}
+
+/// The work holds the turn, because it outlasts a cancelled request by a moment.
+async fn run<T: Send + 'static>(
+    turn: OwnedSemaphorePermit,
+    work: impl FnOnce() -> Result<T, WriteError> + Send + 'static,
+) -> Result<T, WriteError> {
+    let done = offload(move || {
+        let _turn = turn;
+        work()
+    });
+    done.await.unwrap_or(Err(WriteError::Interrupted))
 }

@@ -9,10 +9,9 @@ use meridian_evaluation::Review;
 use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
 use meridian_model::Document;
-use meridian_serve::reviews::Pending;
+use meridian_serve::reviews::{Pending, Reviews};
 
-use super::pipeline::Job;
-use super::{Answer, Author, Mode, Pace};
+use super::{Answer, Author, Mode, Pace, Sender, Write};
 use crate::writes::draft::Edited;
 
 /// As many as for any other rule.
@@ -42,52 +41,42 @@ impl Written {
     }
 }
 
-impl Job<'_> {
-    pub(super) async fn warn_of_faults(&self, answer: &mut Answer) {
-        let (Some(written), Author::Operator(_)) = (answer.written.take(), &self.sender.author) else {
-            return;
-        };
-        let Written { document, ids } = *written;
-        let at = &self.write.at;
-        let options = &self.write.options;
-        let is_urgent =
-            options.mode == Mode::Commit && (options.pace == Pace::Now || options.mirror.is_some());
-        // The answer must reach the client before its deadline.
-        let patience = (self.time_left() / 2).min(if is_urgent { URGENT_PATIENCE } else { Duration::MAX });
-        let key = (document.format, document.digest);
-        let review = match self
-            .shared
-            .access
-            .reviews
-            .review(at, key, patience, async { Some(document) })
-            .await
-        {
-            Ok(review) => review,
-            Err(Pending) => {
-                let text = format!(
-                    "the leader has not yet checked that nodes can evaluate each flag: `meridian flag list {at}` shows \
+pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &Write, answer: &mut Answer) {
+    let (Some(written), Author::Operator(_)) = (answer.written.take(), &sender.author) else {
+        return;
+    };
+    let Written { document, ids } = *written;
+    let at = &write.at;
+    let options = &write.options;
+    let is_urgent = options.mode == Mode::Commit && (options.pace == Pace::Now || options.mirror.is_some());
+    // The answer must reach the client before its deadline.
+    let patience = (sender.time_left() / 2).min(if is_urgent { URGENT_PATIENCE } else { Duration::MAX });
+    let key = (document.format, document.digest);
+    let review = match reviews.review(at, key, patience, async { Some(document) }).await {
+        Ok(review) => review,
+        Err(Pending) => {
+            let text = format!(
+                "the leader has not yet checked that nodes can evaluate each flag: `meridian flag list {at}` shows \
                      the result for a published document"
-                );
-                return answer.warnings.push(Finding::at_root(
-                    Severity::Warning,
-                    rule::EVALUATION_UNCHECKED,
-                    text,
-                ));
-            }
-        };
-        let mut faults =
-            review.faults().iter().filter(|fault| ids.as_ref().is_none_or(|ids| ids.contains(&fault.id)));
-        answer.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
-            path: fault.path.clone(),
-            rule: rule::EVALUATION_FAILS,
-            message: fault.message.clone(),
-            severity: Severity::Warning,
-        }));
-        if let more @ 1.. = faults.count() {
-            let text =
-                format!("nodes cannot evaluate {more} more flags: `meridian flag list {at}` shows all");
-            answer.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
+            );
+            return answer.warnings.push(Finding::at_root(
+                Severity::Warning,
+                rule::EVALUATION_UNCHECKED,
+                text,
+            ));
         }
+    };
+    let mut faults =
+        review.faults().iter().filter(|fault| ids.as_ref().is_none_or(|ids| ids.contains(&fault.id)));
+    answer.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
+        path: fault.path.clone(),
+        rule: rule::EVALUATION_FAILS,
+        message: fault.message.clone(),
+        severity: Severity::Warning,
+    }));
+    if let more @ 1.. = faults.count() {
+        let text = format!("nodes cannot evaluate {more} more flags: `meridian flag list {at}` shows all");
+        answer.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
     }
 }
 

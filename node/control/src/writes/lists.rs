@@ -6,89 +6,88 @@ use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
 use meridian_model::pin::Pinned;
-use meridian_replication::reads::catalog::View;
 
+use super::attempt::{Attempt, Prepared};
+use super::log::Log;
 use super::pins::{Verdict, warnings};
-use super::pipeline::{Job, Prepared};
 use super::{Answer, Effect, ListChange, ListChanged, Mode, Write, WriteError};
 
 /// Accepts the removal of more than half of a list, and nothing else.
 const REMOVAL: &str = "removal";
 
-impl Job<'_> {
-    pub(super) fn prepare_list(
-        &self,
-        view: &View,
-        name: &IdListName,
-        change: &ListChange,
-    ) -> Result<Prepared, WriteError> {
-        let Write { at, options, .. } = self.write;
-        let directory = &view.directory;
-        if options.mode != Mode::Commit {
-            directory.find_environment(at)?;
-        }
-        let mutation = self.list_mutation(name, change);
-        let ids = match &mutation {
-            Mutation::ChangeIdList { change, .. } => Some(change),
-            _ => None,
-        };
-        let origin = options.source.unwrap_or(Origin::Objects);
-        let mut verdict = Verdict { facts: self.facts(directory, origin), ..Verdict::default() };
-        let head = directory.environment(at).map_or(0, |environment| environment.head);
-        let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
-        let writer = self.writer(directory, origin);
-        let id = Type::List.id(name.as_str());
-        let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
-        let met = pin.map(|(number, pin)| writer.meet_list((number, pin.clone()), ids));
-        if origin.is_source() {
-            verdict.ruling.met.extend(met);
-        } else if verdict.facts.is_some() {
-            // A change by hand joins the list's pin instead of ending it, so it only warns.
-            let undone = met.filter(|met| {
-                met.pin.principal != writer.principal && matches!(met.pin.pinned, Pinned::Ids { .. })
-            });
-            answer.warnings.extend(warnings::of_met(
-                at,
-                undone.as_slice(),
-                &writer.principal,
-                origin,
-                self.handle().now_ms(),
-            ));
-            // The log keeps the pin only if the environment has a source.
-            verdict.ruling.new.pins.extend(self.maker(origin).list_pin(name, ids));
-        }
-        self.refuse_pinned(&verdict)?;
-        let facts = self.record(directory, verdict, &mut answer);
-        Ok(Prepared { mutation: Some(mutation), facts, answer })
+pub(super) fn prepare_list(
+    attempt: &Attempt<'_>,
+    name: &IdListName,
+    change: &ListChange,
+) -> Result<Prepared, WriteError> {
+    let pins = attempt.pins();
+    let directory = attempt.directory;
+    let Write { at, options, .. } = attempt.write;
+    if options.mode != Mode::Commit {
+        directory.find_environment(at)?;
     }
-
-    /// Answers a retry. The log compares it with the first attempt.
-    pub(super) async fn repeat_list(
-        &self,
-        name: &IdListName,
-        change: &ListChange,
-    ) -> Result<Answer, WriteError> {
-        let first = self.propose(self.write.id, self.list_mutation(name, change), None).await?;
-        self.complete(Answer::new(Effect::ListChanged(ListChanged::default()), 0), first)
+    let mutation = list_mutation(attempt.write, name, change);
+    let ids = match &mutation {
+        Mutation::ChangeIdList { change, .. } => Some(change),
+        _ => None,
+    };
+    let origin = options.source.unwrap_or(Origin::Objects);
+    let mut verdict = Verdict { facts: pins.facts(origin), ..Verdict::default() };
+    let head = directory.environment(at).map_or(0, |environment| environment.head);
+    let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
+    let writer = pins.writer(origin);
+    let id = Type::List.id(name.as_str());
+    let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
+    let met = pin.map(|(number, pin)| writer.meet_list((number, pin.clone()), ids));
+    if origin.is_source() {
+        verdict.ruling.met.extend(met);
+    } else if verdict.facts.is_some() {
+        // A change by hand joins the list's pin instead of ending it, so it only warns.
+        let undone = met.filter(|met| {
+            met.pin.principal != writer.principal && matches!(met.pin.pinned, Pinned::Ids { .. })
+        });
+        answer.warnings.extend(warnings::of_met(
+            at,
+            undone.as_slice(),
+            &writer.principal,
+            origin,
+            attempt.now_ms,
+        ));
+        // The log keeps the pin only if the environment has a source.
+        verdict.ruling.new.pins.extend(pins.maker(origin).list_pin(name, ids));
     }
+    pins.refuse_pinned(&verdict)?;
+    let facts = pins.record(verdict, &mut answer);
+    Ok(Prepared { mutation: Some(mutation), facts, answer })
+}
 
-    pub(super) fn list_mutation(&self, name: &IdListName, change: &ListChange) -> Mutation {
-        let Write { at, options, .. } = self.write;
-        let list = IdListRef { environment: at.clone(), name: name.clone() };
-        let accept_removal = options.accepted.has(REMOVAL) || options.accepted.has(rule::CHANGE_REMOVED);
-        match change {
-            ListChange::Delete => Mutation::DeleteIdList { list, accept_removal },
-            ListChange::Ids { added, removed, replace, expect_checksum } => {
-                let change = IdListChange {
-                    added: added.clone(),
-                    removed: removed.clone(),
-                    replace: *replace,
-                    expect_checksum: *expect_checksum,
-                    accept_removal,
-                    message: options.message.clone(),
-                };
-                Mutation::ChangeIdList { list, change }
-            }
+/// Answers a retry. The log compares it with the first attempt.
+pub(super) async fn repeat_list(
+    log: &Log<'_>,
+    write: &Write,
+    name: &IdListName,
+    change: &ListChange,
+) -> Result<Answer, WriteError> {
+    let first = log.propose(write.id, list_mutation(write, name, change), None).await?;
+    log.complete(Answer::new(Effect::ListChanged(ListChanged::default()), 0), first)
+}
+
+pub(super) fn list_mutation(write: &Write, name: &IdListName, change: &ListChange) -> Mutation {
+    let Write { at, options, .. } = write;
+    let list = IdListRef { environment: at.clone(), name: name.clone() };
+    let accept_removal = options.accepted.has(REMOVAL) || options.accepted.has(rule::CHANGE_REMOVED);
+    match change {
+        ListChange::Delete => Mutation::DeleteIdList { list, accept_removal },
+        ListChange::Ids { added, removed, replace, expect_checksum } => {
+            let change = IdListChange {
+                added: added.clone(),
+                removed: removed.clone(),
+                replace: *replace,
+                expect_checksum: *expect_checksum,
+                accept_removal,
+                message: options.message.clone(),
+            };
+            Mutation::ChangeIdList { list, change }
         }
     }
 }

@@ -15,7 +15,8 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Shown};
 
 pub(crate) use self::looks::{Look, Looks, Overdue, State};
-use super::pipeline::{Job, MAX_ATTEMPTS, Prepared};
+use super::attempt::Prepared;
+use super::pipeline::{Job, MAX_ATTEMPTS};
 use super::{Answer, Conflict, Effect, MirrorOptions, Options, Sender, Shared, What, Write, WriteError};
 
 pub(super) async fn submit(
@@ -25,33 +26,37 @@ pub(super) async fn submit(
     asked: MirrorOptions,
 ) -> Result<Answer, WriteError> {
     let job = Job::new(shared, sender, write);
-    job.check_leader()?;
-    job.handle().barrier(job.time_left()).await?;
+    job.log.check_leader()?;
+    job.log.handle.barrier(sender.time_left()).await?;
     let options =
-        with_acceptance(&write.options, must_mirror(&job.view().directory, &write.at, asked.source)?);
+        with_acceptance(&write.options, must_mirror(&job.log.view().directory, &write.at, asked.source)?);
     let write = Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options };
     let job = Job::new(shared, sender, &write);
     let sent = match &write.what {
-        What::Document { format, content } => Some(job.read_sent(*format, content).await?),
+        What::Document { format, content } => {
+            Some(document::read_sent(&job.log, &job.documents, &write, *format, content).await?)
+        }
         What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
     };
     for _ in 0..MAX_ATTEMPTS {
-        let view = job.view();
+        let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
         let prepared = match (Look::of_pause(&write.at, mirror), &write.what, &sent) {
             (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
             (None, What::List(name, change), _) => {
-                job.prepare_mirrored_list(&view.directory, name, change).await?
+                list::prepare_mirrored_list(&job.on(&view), name, change).await?
             }
-            (None, _, Some(sent)) => job.prepare_mirrored(&view, mirror, sent).await?,
+            (None, _, Some(sent)) => {
+                document::prepare_mirrored(&job.on(&view), &shared.looks, mirror, sent).await?
+            }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
         let answer = match prepared {
-            Prepared { mutation: Some(_), .. } => job.commit(prepared).await,
+            Prepared { mutation: Some(_), .. } => job.log.commit(prepared).await,
             Prepared { facts: Some(facts), answer, .. }
-                if job.changes_pins(&facts) || facts.order > Some(mirror.order) =>
+                if job.log.changes_pins(&facts) || facts.order > Some(mirror.order) =>
             {
-                job.amend(facts).await.map(|()| answer)
+                job.log.amend(facts).await.map(|()| answer)
             }
             Prepared { answer, .. } => Ok(answer),
         };
@@ -91,19 +96,6 @@ pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl It
         message: "it stays off, because the mirror's source has it off".to_owned(),
         severity: Severity::Warning,
     }))
-}
-
-impl Job<'_> {
-    /// Refuses a write that switches on what a mirror has switched off. It needs no source, so it also holds while that is down.
-    pub(super) fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
-        if ids.is_empty() {
-            return Ok(());
-        }
-        let at = self.write.at.clone();
-        let has_pin =
-            self.view().directory.pins(&at).any(|(_, pin)| pin.was_off_at_source && ids.contains(&pin.id));
-        Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
-    }
 }
 
 impl Prepared {

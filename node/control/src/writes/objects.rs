@@ -4,176 +4,174 @@
 mod derive;
 pub(super) mod message;
 mod pins;
-mod repeat;
+pub(super) mod repeat;
 mod stops;
 
 use meridian_flags::formats::Finding;
 use meridian_flags::formats::change::{Content, emptied};
 use meridian_model::rollout::{self, Overrides};
-use meridian_model::state::Directory;
 use meridian_model::{Format, Mutation, Version};
-use meridian_replication::reads::catalog::View;
 
-use super::checks::refuse_unaccepted;
+use self::derive::derive;
+use self::message::message;
+use self::pins::object_facts;
+use super::attempt::{Attempt, Prepared};
+use super::checks::{check_limits, refuse_unaccepted};
 use super::faults::Written;
-use super::pipeline::{Job, Prepared};
+use super::log::gap_before;
+use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
+use super::size::bounds;
 use super::{Answer, Effect, Mode, NamedChange, Pace, WhenBusy, Write, WriteError, schedule};
 use crate::writes::draft::Draft;
 pub(crate) use derive::resolve;
 pub(super) use derive::{Bases, Derived};
 
-impl Job<'_> {
-    pub(super) async fn prepare_objects(
-        &self,
-        view: &View,
-        changes: &[NamedChange],
-        format: Option<Format>,
-    ) -> Result<Prepared, WriteError> {
-        let Write { at, options, .. } = self.write;
-        let directory = &view.directory;
-        let environment = directory.find_environment(at)?;
-        let running = directory.running_rollout(at);
-        let only_switches = changes.iter().all(|named| named.change.is_switch());
-        let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
-            || running.is_some_and(|running| running.policy.switches_now);
-        let is_now = options.pace == Pace::Now || only_switches && switches_now;
-        let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
-        if !is_now && waits_for.is_none() {
-            directory.must_be_idle(at)?;
-        }
+pub(super) async fn prepare_objects(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    format: Option<Format>,
+) -> Result<Prepared, WriteError> {
+    let directory = attempt.directory;
+    let Write { at, options, .. } = attempt.write;
+    let environment = directory.find_environment(at)?;
+    let running = directory.running_rollout(at);
+    let only_switches = changes.iter().all(|named| named.change.is_switch());
+    let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
+        || running.is_some_and(|running| running.policy.switches_now);
+    let is_now = options.pace == Pace::Now || only_switches && switches_now;
+    let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
+    if !is_now && waits_for.is_none() {
+        directory.must_be_idle(at)?;
+    }
 
-        let bases = Bases {
-            newest: directory.release(at, environment.head),
-            settled: running.filter(|_| is_now).and(directory.settled(at)),
-            compared: options.based_on,
-        };
-        let derived = self.derive(directory, changes, format, bases, self.pins(directory)).await?;
-        let draft = &derived.draft;
-        if waits_for.is_some() {
-            self.must_not_be_queued(directory, &derived)?;
-        }
-        // After a restore, clients may hold lost versions, which only a new version replaces.
-        if draft.changed.is_empty() && (waits_for.is_some() || !environment.is_cut_anywhere()) {
-            let mut answer = Answer::new(Effect::Unchanged, environment.head);
-            answer.revision = view.revision;
-            let facts = self.object_facts(directory, changes, &derived, &mut answer).await?;
-            return Ok(Prepared { mutation: None, facts, answer });
-        }
-        let bounds = self.bounds(directory);
-        draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
-        // No check stands in the way of a kill switch.
-        let checked = async || {
-            if only_switches { Ok(Vec::new()) } else { self.check_draft(directory, bases, draft).await }
-        };
-        // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
-        let is_kill_switch = only_switches
-            && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
-        let describe = |newest_version| Answer {
-            written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
-            ..describe(draft, newest_version)
-        };
-        if let Some(rollout) = waits_for {
-            let mut answer = describe(environment.head);
-            answer.warnings.extend(checked().await?);
-            // Only for the warnings about pins, because the queue's release has no operator to tell.
-            self.object_facts(directory, changes, &derived, &mut answer).await?;
-            return self.enqueue(directory, rollout, changes, &derived, answer).await;
-        }
-
-        let pace = match &draft.settled {
-            Some(settled) => rollout::Pace::Switch(Box::new(settled.document.clone())),
-            None if is_now => rollout::Pace::Now,
-            None => rollout::Pace::Policy,
-        };
-        let document = draft.newest.document.clone();
-        let expect_version = Some(environment.head);
-        // A kill switch works even if it gives the document of a reverted rollout.
-        let again = options.again || is_kill_switch && directory.reverted_with(at, document.digest).is_some();
-        let overrides = Overrides { again, ..options.overrides() };
-        let plan = directory.plan_publish(
-            at,
-            document.digest,
-            document.format,
-            expect_version,
-            &pace,
-            &overrides,
-        )?;
-        if plan.policy.is_some() {
-            self.let_queue_go_first(directory)?;
-        }
-
-        let mut answer = describe(plan.version);
+    let bases = Bases {
+        newest: directory.release(at, environment.head),
+        settled: running.filter(|_| is_now).and(directory.settled(at)),
+        compared: options.based_on,
+    };
+    let derived = derive(attempt, changes, format, bases, attempt.pins().all()).await?;
+    let draft = &derived.draft;
+    if waits_for.is_some() {
+        must_not_be_queued(attempt.write, directory, &derived)?;
+    }
+    // After a restore, clients may hold lost versions, which only a new version replaces.
+    if draft.changed.is_empty() && (waits_for.is_some() || !environment.is_cut_anywhere()) {
+        let mut answer = Answer::new(Effect::Unchanged, environment.head);
+        answer.revision = attempt.revision;
+        let facts = object_facts(attempt, changes, &derived, &mut answer).await?;
+        return Ok(Prepared { mutation: None, facts, answer });
+    }
+    let bounds = bounds(attempt.write, directory);
+    draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
+    // No check stands in the way of a kill switch.
+    let checked = async || {
+        if only_switches { Ok(Vec::new()) } else { check_draft(attempt, bases, draft).await }
+    };
+    // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
+    let is_kill_switch = only_switches
+        && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
+    let describe = |newest_version| Answer {
+        written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
+        ..describe(draft, newest_version)
+    };
+    if let Some(rollout) = waits_for {
+        let mut answer = describe(environment.head);
         answer.warnings.extend(checked().await?);
-        answer.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
-        answer.schedule = match (&plan.policy, running) {
-            (_, Some(running)) => Some(schedule::of_switch(running, plan.version, directory)),
-            (Some((_, policy)), None) => Some(schedule::of_objects(policy, plan.version, 0)),
-            (None, None) => None,
-        };
-        // The lowest version that a region serves with the change.
-        let (version, edited) =
-            match draft.settled.as_ref().filter(|_| running.is_some_and(|found| !found.is_last_stage())) {
-                Some(settled) => (plan.version - 1, settled),
-                None => (plan.version, &draft.newest),
-            };
-        let message = self.message(changes, &derived);
-        answer.release = Some(self.draft_release(&edited.document, version, message.clone()));
-        let facts = self.object_facts(directory, changes, &derived, &mut answer).await?;
-        if options.mode == Mode::Commit {
-            // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
-            if document.is_large() && plan.policy.is_none() {
-                bases
-                    .settled
-                    .into_iter()
-                    .chain(bases.newest)
-                    .for_each(|old| self.shared.access.objects.forget_index(old));
-            }
-            for edited in draft.documents() {
-                self.shared.access.objects.keep_index(&edited.document, Ok(edited.new.clone()));
-            }
-        } else {
-            answer.warnings.extend(self.gap_before(directory, version));
-        }
-        let publish = Mutation::Publish {
-            environment: at.clone(),
-            document,
-            expect_version,
-            message,
-            keep_format: false,
-            settled: None,
-            pace,
-            overrides,
-        };
-        Ok(Prepared { mutation: Some(publish), facts, answer })
+        // Only for the warnings about pins, because the queue's release has no operator to tell.
+        object_facts(attempt, changes, &derived, &mut answer).await?;
+        return enqueue(attempt, rollout, changes, &derived, answer).await;
     }
 
-    /// Applies the checks of a publish to each document, and returns the warnings.
-    async fn check_draft(
-        &self,
-        directory: &Directory,
-        bases: Bases<'_>,
-        draft: &Draft,
-    ) -> Result<Vec<Finding>, WriteError> {
-        // Each queued change has passed them alone.
-        if !self.queued.is_empty() {
-            return Ok(Vec::new());
-        }
-        let Write { at, options, .. } = self.write;
-        let limits = directory.policy_of(at).map(|(_, policy)| policy.limits);
-        let mut all = Vec::new();
-        for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
-            self.indexes.add(&edited.document, edited.new.clone());
-            let mut findings = self.check_limits(directory, old, &edited.document, limits).await?;
-            if !edited.new.objects().iter().any(|object| object.of_type.is_evaluated()) {
-                findings.extend(emptied(self.content(old).await?, Content::Empty, &options.accepted));
-            }
-            for finding in findings.iter_mut().filter(|_| draft.settled.is_some()) {
-                finding.message = format!("in version {} {}", old.version, finding.message);
-            }
-            all.extend(findings);
-        }
-        refuse_unaccepted(at, &all).map(|()| all)
+    let pace = match &draft.settled {
+        Some(settled) => rollout::Pace::Switch(Box::new(settled.document.clone())),
+        None if is_now => rollout::Pace::Now,
+        None => rollout::Pace::Policy,
+    };
+    let document = draft.newest.document.clone();
+    let expect_version = Some(environment.head);
+    // A kill switch works even if it gives the document of a reverted rollout.
+    let again = options.again || is_kill_switch && directory.reverted_with(at, document.digest).is_some();
+    let overrides = Overrides { again, ..options.overrides() };
+    let plan =
+        directory.plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)?;
+    if plan.policy.is_some() {
+        let_queue_go_first(attempt)?;
     }
+
+    let mut answer = describe(plan.version);
+    answer.warnings.extend(checked().await?);
+    answer.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
+    answer.schedule = match (&plan.policy, running) {
+        (_, Some(running)) => Some(schedule::of_switch(running, plan.version, directory)),
+        (Some((_, policy)), None) => Some(schedule::of_objects(policy, plan.version, 0)),
+        (None, None) => None,
+    };
+    // The lowest version that a region serves with the change.
+    let (version, edited) =
+        match draft.settled.as_ref().filter(|_| running.is_some_and(|found| !found.is_last_stage())) {
+            Some(settled) => (plan.version - 1, settled),
+            None => (plan.version, &draft.newest),
+        };
+    let message = message(attempt, changes, &derived);
+    answer.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
+    let facts = object_facts(attempt, changes, &derived, &mut answer).await?;
+    if options.mode == Mode::Commit {
+        // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
+        if document.is_large() && plan.policy.is_none() {
+            bases
+                .settled
+                .into_iter()
+                .chain(bases.newest)
+                .for_each(|old| attempt.documents.cache().forget_index(old));
+        }
+        for edited in draft.documents() {
+            attempt.documents.cache().keep_index(&edited.document, Ok(edited.new.clone()));
+        }
+    } else {
+        answer.warnings.extend(gap_before(attempt.write, directory, version));
+    }
+    let publish = Mutation::Publish {
+        environment: at.clone(),
+        document,
+        expect_version,
+        message,
+        keep_format: false,
+        settled: None,
+        pace,
+        overrides,
+    };
+    Ok(Prepared { mutation: Some(publish), facts, answer })
+}
+
+/// Applies the checks of a publish to each document, and returns the warnings.
+async fn check_draft(
+    attempt: &Attempt<'_>,
+    bases: Bases<'_>,
+    draft: &Draft,
+) -> Result<Vec<Finding>, WriteError> {
+    // Each queued change has passed them alone.
+    if !attempt.queued.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Write { at, options, .. } = attempt.write;
+    let limits = attempt.directory.policy_of(at).map(|(_, policy)| policy.limits);
+    let mut all = Vec::new();
+    for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
+        attempt.documents.add_index(&edited.document, edited.new.clone());
+        let mut findings = check_limits(attempt, old, &edited.document, limits).await?;
+        if !edited.new.objects().iter().any(|object| object.of_type.is_evaluated()) {
+            findings.extend(emptied(
+                attempt.documents.content(old).await?,
+                Content::Empty,
+                &options.accepted,
+            ));
+        }
+        for finding in findings.iter_mut().filter(|_| draft.settled.is_some()) {
+            finding.message = format!("in version {} {}", old.version, finding.message);
+        }
+        all.extend(findings);
+    }
+    refuse_unaccepted(at, &all).map(|()| all)
 }
 
 fn describe(draft: &Draft, newest_version: Version) -> Answer {

@@ -4,17 +4,17 @@
 
 pub(super) mod warnings;
 
-use meridian_flags::pins::{Effect, Maker, Met, Ruling, WholeWrite, Write, Writer, judge};
+use meridian_flags::objects::Id;
+use meridian_flags::pins::{self, Effect, Maker, Met, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
 use meridian_model::pin::{self, Cause, Numbered};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef};
-use meridian_proto::formats::STOPS_STATE_VERSION;
+use meridian_proto::formats::{PINS_STATE_VERSION, STOPS_STATE_VERSION};
 use meridian_replication::failpoint::planted;
 
-use super::pipeline::Job;
-use super::validation::run;
-use super::{Answer, Author, Mode, Pace, WhenBusy, WriteError, mirror};
+use super::documents::Documents;
+use super::{Answer, Author, Conflict, Mode, Pace, Sender, WhenBusy, Write, WriteError, mirror};
 pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
@@ -72,22 +72,40 @@ impl Verdict {
     }
 }
 
-impl Job<'_> {
+/// The pins of an environment, as one attempt of a write sees them.
+pub(super) struct Pins<'a> {
+    pub(super) write: &'a Write,
+    pub(super) sender: &'a Sender,
+    pub(super) documents: &'a Documents<'a>,
+    pub(super) directory: &'a Directory,
+    pub(super) now_ms: u64,
+}
+
+impl Pins<'_> {
+    /// Refuses a write that switches on what a mirror has switched off. It needs no source, so it also holds while that is down.
+    fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let at = self.write.at.clone();
+        let has_pin = self.directory.pins(&at).any(|(_, pin)| pin.was_off_at_source && ids.contains(&pin.id));
+        Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
+    }
+
     /// Holds a published document against pins. It costs nothing if there are none, and the write makes none.
     pub(super) async fn meet_pins(
         &self,
-        directory: &Directory,
         document: &Document,
         makes: Option<Cause>,
         verdict: &mut Verdict,
     ) -> Result<(), WriteError> {
         let Some(origin) = verdict.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
-        let has_pins = directory.pins(&self.write.at).any(|(_, pin)| !pin.is_of_list());
+        let has_pins = self.directory.pins(&self.write.at).any(|(_, pin)| !pin.is_of_list());
         let may_pin = makes.is_some() || self.write.options.pace == Pace::Now;
         // Few writes come from sources or under a policy, and their releases are those that operators look into.
-        let records_ids = origin.is_source() || directory.policy_of(&self.write.at).is_some();
+        let records_ids = origin.is_source() || self.directory.policy_of(&self.write.at).is_some();
         if has_pins || may_pin || records_ids {
-            Box::pin(self.meet(directory, self.writer(directory, origin), makes, document, verdict)).await?;
+            Box::pin(self.meet(self.writer(origin), makes, document, verdict)).await?;
         }
         Ok(())
     }
@@ -95,22 +113,19 @@ impl Job<'_> {
     /// `makes` is the cause of the pins that the write makes, if it makes any.
     pub(super) async fn meet(
         &self,
-        directory: &Directory,
         writer: Writer,
         makes: Option<Cause>,
         document: &Document,
         verdict: &mut Verdict,
     ) -> Result<(), WriteError> {
-        if self.write.options.mode == Mode::Commit {
-            self.check_leader()?;
-        }
-        let sent = self.index(document).await?.ok();
-        let served = match self.served_indexes(directory).await {
+        self.documents.check_leader_for_commit()?;
+        let sent = self.documents.index(document).await?.ok();
+        let served = match self.documents.served_indexes(self.directory).await {
             Err(WriteError::Read(_) | WriteError::Index(_)) => Vec::new(),
             served => served?,
         };
-        let head = directory.environment(&self.write.at).map_or(0, |environment| environment.head);
-        let mut pins = self.pins(directory);
+        let head = self.directory.environment(&self.write.at).map_or(0, |environment| environment.head);
+        let mut pins = self.all();
         if planted("stops-skip-source") && writer.origin == Origin::Apply {
             pins.retain(|(_, pin)| pin.stop.is_none());
         }
@@ -121,11 +136,11 @@ impl Job<'_> {
         let maker = self.maker(writer.origin);
         let replaces =
             self.write.options.when_busy == WhenBusy::Replace && self.write.options.pace != Pace::Now;
-        let judged = run(self.turn().await?, move || {
+        let judged = self.documents.run(move || {
             // Only the settled document may go to all regions.
             let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
             let write = WholeWrite { served: &served, sent, makes, maker: &maker, keeps_from, replaces };
-            let ruling = judge(&writer, &pins, Write::Document(write));
+            let ruling = judge(&writer, &pins, pins::Write::Document(write));
             let documents = [ruling.kept.as_deref(), ruling.settled.as_ref()];
             let sealed =
                 documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));
@@ -165,18 +180,13 @@ impl Job<'_> {
     }
 
     /// Puts a verdict into the answer and into the facts for the log.
-    pub(super) fn record(
-        &self,
-        directory: &Directory,
-        verdict: Verdict,
-        answer: &mut Answer,
-    ) -> Option<Facts> {
+    pub(super) fn record(&self, verdict: Verdict, answer: &mut Answer) -> Option<Facts> {
+        let directory = self.directory;
         let kept_stops = verdict.kept_stops().map(|met| met.number).collect();
         let Verdict { facts, ruling, is_unchecked, .. } = verdict;
         let mut facts = Facts { kept_stops, ..facts? };
         let at = &self.write.at;
-        let about_pins =
-            warnings::of_met(at, &ruling.met, &facts.principal, facts.origin, self.handle().now_ms());
+        let about_pins = warnings::of_met(at, &ruling.met, &facts.principal, facts.origin, self.now_ms);
         let undid = about_pins.iter().filter(|warning| warnings::is_of_ended(warning));
         facts.undid = undid.take(MAX_RECORDED_WARNINGS).map(|warning| warning.message.clone()).collect();
         facts.ended_pins =
@@ -205,21 +215,11 @@ impl Job<'_> {
         Some(facts)
     }
 
-    /// Whether facts are worth a log entry without a release.
-    pub(super) fn changes_pins(&self, facts: &Facts) -> bool {
-        let source = self.view().directory.pinning(&self.write.at).and_then(|pinning| pinning.source);
-        facts.origin.is_source() && source != Some(facts.origin)
-            || !facts.new_pins.is_empty()
-            || !facts.ended_pins.is_empty()
-            || !facts.takes.is_empty()
-            || !facts.drops.is_empty()
+    pub(super) fn all(&self) -> Vec<Numbered> {
+        self.directory.pins(&self.write.at).map(|(number, pin)| (number, pin.clone())).collect()
     }
 
-    pub(super) fn pins(&self, directory: &Directory) -> Vec<Numbered> {
-        directory.pins(&self.write.at).map(|(number, pin)| (number, pin.clone())).collect()
-    }
-
-    pub(super) fn writer(&self, directory: &Directory, origin: Origin) -> Writer {
+    pub(super) fn writer(&self, origin: Origin) -> Writer {
         let options = &self.write.options;
         Writer {
             origin,
@@ -232,8 +232,8 @@ impl Job<'_> {
             over: options.over.clone(),
             again: options.again,
             keeps: options.keep_pins,
-            has_stops: directory.state_version() >= STOPS_STATE_VERSION,
-            pinning: directory.pinning(&self.write.at).cloned().unwrap_or_default(),
+            has_stops: self.directory.state_version() >= STOPS_STATE_VERSION,
+            pinning: self.directory.pinning(&self.write.at).cloned().unwrap_or_default(),
         }
     }
 
@@ -249,5 +249,11 @@ impl Job<'_> {
             principal: self.sender.author.principal(),
             reason: Vec::from_iter(texts.map(String::as_str)).join("; "),
         }
+    }
+
+    /// The facts of a write that has met no pin yet. `None` if the cluster takes no facts.
+    pub(super) fn facts(&self, origin: Origin) -> Option<Facts> {
+        (self.directory.state_version() >= PINS_STATE_VERSION)
+            .then(|| Facts::new(origin, self.sender.author.principal()))
     }
 }

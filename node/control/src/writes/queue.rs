@@ -20,10 +20,11 @@ use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::attempt::{Attempt, Prepared};
 use super::error::as_argument;
 use super::objects::Derived;
 use super::objects::message::what_was_done;
-use super::pipeline::{Job, Prepared};
+use super::pipeline::Job;
 use super::{
     Answer, Author, Conflict, Effect, Mode, NamedChange, Options, Queued, Sender, What, Write, WriteError,
     Writes,
@@ -42,100 +43,99 @@ const MAX_NAMED_BYTES: usize = 256;
 
 type Numbered = (u64, Arc<QueuedChange>);
 
-impl Job<'_> {
-    /// `answer` describes the change as it would be made on the newest document.
-    pub(super) async fn enqueue(
-        &self,
-        directory: &Directory,
-        rollout: &Rollout,
-        changes: &[NamedChange],
-        Derived { draft, ids }: &Derived,
-        mut answer: Answer,
-    ) -> Result<Prepared, WriteError> {
-        let Write { at, id, options, .. } = self.write;
-        let Author::Operator(operator) = &self.sender.author else { return Err(Refusal::Stale.into()) };
-        let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
-        let objects = ids.iter().zip(changes).zip(digests).map(|((id, named), digest)| QueuedObject {
-            id: id.clone(),
-            digest,
-            change: named.change.clone(),
-        });
-        let change = QueuedChange {
-            ticket: ticket(*id),
-            token: *operator.hash(),
-            by: self.sender.author.name(),
-            principal: self.sender.author.principal(),
-            objects: objects.collect(),
-            message: options.message.clone(),
-            overrides: options.overrides(),
-            time_ms: 0,
-            is_paused: false,
-        };
-        if change.size_bytes() > MAX_QUEUED_CHANGE_BYTES {
-            return Err(WriteError::Invalid(format!(
-                "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, \
+/// `answer` describes the change as it would be made on the newest document.
+pub(super) async fn enqueue(
+    attempt: &Attempt<'_>,
+    rollout: &Rollout,
+    changes: &[NamedChange],
+    Derived { draft, ids }: &Derived,
+    mut answer: Answer,
+) -> Result<Prepared, WriteError> {
+    let directory = attempt.directory;
+    let Write { at, id, options, .. } = attempt.write;
+    let Author::Operator(operator) = &attempt.sender.author else { return Err(Refusal::Stale.into()) };
+    let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
+    let objects = ids.iter().zip(changes).zip(digests).map(|((id, named), digest)| QueuedObject {
+        id: id.clone(),
+        digest,
+        change: named.change.clone(),
+    });
+    let change = QueuedChange {
+        ticket: ticket(*id),
+        token: *operator.hash(),
+        by: attempt.sender.author.name(),
+        principal: attempt.sender.author.principal(),
+        objects: objects.collect(),
+        message: options.message.clone(),
+        overrides: options.overrides(),
+        time_ms: 0,
+        is_paused: false,
+    };
+    if change.size_bytes() > MAX_QUEUED_CHANGE_BYTES {
+        return Err(WriteError::Invalid(format!(
+            "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, \
                  split it, or wait with `meridian rollout wait`",
-                change.size_bytes()
-            )));
-        }
-        let queued_bytes: usize = directory.queue(at).map(|(_, other)| other.size_bytes()).sum();
-        let full = |problem| Err(Conflict::QueueFull { at: at.clone(), problem }.into());
-        if directory.queue(at).count() >= MAX_QUEUED_CHANGES {
-            return full(format!("holds its {MAX_QUEUED_CHANGES} changes"));
-        } else if queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES {
-            return full(format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"));
-        }
-        answer.effect = Effect::Queued(Queued { behind: rollout.version, ..self.place_in_queue(directory) });
-        let amendment = Amendment::Enqueue(Box::new(change));
-        let mutation = Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() };
-        Ok(Prepared { mutation: Some(mutation), facts: None, answer })
+            change.size_bytes()
+        )));
     }
+    let queued_bytes: usize = directory.queue(at).map(|(_, other)| other.size_bytes()).sum();
+    let full = |problem| Err(Conflict::QueueFull { at: at.clone(), problem }.into());
+    if directory.queue(at).count() >= MAX_QUEUED_CHANGES {
+        return full(format!("holds its {MAX_QUEUED_CHANGES} changes"));
+    } else if queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES {
+        return full(format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"));
+    }
+    answer.effect =
+        Effect::Queued(Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) });
+    let amendment = Amendment::Enqueue(Box::new(change));
+    let mutation = Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() };
+    Ok(Prepared { mutation: Some(mutation), facts: None, answer })
+}
 
-    pub(super) fn place_in_queue(&self, directory: &Directory) -> Queued {
-        let Write { at, id, .. } = self.write;
-        let running = directory.running_rollout(at);
-        Queued {
-            behind: directory.last_rollout(at).map_or(0, |rollout| rollout.version),
-            others: directory.queue(at).filter(|(_, change)| change.ticket != ticket(*id)).count(),
-            begins_in_s: running.filter(|it| !it.waits_for_operator()).map(|it| it.left_s(directory.ticks())),
-            ticket: ticket(*id),
-        }
+pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
+    let Write { at, id, .. } = write;
+    let running = directory.running_rollout(at);
+    Queued {
+        behind: directory.last_rollout(at).map_or(0, |rollout| rollout.version),
+        others: directory.queue(at).filter(|(_, change)| change.ticket != ticket(*id)).count(),
+        begins_in_s: running.filter(|it| !it.waits_for_operator()).map(|it| it.left_s(directory.ticks())),
+        ticket: ticket(*id),
     }
+}
 
-    /// An object has one queued change, because a second one was made without seeing the first.
-    pub(super) fn must_not_be_queued(
-        &self,
-        directory: &Directory,
-        derived: &Derived,
-    ) -> Result<(), WriteError> {
-        let at = &self.write.at;
-        for (_, change) in directory.queue(at) {
-            if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
-                let problem = format!(
-                    "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
-                    change.by,
-                    as_argument(&object.id)
-                );
-                return Err(Conflict::Objects(vec![(object.id.clone(), problem)]).into());
-            }
+/// An object has one queued change, because a second one was made without seeing the first.
+pub(super) fn must_not_be_queued(
+    write: &Write,
+    directory: &Directory,
+    derived: &Derived,
+) -> Result<(), WriteError> {
+    let at = &write.at;
+    for (_, change) in directory.queue(at) {
+        if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
+            let problem = format!(
+                "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
+                change.by,
+                as_argument(&object.id)
+            );
+            return Err(Conflict::Objects(vec![(object.id.clone(), problem)]).into());
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// A staged write waits for a queue that is due, because it would hold that up for another rollout.
-    pub(super) fn let_queue_go_first(&self, directory: &Directory) -> Result<(), WriteError> {
-        let at = &self.write.at;
-        let is_operator = matches!(self.sender.author, Author::Operator(_));
-        if is_operator
-            && self.write.options.mode == Mode::Commit
-            && directory.due_changes(at).next().is_some()
-        {
-            return Err(WriteError::Busy(format!(
-                "the queued changes of {at} go first: see `meridian queue list {at}`"
-            )));
-        }
-        Ok(())
+/// A staged write waits for a queue that is due, because it would hold that up for another rollout.
+pub(super) fn let_queue_go_first(attempt: &Attempt<'_>) -> Result<(), WriteError> {
+    let at = &attempt.write.at;
+    let is_operator = matches!(attempt.sender.author, Author::Operator(_));
+    if is_operator
+        && attempt.write.options.mode == Mode::Commit
+        && attempt.directory.due_changes(at).next().is_some()
+    {
+        return Err(WriteError::Busy(format!(
+            "the queued changes of {at} go first: see `meridian queue list {at}`"
+        )));
     }
+    Ok(())
 }
 
 impl Writes {
@@ -179,13 +179,13 @@ impl Writes {
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
             let job = Job::new(&self.0, &sender, &write);
-            let Some(facts) = job.facts(&view.directory, Origin::Queue) else { return Ok(()) };
-            job.amend(meridian_model::facts::Facts { drops, ..facts }).await?;
+            let Some(facts) = job.on(&view).pins().facts(Origin::Queue) else { return Ok(()) };
+            job.log.amend(meridian_model::facts::Facts { drops, ..facts }).await?;
         }
         let release = async |queued: &[Numbered]| {
             let write = write_of(at, head, &Vec::from_iter(queued.iter().map(|(_, change)| &**change)));
             write.check()?;
-            Job { queued, ..Job::new(&self.0, &sender, &write) }.run().await.map(drop)
+            Job::new(&self.0, &sender, &write).releasing(queued).run().await.map(drop)
         };
         match &fit[..] {
             [] => Ok(()),
@@ -219,20 +219,20 @@ impl Writes {
         let head = directory.find_environment(at)?.head;
         let write = write_of(at, head, &[change]);
         let job = Job::new(&self.0, sender, &write);
-        if let Ok(newest) = job.index_of(&*directory.find_release(at, head)?).await? {
+        if let Ok(newest) = job.documents.index_of(&*directory.find_release(at, head)?).await? {
             let ids = change.objects.iter().map(|object| object.id.clone()).collect();
             let mut now = change.objects.iter().zip(value_digests(newest, ids).await?);
             if let Some((object, _)) = now.find(|(object, digest)| object.digest != *digest) {
                 return Ok(Some(format!("{} has changed since: make the change again", Shown(&object.id))));
             }
         }
-        match job.prepare(view, None).await {
+        match job.check(view).await {
             // The cluster has no room for another rollout now, which is not the fault of this change.
             Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
                 Err(error)
             }
             Err(error) if error.is_refusal() => Ok(Some(format!("the leader refuses it now: {error}"))),
-            prepared => prepared.map(|_| None),
+            checked => checked.map(|()| None),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_flags::formats::change::Accepted;
@@ -9,7 +10,7 @@ use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListName};
 use meridian_model::queue::ObjectChange;
-use meridian_model::rollout::{Overrides, Signal};
+use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
 use meridian_serve::auth::Operator;
 use tokio::time::Instant;
@@ -147,6 +148,22 @@ pub(crate) enum Author {
     Operator(Operator),
     /// A task of the leader, by its name in the audit log.
     Cluster(&'static str),
+}
+
+impl Sender {
+    pub(super) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+impl Pace {
+    pub(super) fn for_log(&self) -> rollout::Pace {
+        match self {
+            Self::Policy => rollout::Pace::Policy,
+            Self::Named(name) => rollout::Pace::Named(name.clone()),
+            Self::Now => rollout::Pace::Now,
+        }
+    }
 }
 
 impl Author {

@@ -9,8 +9,8 @@ use meridian_model::bounds::{
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format};
 
-use super::pipeline::Job;
-use super::{Mode, WriteError};
+use super::log::Log;
+use super::{Mode, Write, WriteError};
 use crate::writes::draft::Edited;
 
 /// Several round trips to the leader.
@@ -23,32 +23,35 @@ pub(super) struct Bounds<'a> {
     takes_large: bool,
 }
 
-impl Job<'_> {
-    pub(super) fn bounds(&self, directory: &Directory) -> Bounds<'_> {
-        let at = &self.write.at;
-        let environment = directory.environment(at);
-        let takes_large = environment.is_some_and(|environment| environment.takes_large_documents);
-        Bounds { at, exists: environment.is_some(), takes_large }
-    }
+pub(super) fn bounds<'a>(write: &'a Write, directory: &Directory) -> Bounds<'a> {
+    let at = &write.at;
+    let environment = directory.environment(at);
+    let takes_large = environment.is_some_and(|environment| environment.takes_large_documents);
+    Bounds { at, exists: environment.is_some(), takes_large }
+}
 
-    /// Refuses a published document before any work is spent on it.
-    pub(super) async fn admit_length(&self, format: Format, bytes: usize) -> Result<(), WriteError> {
-        let check = || self.bounds(&self.view().directory).check_length(format, bytes as u64, 0);
-        if check().is_ok() {
+/// Refuses a published document before any work is spent on it.
+pub(super) async fn admit_length(
+    log: &Log<'_>,
+    write: &Write,
+    format: Format,
+    bytes: usize,
+) -> Result<(), WriteError> {
+    let check = || bounds(write, &log.view().directory).check_length(format, bytes as u64, 0);
+    if check().is_ok() {
+        return Ok(());
+    }
+    // This view may lack the admin's setting, and a retry must get its first outcome.
+    if write.options.mode == Mode::Commit {
+        log.check_leader()?;
+        let (decided, _) = Box::pin(log.handle.outcome(write.id, log.sender.time_left())).await?;
+        if decided.is_some() {
             return Ok(());
         }
-        // This view may lack the admin's setting, and a retry must get its first outcome.
-        if self.write.options.mode == Mode::Commit {
-            self.check_leader()?;
-            let (decided, _) = Box::pin(self.handle().outcome(self.write.id, self.time_left())).await?;
-            if decided.is_some() {
-                return Ok(());
-            }
-        } else {
-            let _ = Box::pin(self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left()))).await;
-        }
-        check()
+    } else {
+        let _ = Box::pin(log.handle.barrier(CATCH_UP_TIMEOUT.min(log.sender.time_left()))).await;
     }
+    check()
 }
 
 impl Bounds<'_> {

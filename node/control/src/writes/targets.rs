@@ -8,42 +8,40 @@ use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format, Targets};
 use meridian_proto::admin::Reached;
 
-use super::pipeline::Job;
-use super::validation::run;
-use super::{Conflict, Mode, WriteError};
+use super::documents::Documents;
+use super::{Conflict, Mode, Write, WriteError};
 use crate::writes::draft::Draft;
 
 /// Larger documents are reviewed only in a dry run or for bound keys, because an index would slow down their publish.
 const MAX_UNASKED_BYTES: usize = 16 << 10;
 
-impl Job<'_> {
-    pub(super) fn reviews_targets(&self, directory: &Directory, format: Format, document: &[u8]) -> bool {
-        let has_time = self.write.options.mode != Mode::Commit || document.len() <= MAX_UNASKED_BYTES;
-        self.has_bound_keys(directory) || has_time && payload::may_name_targets(format, document)
-    }
+pub(super) fn reviews_targets(write: &Write, directory: &Directory, format: Format, document: &[u8]) -> bool {
+    let has_time = write.options.mode != Mode::Commit || document.len() <= MAX_UNASKED_BYTES;
+    has_bound_keys(write, directory) || has_time && payload::may_name_targets(format, document)
+}
 
-    pub(super) fn has_bound_keys(&self, directory: &Directory) -> bool {
-        directory.key_targets(&self.write.at).next().is_some()
-    }
+pub(super) fn has_bound_keys(write: &Write, directory: &Directory) -> bool {
+    directory.key_targets(&write.at).next().is_some()
+}
 
-    /// The warnings about a whole document. Refuses one of which bound keys would get no payload.
-    pub(super) async fn review_targets(
-        &self,
-        directory: &Directory,
-        document: &Document,
-    ) -> Result<Vec<Finding>, WriteError> {
-        let at = &self.write.at;
-        let keys = Keys::of(directory, at);
-        let Ok(new) = self.index(document).await? else {
-            return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
-        };
-        let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
-            // A release that cannot be read or indexed must not block its own replacement.
-            Some(newest) => self.index_of(newest).await.ok().and_then(Result::ok),
-            None => None,
-        };
-        run(self.turn().await?, move || Ok(keys.warnings(old.as_deref(), &new))).await
-    }
+/// The warnings about a whole document. Refuses one of which bound keys would get no payload.
+pub(super) async fn review_targets(
+    documents: &Documents<'_>,
+    write: &Write,
+    directory: &Directory,
+    document: &Document,
+) -> Result<Vec<Finding>, WriteError> {
+    let at = &write.at;
+    let keys = Keys::of(directory, at);
+    let Ok(new) = documents.index(document).await? else {
+        return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
+    };
+    let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
+        // A release that cannot be read or indexed must not block its own replacement.
+        Some(newest) => documents.index_of(newest).await.ok().and_then(Result::ok),
+        None => None,
+    };
+    documents.run(move || Ok(keys.warnings(old.as_deref(), &new))).await
 }
 
 /// The SDK keys of an environment.

@@ -13,16 +13,18 @@ use meridian_model::facts::Origin;
 use meridian_model::mirror::Mirror;
 use meridian_model::pin::Numbered;
 use meridian_model::queue::ObjectChange;
-use meridian_model::state::Directory;
 use meridian_model::{Document, Format, Refusal, Shown};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::failpoint::planted;
-use meridian_replication::reads::catalog::View;
 
-use super::{Look, State};
+use super::{Look, Looks, State};
+use crate::writes::attempt::{Attempt, Prepared};
+use crate::writes::documents::Documents;
+use crate::writes::log::Log;
+use crate::writes::objects::prepare_objects;
 use crate::writes::pins::Verdict;
-use crate::writes::pipeline::{Job, Prepared};
-use crate::writes::validation::{Valid, run};
+use crate::writes::publish::prepare_publish;
+use crate::writes::validation::{Valid, id_lists, validate};
 use crate::writes::{NamedChange, Options, Pace, What, Write, WriteError};
 
 /// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
@@ -43,212 +45,213 @@ pub(super) enum Sent {
     Invalid(Look, Option<Arc<Index>>),
 }
 
-impl Job<'_> {
-    pub(super) async fn read_sent(&self, format: Format, content: &Bytes) -> Result<Sent, WriteError> {
-        let hold = match self.validate(format, content).await {
-            Ok(valid) => {
-                return Ok(match self.index(&valid.document).await? {
-                    Ok(index) => Sent::Valid(valid, index),
-                    Err(too_many) => Sent::Invalid(Look::new(State::Held, too_many), None),
-                });
-            }
-            Err(error) => self.hold_for(error)?,
-        };
-        let content = content.slice_ref(without_byte_order_mark(content));
-        let index = run(self.turn().await?, move || {
-            let is_json = formats::check(Format::Json, &content).is_accepted();
-            Ok(is_json.then(|| Index::new(format, content).ok()).flatten())
-        });
-        Ok(Sent::Invalid(hold, index.await?.map(Arc::new)))
-    }
-
-    pub(super) async fn prepare_mirrored(
-        &self,
-        view: &View,
-        mirror: &Mirror,
-        sent: &Sent,
-    ) -> Result<Prepared, WriteError> {
-        let Write { at, options, .. } = self.write;
-        let directory = &view.directory;
-        let current = directory.find_environment(at)?.head;
-        if let Some(expected) = options.expect_version.filter(|expected| *expected != current) {
-            return Err(Refusal::VersionConflict { environment: at.to_string(), current, expected }.into());
+pub(super) async fn read_sent(
+    log: &Log<'_>,
+    documents: &Documents<'_>,
+    write: &Write,
+    format: Format,
+    content: &Bytes,
+) -> Result<Sent, WriteError> {
+    let hold = match validate(log, documents, write, format, content).await {
+        Ok(valid) => {
+            return Ok(match documents.index(&valid.document).await? {
+                Ok(index) => Sent::Valid(valid, index),
+                Err(too_many) => Sent::Invalid(Look::new(State::Held, too_many), None),
+            });
         }
-        let index = match sent {
-            Sent::Valid(_, index) | Sent::Invalid(_, Some(index)) => index,
-            Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
-        };
-        let served = self.served_indexes(directory).await?;
-        let switches = switches(index, &served, &self.pins(directory));
-        let order = index.order();
-        if order.is_some_and(|order| order < mirror.order) {
-            let text = format!(
-                "the source gives an older document than before: if it was restored, run `meridian mirror resume {at}`"
-            );
-            let is_restored = self.shared.looks.lasted(at, State::Older) >= OLDER_PATIENCE;
-            let switches = if is_restored { switches } else { Vec::new() };
-            return Ok(self.prepare_switches(view, switches).await?.held(Look::new(State::Older, text)));
-        }
-        let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages())
-            && !planted("mirror-stages-switches");
-        let taken = match sent {
-            Sent::Invalid(hold, _) => Err(hold.clone()),
-            // The stages would delay them.
-            Sent::Valid(..) if is_staged && !switches.is_empty() => {
-                Err(Look::new(State::Waiting, "switches go first"))
-            }
-            Sent::Valid(valid, _) => match self.prepare_whole(view, valid, index, &served).await {
-                Ok(taken) => taken,
-                Err(error) => Err(self.hold_for(error)?),
-            },
-        };
-        let mut prepared = match taken {
-            Ok(prepared) => prepared,
-            Err(hold) => self.prepare_switches(view, switches).await?.held(hold),
-        };
-        if let Some(facts) = &mut prepared.facts {
-            facts.order = order;
-        }
-        Ok(prepared)
-    }
+        Err(error) => hold_for(write, error)?,
+    };
+    let content = content.slice_ref(without_byte_order_mark(content));
+    let index = documents.run(move || {
+        let is_json = formats::check(Format::Json, &content).is_accepted();
+        Ok(is_json.then(|| Index::new(format, content).ok()).flatten())
+    });
+    Ok(Sent::Invalid(hold, index.await?.map(Arc::new)))
+}
 
-    async fn prepare_whole(
-        &self,
-        view: &View,
-        valid: &Valid,
-        sent: &Index,
-        served: &[Arc<Index>],
-    ) -> Result<Result<Prepared, Look>, WriteError> {
-        let directory = &view.directory;
-        if let Some(unchanged) = self.prepare_unchanged(directory, &valid.document).await? {
-            return Ok(Ok(unchanged));
+pub(super) async fn prepare_mirrored(
+    attempt: &Attempt<'_>,
+    looks: &Looks,
+    mirror: &Mirror,
+    sent: &Sent,
+) -> Result<Prepared, WriteError> {
+    let directory = attempt.directory;
+    let Write { at, options, .. } = attempt.write;
+    let current = directory.find_environment(at)?.head;
+    if let Some(expected) = options.expect_version.filter(|expected| *expected != current) {
+        return Err(Refusal::VersionConflict { environment: at.to_string(), current, expected }.into());
+    }
+    let index = match sent {
+        Sent::Valid(_, index) | Sent::Invalid(_, Some(index)) => index,
+        Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
+    };
+    let served = attempt.documents.served_indexes(directory).await?;
+    let switches = switches(index, &served, &attempt.pins().all());
+    let order = index.order();
+    if order.is_some_and(|order| order < mirror.order) {
+        let text = format!(
+            "the source gives an older document than before: if it was restored, run `meridian mirror resume {at}`"
+        );
+        let is_restored = looks.lasted(at, State::Older) >= OLDER_PATIENCE;
+        let switches = if is_restored { switches } else { Vec::new() };
+        return Ok(prepare_switches(attempt, switches).await?.held(Look::new(State::Older, text)));
+    }
+    let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages())
+        && !planted("mirror-stages-switches");
+    let taken = match sent {
+        Sent::Invalid(hold, _) => Err(hold.clone()),
+        // The stages would delay them.
+        Sent::Valid(..) if is_staged && !switches.is_empty() => {
+            Err(Look::new(State::Waiting, "switches go first"))
         }
-        let newest = served.last().map(Arc::as_ref);
-        let hold = self.hold_removal(directory, sent, newest);
-        let hold = hold.or_else(|| self.wait_for_lists(directory, sent, newest));
-        match hold.or_else(|| self.wait_for_turn(directory)) {
-            Some(hold) => Ok(Err(hold)),
-            None => self.prepare_publish(view, valid).await.map(Ok),
+        Sent::Valid(valid, _) => match prepare_whole(attempt, valid, index, &served).await {
+            Ok(taken) => taken,
+            Err(error) => Err(hold_for(attempt.write, error)?),
+        },
+    };
+    let mut prepared = match taken {
+        Ok(prepared) => prepared,
+        Err(hold) => prepare_switches(attempt, switches).await?.held(hold),
+    };
+    if let Some(facts) = &mut prepared.facts {
+        facts.order = order;
+    }
+    Ok(prepared)
+}
+
+async fn prepare_whole(
+    attempt: &Attempt<'_>,
+    valid: &Valid,
+    sent: &Index,
+    served: &[Arc<Index>],
+) -> Result<Result<Prepared, Look>, WriteError> {
+    if let Some(unchanged) = prepare_unchanged(attempt, &valid.document).await? {
+        return Ok(Ok(unchanged));
+    }
+    let newest = served.last().map(Arc::as_ref);
+    let hold = hold_removal(attempt, sent, newest);
+    let hold = hold.or_else(|| wait_for_lists(attempt, sent, newest));
+    match hold.or_else(|| wait_for_turn(attempt)) {
+        Some(hold) => Ok(Err(hold)),
+        None => prepare_publish(attempt, valid).await.map(Ok),
+    }
+}
+
+/// `None` if an object differs from the newest release, once the pins are kept. Layout and order do not count.
+async fn prepare_unchanged(
+    attempt: &Attempt<'_>,
+    document: &Document,
+) -> Result<Option<Prepared>, WriteError> {
+    let pins = attempt.pins();
+    let directory = attempt.directory;
+    let at = &attempt.write.at;
+    let mut verdict = Verdict::new(pins.facts(Origin::Mirror), directory, at);
+    pins.meet_pins(document, None, &mut verdict).await?;
+    pins.refuse_pinned(&verdict)?;
+    let changed = verdict.facts.as_ref().and_then(|facts| facts.changed.as_ref());
+    // After a restore, clients may hold lost versions, which only a new version replaces.
+    if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
+        return Ok(None);
+    }
+    // An abort would need the pins that the running rollout makes needless.
+    if directory.running_rollout(at).is_some() {
+        verdict.leave_pins();
+    }
+    let mut prepared = Prepared::nothing(directory, at);
+    prepared.facts = pins.record(verdict, &mut prepared.answer);
+    Ok(Some(prepared))
+}
+
+/// Holds under every policy, because a broken source often looks like an empty one.
+fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+    let Write { at, options, .. } = attempt.write;
+    let pinned = BTreeSet::from_iter(attempt.directory.pins(at).map(|(_, pin)| &pin.id));
+    let before = newest.map_or(&[][..], Index::objects);
+    // The source never had an object that was added by hand.
+    let is_gone = |object: &&Object| sent.get(&object.id).is_none() && !pinned.contains(&object.id);
+    let gone = before.iter().filter(is_gone).count();
+    let is_filled = |objects: &[Object]| objects.iter().any(|object| object.of_type.is_evaluated());
+    let problem = if !is_filled(sent.objects()) && (newest.is_none() || is_filled(before)) {
+        "the source has no flags".to_owned()
+    } else if gone > MAX_FREE_REMOVALS.max(before.len() / 2) {
+        format!("{gone} of {} objects are gone at the source", before.len())
+    } else {
+        return None;
+    };
+    (!options.accepted.has(rule::CHANGE_REMOVED))
+        .then(|| held_until_accepted(attempt.write, &problem, "removed"))
+}
+
+/// SDKs take a missing list as empty, so "not in this list" would pass all users.
+fn wait_for_lists(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+    attempt.write.options.mirror.filter(|mirror| mirror.lists_pending)?;
+    let lists = id_lists(attempt.write, attempt.directory);
+    let mut named = sent.references().iter().filter(|reference| reference.connection == Connection::List);
+    let missing = named.find(|reference| {
+        !lists.iter().any(|list| Some(list.as_str()) == reference.to.strip_prefix("list/"))
+            && newest.is_none_or(|newest| newest.references_to(&reference.to).next().is_none())
+    })?;
+    Some(Look::new(State::Waiting, format_args!("the document waits for {}", Shown(&missing.to))))
+}
+
+fn wait_for_turn(attempt: &Attempt<'_>) -> Option<Look> {
+    let directory = attempt.directory;
+    let at = &attempt.write.at;
+    let is_within = |back: usize, span_ms: u64| {
+        let release = directory.releases(at, 0..u64::MAX).nth_back(back);
+        release.is_some_and(|release| attempt.now_ms.abs_diff(release.time_ms) < span_ms)
+    };
+    let text = match directory.running_rollout(at) {
+        Some(running) => format!("the document waits for the rollout of version {}", running.version),
+        None if directory.due_changes(at).next().is_some() => "the queued changes go first".to_owned(),
+        None if is_within(0, MINUTE_MS) && is_within(RELEASES_PER_HOUR - 1, 60 * MINUTE_MS) => {
+            format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} releases")
         }
-    }
+        None => return None,
+    };
+    Some(Look::new(State::Waiting, text))
+}
 
-    /// `None` if an object differs from the newest release, once the pins are kept. Layout and order do not count.
-    async fn prepare_unchanged(
-        &self,
-        directory: &Directory,
-        document: &Document,
-    ) -> Result<Option<Prepared>, WriteError> {
-        let at = &self.write.at;
-        let mut verdict = Verdict::new(self.facts(directory, Origin::Mirror), directory, at);
-        self.meet_pins(directory, document, None, &mut verdict).await?;
-        self.refuse_pinned(&verdict)?;
-        let changed = verdict.facts.as_ref().and_then(|facts| facts.changed.as_ref());
-        // After a restore, clients may hold lost versions, which only a new version replaces.
-        if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
-            return Ok(None);
+/// Switches objects in all regions, as `flag disable --now` does, but without pins.
+async fn prepare_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
+    let Write { at, id, options, .. } = attempt.write;
+    if changes.is_empty() {
+        return Ok(Prepared::nothing(attempt.directory, at));
+    }
+    let is_off = changes.iter().all(|named| named.change.switch() == Some(false));
+    let reason = if is_off { "off at the source" } else { "switched at the source" }.to_owned();
+    let options = Options { pace: Pace::Now, reason, mirror: options.mirror, ..Options::default() };
+    let what = What::Objects { changes: changes.clone(), format: None };
+    let write = Write { at: at.clone(), id: *id, what, options };
+    let mut prepared = prepare_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
+    if let Some(facts) = &mut prepared.facts {
+        facts.origin = Origin::Mirror;
+        facts.new_pins.clear();
+    }
+    prepared.answer.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
+    Ok(prepared)
+}
+
+/// Turns a refusal into a hold. Other errors say nothing about the document.
+fn hold_for(write: &Write, error: WriteError) -> Result<Look, WriteError> {
+    let at = &write.at;
+    Ok(match &error {
+        WriteError::Unaccepted { findings, .. } => {
+            let names = Vec::from_iter(findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()));
+            held_until_accepted(write, &error.to_string(), &names.join(","))
         }
-        // An abort would need the pins that the running rollout makes needless.
-        if directory.running_rollout(at).is_some() {
-            verdict.leave_pins();
-        }
-        let mut prepared = Prepared::nothing(directory, at);
-        prepared.facts = self.record(directory, verdict, &mut prepared.answer);
-        Ok(Some(prepared))
-    }
+        WriteError::Pinned { .. } => Look::new(
+            State::Held,
+            format_args!("{error}; the source's document is invalid with that: see `meridian pin list {at}`"),
+        ),
+        _ if error.is_refusal() => Look::new(State::Held, error),
+        _ => return Err(error),
+    })
+}
 
-    /// Holds under every policy, because a broken source often looks like an empty one.
-    fn hold_removal(&self, directory: &Directory, sent: &Index, newest: Option<&Index>) -> Option<Look> {
-        let Write { at, options, .. } = self.write;
-        let pinned = BTreeSet::from_iter(directory.pins(at).map(|(_, pin)| &pin.id));
-        let before = newest.map_or(&[][..], Index::objects);
-        // The source never had an object that was added by hand.
-        let is_gone = |object: &&Object| sent.get(&object.id).is_none() && !pinned.contains(&object.id);
-        let gone = before.iter().filter(is_gone).count();
-        let is_filled = |objects: &[Object]| objects.iter().any(|object| object.of_type.is_evaluated());
-        let problem = if !is_filled(sent.objects()) && (newest.is_none() || is_filled(before)) {
-            "the source has no flags".to_owned()
-        } else if gone > MAX_FREE_REMOVALS.max(before.len() / 2) {
-            format!("{gone} of {} objects are gone at the source", before.len())
-        } else {
-            return None;
-        };
-        (!options.accepted.has(rule::CHANGE_REMOVED)).then(|| self.held_until_accepted(&problem, "removed"))
-    }
-
-    /// SDKs take a missing list as empty, so "not in this list" would pass all users.
-    fn wait_for_lists(&self, directory: &Directory, sent: &Index, newest: Option<&Index>) -> Option<Look> {
-        self.write.options.mirror.filter(|mirror| mirror.lists_pending)?;
-        let lists = self.id_lists(directory);
-        let mut named = sent.references().iter().filter(|reference| reference.connection == Connection::List);
-        let missing = named.find(|reference| {
-            !lists.iter().any(|list| Some(list.as_str()) == reference.to.strip_prefix("list/"))
-                && newest.is_none_or(|newest| newest.references_to(&reference.to).next().is_none())
-        })?;
-        Some(Look::new(State::Waiting, format_args!("the document waits for {}", Shown(&missing.to))))
-    }
-
-    fn wait_for_turn(&self, directory: &Directory) -> Option<Look> {
-        let at = &self.write.at;
-        let is_within = |back: usize, span_ms: u64| {
-            let release = directory.releases(at, 0..u64::MAX).nth_back(back);
-            release.is_some_and(|release| self.handle().now_ms().abs_diff(release.time_ms) < span_ms)
-        };
-        let text = match directory.running_rollout(at) {
-            Some(running) => format!("the document waits for the rollout of version {}", running.version),
-            None if directory.due_changes(at).next().is_some() => "the queued changes go first".to_owned(),
-            None if is_within(0, MINUTE_MS) && is_within(RELEASES_PER_HOUR - 1, 60 * MINUTE_MS) => {
-                format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} releases")
-            }
-            None => return None,
-        };
-        Some(Look::new(State::Waiting, text))
-    }
-
-    /// Switches objects in all regions, as `flag disable --now` does, but without pins.
-    async fn prepare_switches(&self, view: &View, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
-        let Write { at, id, options, .. } = self.write;
-        if changes.is_empty() {
-            return Ok(Prepared::nothing(&view.directory, at));
-        }
-        let is_off = changes.iter().all(|named| named.change.switch() == Some(false));
-        let reason = if is_off { "off at the source" } else { "switched at the source" }.to_owned();
-        let options = Options { pace: Pace::Now, reason, mirror: options.mirror, ..Options::default() };
-        let what = What::Objects { changes: changes.clone(), format: None };
-        let write = Write { at: at.clone(), id: *id, what, options };
-        let mut prepared =
-            Job::new(self.shared, self.sender, &write).prepare_objects(view, &changes, None).await?;
-        if let Some(facts) = &mut prepared.facts {
-            facts.origin = Origin::Mirror;
-            facts.new_pins.clear();
-        }
-        prepared.answer.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
-        Ok(prepared)
-    }
-
-    /// Turns a refusal into a hold. Other errors say nothing about the document.
-    fn hold_for(&self, error: WriteError) -> Result<Look, WriteError> {
-        let at = &self.write.at;
-        Ok(match &error {
-            WriteError::Unaccepted { findings, .. } => {
-                let names =
-                    Vec::from_iter(findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()));
-                self.held_until_accepted(&error.to_string(), &names.join(","))
-            }
-            WriteError::Pinned { .. } => Look::new(
-                State::Held,
-                format_args!(
-                    "{error}; the source's document is invalid with that: see `meridian pin list {at}`"
-                ),
-            ),
-            _ if error.is_refusal() => Look::new(State::Held, error),
-            _ => return Err(error),
-        })
-    }
-
-    fn held_until_accepted(&self, problem: &str, checks: &str) -> Look {
-        let command = format!("meridian mirror resume {} --accept {checks}", self.write.at);
-        Look::new(State::Held, format_args!("{problem}: if that is intended, run `{command}`"))
-    }
+fn held_until_accepted(write: &Write, problem: &str, checks: &str) -> Look {
+    let command = format!("meridian mirror resume {} --accept {checks}", write.at);
+    Look::new(State::Held, format_args!("{problem}: if that is intended, run `{command}`"))
 }
 
 /// The objects that are off at the source, and on in a region. For an object that stops something by being on, both

@@ -9,7 +9,6 @@ use meridian_flags::pins::Stops;
 use meridian_model::facts::Origin;
 use meridian_model::pin::Numbered;
 use meridian_model::queue::{Intent, ObjectChange};
-use meridian_model::state::Directory;
 use meridian_model::{Format, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
@@ -17,12 +16,13 @@ use meridian_serve::objects;
 use serde_json::Value;
 
 use super::stops;
+use crate::writes::attempt::Attempt;
+use crate::writes::documents::Documents;
 use crate::writes::draft::{Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
-use crate::writes::pipeline::Job;
 use crate::writes::request::old_versions;
 use crate::writes::targets::Keys;
-use crate::writes::validation::run;
+use crate::writes::validation::id_lists;
 use crate::writes::{Conflict, Mode, NamedChange, WriteError};
 
 /// The releases that a change is made on.
@@ -42,61 +42,60 @@ pub(in crate::writes) struct Derived {
     pub(in crate::writes) ids: Vec<Id>,
 }
 
-impl Job<'_> {
-    pub(super) async fn derive(
-        &self,
-        directory: &Directory,
-        changes: &[NamedChange],
-        format: Option<Format>,
-        bases: Bases<'_>,
-        pins: Vec<Numbered>,
-    ) -> Result<Derived, WriteError> {
-        let at = &self.write.at;
-        let writer = self.writer(directory, Origin::Objects);
-        if !writer.has_stops
-            && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_))))
-        {
-            return Err(Conflict::StopValueOff.into());
+pub(super) async fn derive(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    format: Option<Format>,
+    bases: Bases<'_>,
+    pins: Vec<Numbered>,
+) -> Result<Derived, WriteError> {
+    let directory = attempt.directory;
+    let at = &attempt.write.at;
+    let writer = attempt.pins().writer(Origin::Objects);
+    if !writer.has_stops && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_)))) {
+        return Err(Conflict::StopValueOff.into());
+    }
+    // A mirror copies its source's switch, and chooses no value.
+    let forces = writer.has_stops && attempt.write.options.mirror.is_none();
+    let newest = match (base_index(attempt.documents, bases.newest).await?, format) {
+        (Some(index), Some(format)) if format != index.format() => {
+            let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
+            return Err(WriteError::Invalid(text));
         }
-        // A mirror copies its source's switch, and chooses no value.
-        let forces = writer.has_stops && self.write.options.mirror.is_none();
-        let newest = match (self.base_index(bases.newest).await?, format) {
-            (Some(index), Some(format)) if format != index.format() => {
-                let text =
-                    format!("{at} has the format {}, not {format}: leave the format out", index.format());
-                return Err(WriteError::Invalid(text));
-            }
-            (Some(index), _) => index,
-            (None, Some(format)) => Arc::new(Index::empty(format)),
-            (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
-        };
-        let settled = self.base_index(bases.settled).await?;
-        let compared =
-            self.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
-        let mut old = BTreeMap::new();
-        for version in old_versions(changes) {
-            let release = directory.find_release(at, version)?;
-            old.extend(self.base_index(Some(&release)).await?.map(|index| (version, index)));
-        }
-        let [newest_name, settled_name] =
-            bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
-                [
-                    format!("in version {}, which is being rolled out: ", newest.version),
-                    format!("in version {}, from before the rollout: ", settled.version),
-                ]
-            });
-        let id_lists = self.id_lists(directory);
-        let changes = changes.to_vec();
-        let based_on = bases.compared;
-        let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
-        let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
-        let is_dry_run = self.write.options.mode != Mode::Commit;
-        let accepted = self.write.options.accepted.clone();
-        let keys = Keys::of(directory, at);
-        // This future is dropped when the client leaves or its deadline passes.
-        let waiting = Arc::new(());
-        let call = Arc::downgrade(&waiting);
-        run(self.turn().await?, move || {
+        (Some(index), _) => index,
+        (None, Some(format)) => Arc::new(Index::empty(format)),
+        (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
+    };
+    let settled = base_index(attempt.documents, bases.settled).await?;
+    let compared =
+        base_index(attempt.documents, bases.compared.and_then(|version| directory.release(at, version)))
+            .await?;
+    let mut old = BTreeMap::new();
+    for version in old_versions(changes) {
+        let release = directory.find_release(at, version)?;
+        old.extend(base_index(attempt.documents, Some(&release)).await?.map(|index| (version, index)));
+    }
+    let [newest_name, settled_name] =
+        bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
+            [
+                format!("in version {}, which is being rolled out: ", newest.version),
+                format!("in version {}, from before the rollout: ", settled.version),
+            ]
+        });
+    let id_lists = id_lists(attempt.write, directory);
+    let changes = changes.to_vec();
+    let based_on = bases.compared;
+    let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
+    let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
+    let is_dry_run = attempt.write.options.mode != Mode::Commit;
+    let accepted = attempt.write.options.accepted.clone();
+    let keys = Keys::of(directory, at);
+    // This future is dropped when the client leaves or its deadline passes.
+    let waiting = Arc::new(());
+    let call = Arc::downgrade(&waiting);
+    attempt
+        .documents
+        .run(move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
             let known: Vec<&Index> =
                 [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
@@ -148,12 +147,14 @@ impl Job<'_> {
             Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
         })
         .await
-    }
+}
 
-    async fn base_index(&self, release: Option<&Arc<Release>>) -> Result<Option<Arc<Index>>, WriteError> {
-        let Some(release) = release else { return Ok(None) };
-        Ok(Some(self.index_of(release).await?.map_err(objects::Error::from)?))
-    }
+async fn base_index(
+    documents: &Documents<'_>,
+    release: Option<&Arc<Release>>,
+) -> Result<Option<Arc<Index>>, WriteError> {
+    let Some(release) = release else { return Ok(None) };
+    Ok(Some(documents.index_of(release).await?.map_err(objects::Error::from)?))
 }
 
 /// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.

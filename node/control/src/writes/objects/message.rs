@@ -7,34 +7,35 @@ use meridian_model::queue::ObjectChange;
 use meridian_proto::formats::quoted_id;
 
 use super::Derived;
-use crate::writes::NamedChange;
-use crate::writes::pipeline::Job;
-use crate::writes::queue;
+use crate::writes::attempt::Attempt;
+use crate::writes::{NamedChange, queue};
 
-impl Job<'_> {
-    pub(super) fn message(&self, changes: &[NamedChange], Derived { draft, ids }: &Derived) -> String {
-        if !self.queued.is_empty() {
-            let parts = self.queued.iter().map(|(_, change)| queue::describe_with_author(change));
-            let mut message = Vec::from_iter(parts).join("; ");
-            message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
-            return message;
-        }
-        let done = draft.positions.iter().map(|position| {
-            let id = &*ids[*position];
-            match &changes[*position].change {
-                ObjectChange::Put(_) | ObjectChange::Merge(_)
-                    if draft.documents().all(|edited| edited.new.get(id).is_none()) =>
-                {
-                    (id, &ObjectChange::Delete)
-                }
-                change => (id, change),
-            }
-        });
-        let own = &self.write.options.message;
-        let done = what_was_done(done, MAX_TEXT_BYTES - own.len());
-        let separator = if done.is_empty() || own.is_empty() { "" } else { ": " };
-        format!("{done}{separator}{own}")
+pub(super) fn message(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    Derived { draft, ids }: &Derived,
+) -> String {
+    if !attempt.queued.is_empty() {
+        let parts = attempt.queued.iter().map(|(_, change)| queue::describe_with_author(change));
+        let mut message = Vec::from_iter(parts).join("; ");
+        message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
+        return message;
     }
+    let done = draft.positions.iter().map(|position| {
+        let id = &*ids[*position];
+        match &changes[*position].change {
+            ObjectChange::Put(_) | ObjectChange::Merge(_)
+                if draft.documents().all(|edited| edited.new.get(id).is_none()) =>
+            {
+                (id, &ObjectChange::Delete)
+            }
+            change => (id, change),
+        }
+    });
+    let own = &attempt.write.options.message;
+    let done = what_was_done(done, MAX_TEXT_BYTES - own.len());
+    let separator = if done.is_empty() || own.is_empty() { "" } else { ": " };
+    format!("{done}{separator}{own}")
 }
 
 /// Names the changes, switches first. It leaves room for a colon and a space within `most_bytes`.

@@ -8,106 +8,106 @@ use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
 use meridian_replication::Committed;
 
+use super::derive::derive;
+use super::stops::describe_stops;
 use super::{Bases, describe};
+use crate::writes::attempt::Attempt;
+use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
-use crate::writes::pipeline::Job;
+use crate::writes::queue::place_in_queue;
 use crate::writes::request::old_versions;
-use crate::writes::validation::run;
-use crate::writes::{Answer, Effect, NamedChange, WhenBusy, WriteError, pins, schedule};
+use crate::writes::{Answer, Effect, NamedChange, WhenBusy, Write, WriteError, pins, schedule};
 
-impl Job<'_> {
-    /// It is the same request if it gives the same documents when it is made again on the releases before.
-    pub(in crate::writes) async fn repeat_objects(
-        &self,
-        changes: &[NamedChange],
-        format: Option<Format>,
-        Committed { outcome, revision }: Committed,
-    ) -> Result<Answer, WriteError> {
-        let reused = || WriteError::from(Refusal::RequestIdReused);
-        let (directory, at) = (&self.view().directory, &self.write.at);
-        let (version, time_ms) = match outcome {
-            Outcome::Refused(refusal) => return Err(refusal.into()),
-            Outcome::Done if self.write.options.when_busy == WhenBusy::Queue => {
-                let head = directory.find_environment(at)?.head;
-                return Ok(Answer {
-                    revision,
-                    ..Answer::new(Effect::Queued(self.place_in_queue(directory)), head)
-                });
-            }
-            Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),
-            Outcome::Published { version, time_ms } => (version, time_ms),
-        };
-        let made = directory.release(at, version);
-        let twin = made.and_then(|made| self.lower_twin(directory, made));
-        let bases = Bases {
-            newest: directory.release_before(at, twin.map_or(version, |twin| twin.version)),
-            settled: twin.and_then(|twin| directory.release(at, twin.follows?)),
-            compared: None,
-        };
-        let oldest = directory.releases(at, 0..Version::MAX).next().map_or(1, |oldest| oldest.version);
-        let mut needed =
-            old_versions(changes).into_iter().chain(twin.and_then(|twin| twin.follows)).chain([version - 1]);
-        if oldest > 1 && needed.any(|needed| needed < oldest) {
-            // The history has dropped what the comparison needs.
-            return Ok(Answer { release: made.cloned(), revision, ..Answer::new(Effect::Released, version) });
+/// It is the same request if it gives the same documents when it is made again on the releases before.
+pub(in crate::writes) async fn repeat_objects(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    format: Option<Format>,
+    Committed { outcome, revision }: Committed,
+) -> Result<Answer, WriteError> {
+    let directory = attempt.directory;
+    let reused = || WriteError::from(Refusal::RequestIdReused);
+    let at = &attempt.write.at;
+    let (version, time_ms) = match outcome {
+        Outcome::Refused(refusal) => return Err(refusal.into()),
+        Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
+            let head = directory.find_environment(at)?.head;
+            return Ok(Answer {
+                revision,
+                ..Answer::new(Effect::Queued(place_in_queue(attempt.write, directory)), head)
+            });
         }
-        let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
-        let derived = self.derive(directory, changes, format, bases, Vec::new()).await;
-        let derived = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?;
-        for (edited, made) in derived.draft.documents().zip(twin.into_iter().chain([made])) {
-            if edited.document.digest != made.digest
-                && !self.differs_by_stops(edited, made, changes, &derived.ids).await?
-            {
-                return Err(reused());
-            }
-        }
-        let draft = &derived.draft;
-        let mut answer = Answer { revision, ..describe(draft, version) };
-        self.describe_stops(directory, changes, &derived, None, &mut answer);
-        answer.schedule = directory.running_rollout(at).filter(|running| running.covers(version)).map(
-            |running| match twin {
-                Some(_) => schedule::of_switch(running, version, directory),
-                None => schedule::of_objects(
-                    &running.policy,
-                    version,
-                    schedule::baked_in_all_s(running, directory),
-                ),
-            },
-        );
-        let was_last_stage = directory.rollout_of(at, version).is_some_and(|rollout| {
-            rollout.is_last_stage() && rollout.stages.last().is_some_and(|last| last.began_at_ms <= time_ms)
-        });
-        answer.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
-        pins::warn_as_recorded(&mut answer);
-        Ok(answer)
+        Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),
+        Outcome::Published { version, time_ms } => (version, time_ms),
+    };
+    let made = directory.release(at, version);
+    let twin = made.and_then(|made| lower_twin(attempt.write, directory, made));
+    let bases = Bases {
+        newest: directory.release_before(at, twin.map_or(version, |twin| twin.version)),
+        settled: twin.and_then(|twin| directory.release(at, twin.follows?)),
+        compared: None,
+    };
+    let oldest = directory.releases(at, 0..Version::MAX).next().map_or(1, |oldest| oldest.version);
+    let mut needed =
+        old_versions(changes).into_iter().chain(twin.and_then(|twin| twin.follows)).chain([version - 1]);
+    if oldest > 1 && needed.any(|needed| needed < oldest) {
+        // The history has dropped what the comparison needs.
+        return Ok(Answer { release: made.cloned(), revision, ..Answer::new(Effect::Released, version) });
     }
+    let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
+    let derived = derive(attempt, changes, format, bases, Vec::new()).await;
+    let derived = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?;
+    for (edited, made) in derived.draft.documents().zip(twin.into_iter().chain([made])) {
+        if edited.document.digest != made.digest
+            && !differs_by_stops(attempt.documents, edited, made, changes, &derived.ids).await?
+        {
+            return Err(reused());
+        }
+    }
+    let draft = &derived.draft;
+    let mut answer = Answer { revision, ..describe(draft, version) };
+    describe_stops(attempt, changes, &derived, None, &mut answer);
+    answer.schedule =
+        directory.running_rollout(at).filter(|running| running.covers(version)).map(|running| match twin {
+            Some(_) => schedule::of_switch(running, version, directory),
+            None => {
+                schedule::of_objects(&running.policy, version, schedule::baked_in_all_s(running, directory))
+            }
+        });
+    let was_last_stage = directory.rollout_of(at, version).is_some_and(|rollout| {
+        rollout.is_last_stage() && rollout.stages.last().is_some_and(|last| last.began_at_ms <= time_ms)
+    });
+    answer.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
+    pins::warn_as_recorded(&mut answer);
+    Ok(answer)
+}
 
-    /// Whether a release has the edited document with the stops that its objects had. Their pins may have ended since.
-    async fn differs_by_stops(
-        &self,
-        edited: &Edited,
-        made: &Release,
-        changes: &[NamedChange],
-        ids: &[Id],
-    ) -> Result<bool, WriteError> {
-        let Ok(made) = self.index_of(made).await? else { return Ok(false) };
-        let kept = ids.iter().zip(changes).filter(|(_, named)| !named.change.intent().lifts());
-        let kept = Vec::from_iter(kept.map(|(id, _)| id.clone()));
-        let (old, new) = (edited.old.clone(), edited.new.clone());
-        run(self.turn().await?, move || {
+/// Whether a release has the edited document with the stops that its objects had. Their pins may have ended since.
+async fn differs_by_stops(
+    documents: &Documents<'_>,
+    edited: &Edited,
+    made: &Release,
+    changes: &[NamedChange],
+    ids: &[Id],
+) -> Result<bool, WriteError> {
+    let Ok(made) = documents.index_of(made).await? else { return Ok(false) };
+    let kept = ids.iter().zip(changes).filter(|(_, named)| !named.change.intent().lifts());
+    let kept = Vec::from_iter(kept.map(|(id, _)| id.clone()));
+    let (old, new) = (edited.old.clone(), edited.new.clone());
+    documents
+        .run(move || {
             let forced = Stops::shared(&old, &made, kept.iter()).force(&new);
             Ok(forced.is_some_and(|forced| forced.document() == made.document()))
         })
         .await
-    }
+}
 
-    /// The other release of a switch during a rollout. Before state version 4, only its equal message tells it.
-    fn lower_twin<'d>(&self, directory: &'d Directory, made: &Release) -> Option<&'d Arc<Release>> {
-        let before = directory.release_before(&self.write.at, made.version)?;
-        let is_twin = match made.provenance.origin {
-            Some(_) => made.provenance.twin == Some(before.version),
-            None => before.follows.is_some() && before.message == made.message,
-        };
-        is_twin.then_some(before)
-    }
+/// The other release of a switch during a rollout. Before state version 4, only its equal message tells it.
+fn lower_twin<'d>(write: &Write, directory: &'d Directory, made: &Release) -> Option<&'d Arc<Release>> {
+    let before = directory.release_before(&write.at, made.version)?;
+    let is_twin = match made.provenance.origin {
+        Some(_) => made.provenance.twin == Some(before.version),
+        None => before.follows.is_some() && before.message == made.message,
+    };
+    is_twin.then_some(before)
 }

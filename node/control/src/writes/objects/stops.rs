@@ -10,12 +10,11 @@ use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
 use meridian_model::pin::{Numbered, PinMode};
 use meridian_model::queue::{Intent, ObjectChange};
-use meridian_model::state::Directory;
 use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::Derived;
+use crate::writes::attempt::Attempt;
 use crate::writes::error::as_argument;
-use crate::writes::pipeline::Job;
 use crate::writes::{Answer, NamedChange};
 
 /// Further flags get no warning of their own, so that the answer stays small.
@@ -46,76 +45,75 @@ pub(super) fn force(
     change
 }
 
-impl Job<'_> {
-    /// Lists the stops that now hold, and warns of each that does less than the operator expects.
-    pub(super) fn describe_stops(
-        &self,
-        directory: &Directory,
-        changes: &[NamedChange],
-        Derived { draft, ids }: &Derived,
-        facts: Option<&Facts>,
-        answer: &mut Answer,
-    ) {
-        let at = &self.write.at;
-        let is_binding = directory.pinning(at).is_none_or(|pinning| pinning.mode != PinMode::Warn);
-        let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
-        let stopped = ids.iter().zip(changes).filter(|(_, named)| named.change.intent() == Intent::Stop);
-        let stopped = Vec::from_iter(stopped.filter(|_| self.write.options.mirror.is_none()));
-        let mut warnings = Vec::new();
-        for (id, named) in &stopped {
-            let new = facts.iter().flat_map(|facts| &facts.new_pins);
-            let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
-            let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-            answer.stops.extend(pin.filter(|_| is_binding).cloned());
+/// Lists the stops that now hold, and warns of each that does less than the operator expects.
+pub(super) fn describe_stops(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    Derived { draft, ids }: &Derived,
+    facts: Option<&Facts>,
+    answer: &mut Answer,
+) {
+    let directory = attempt.directory;
+    let at = &attempt.write.at;
+    let is_binding = directory.pinning(at).is_none_or(|pinning| pinning.mode != PinMode::Warn);
+    let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
+    let stopped = ids.iter().zip(changes).filter(|(_, named)| named.change.intent() == Intent::Stop);
+    let stopped = Vec::from_iter(stopped.filter(|_| attempt.write.options.mirror.is_none()));
+    let mut warnings = Vec::new();
+    for (id, named) in &stopped {
+        let new = facts.iter().flat_map(|facts| &facts.new_pins);
+        let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
+        let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
+        answer.stops.extend(pin.filter(|_| is_binding).cloned());
 
-            let warning = |rule, message| Finding {
-                path: Shown(id).to_string(),
-                rule,
-                message,
-                severity: Severity::Warning,
+        let warning = |rule, message| Finding {
+            path: Shown(id).to_string(),
+            rule,
+            message,
+            severity: Severity::Warning,
+        };
+        let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
+        let is_forced = |index: &Index| {
+            index.get(id).is_none_or(|object| {
+                SafeValue::of(index, id).is_some() && (object.is_stopped || pin.is_some())
+            })
+        };
+        if !draft.documents().all(|edited| is_forced(&edited.new)) {
+            let way = if is_upgraded {
+                format!("name one with {stop}")
+            } else {
+                "run `meridian upgrade finish`, and stop it again".to_owned()
             };
-            let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
-            let is_forced = |index: &Index| {
-                index.get(id).is_none_or(|object| {
-                    SafeValue::of(index, id).is_some() && (object.is_stopped || pin.is_some())
-                })
-            };
-            if !draft.documents().all(|edited| is_forced(&edited.new)) {
-                let way = if is_upgraded {
-                    format!("name one with {stop}")
-                } else {
-                    "run `meridian upgrade finish`, and stop it again".to_owned()
-                };
-                let text = format!(
-                    "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: {way}"
-                );
-                warnings.push(warning(rule::STOP_UNFORCED, text));
-            }
-            let is_repeat = directory.pins(at).any(|(_, pin)| pin.id == **id && pin.stop.is_some());
-            if named.change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
-                let text = format!(
-                    "a kill-switch stops something while it is on, and this switches it off: for on, use {}",
-                    stop.replace("VALUE", "true")
-                );
-                warnings.push(warning(rule::STOP_INVERTED, text));
-            }
-        }
-        warnings.truncate(MAX_WARNINGS);
-        let mut warn = |rule, text: String| warnings.push(Finding::at_root(Severity::Warning, rule, text));
-        if !stopped.is_empty() && !is_upgraded {
-            let text = "a later write can undo this stop, because the cluster is below state version 5: run `meridian \
-                        upgrade finish`, and stop it again";
-            warn(rule::STOP_UNGUARDED, text.to_owned());
-        } else if !stopped.is_empty() && !is_binding {
-            warn(
-                rule::STOP_UNGUARDED,
-                format!("a later write can undo this stop, because {at} is in the pin mode warn"),
+            let text = format!(
+                "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: {way}"
             );
+            warnings.push(warning(rule::STOP_UNFORCED, text));
         }
-        if !stopped.is_empty() && draft.newest.document.size_bytes > MAX_DOCUMENT_BYTES as u64 {
-            let text = "SDKs on gRPC that keep the limit of 4 MiB do not get this stop, because the document is larger";
-            warn(rule::STOP_TOO_LARGE, text.to_owned());
+        let is_repeat = directory.pins(at).any(|(_, pin)| pin.id == **id && pin.stop.is_some());
+        if named.change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
+            let text = format!(
+                "a kill-switch stops something while it is on, and this switches it off: for on, use {}",
+                stop.replace("VALUE", "true")
+            );
+            warnings.push(warning(rule::STOP_INVERTED, text));
         }
-        answer.warnings.splice(..0, warnings);
     }
+    warnings.truncate(MAX_WARNINGS);
+    let mut warn = |rule, text: String| warnings.push(Finding::at_root(Severity::Warning, rule, text));
+    if !stopped.is_empty() && !is_upgraded {
+        let text = "a later write can undo this stop, because the cluster is below state version 5: run `meridian \
+                        upgrade finish`, and stop it again";
+        warn(rule::STOP_UNGUARDED, text.to_owned());
+    } else if !stopped.is_empty() && !is_binding {
+        warn(
+            rule::STOP_UNGUARDED,
+            format!("a later write can undo this stop, because {at} is in the pin mode warn"),
+        );
+    }
+    if !stopped.is_empty() && draft.newest.document.size_bytes > MAX_DOCUMENT_BYTES as u64 {
+        let text =
+            "SDKs on gRPC that keep the limit of 4 MiB do not get this stop, because the document is larger";
+        warn(rule::STOP_TOO_LARGE, text.to_owned());
+    }
+    answer.warnings.splice(..0, warnings);
 }

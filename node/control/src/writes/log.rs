@@ -1,0 +1,165 @@
+//! Proposes a prepared write, and completes its answer with what the log has decided.
+
+use std::sync::Arc;
+
+use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_model::command::Amendment;
+use meridian_model::facts::Facts;
+use meridian_model::state::Directory;
+use meridian_model::{Mutation, Outcome, Refusal, RequestId, Version};
+use meridian_replication::reads::catalog::View;
+use meridian_replication::{Committed, Handle};
+use meridian_serve::auth::{Auth, Reason};
+use uuid::Uuid;
+
+use super::attempt::Prepared;
+use super::{Answer, Author, Effect, Sender, What, Write, WriteError};
+
+/// The replicated log, as one write uses it.
+pub(super) struct Log<'a> {
+    pub(super) handle: &'a Handle,
+    pub(super) auth: &'a Auth,
+    pub(super) sender: &'a Sender,
+    pub(super) write: &'a Write,
+}
+
+impl Log<'_> {
+    /// Whether facts are worth a log entry without a release.
+    pub(super) fn changes_pins(&self, facts: &Facts) -> bool {
+        let source = self.view().directory.pinning(&self.write.at).and_then(|pinning| pinning.source);
+        facts.origin.is_source() && source != Some(facts.origin)
+            || !facts.new_pins.is_empty()
+            || !facts.ended_pins.is_empty()
+            || !facts.takes.is_empty()
+            || !facts.drops.is_empty()
+    }
+
+    pub(super) async fn commit(
+        &self,
+        Prepared { mutation, facts, answer }: Prepared,
+    ) -> Result<Answer, WriteError> {
+        let mutation = mutation.ok_or(WriteError::Interrupted)?;
+        let committed = self.propose(self.write.id, mutation, facts).await?;
+        self.complete(answer, committed)
+    }
+
+    /// Adds what only the log knows to a prepared answer.
+    pub(super) fn complete(
+        &self,
+        mut answer: Answer,
+        Committed { revision, outcome }: Committed,
+    ) -> Result<Answer, WriteError> {
+        answer.revision = revision;
+        match (outcome, answer.effect) {
+            (Outcome::Refused(refusal), _) => return Err(refusal.into()),
+            (Outcome::Done, Effect::Queued(_)) => {}
+            (Outcome::IdListChanged { added, removed, ids, created }, Effect::ListChanged(_)) => {
+                answer.effect = Effect::ListChanged(super::ListChanged { added, removed, ids, created });
+            }
+            (
+                Outcome::Published { version, time_ms },
+                Effect::Released | Effect::Unchanged | Effect::Aborted,
+            ) => {
+                self.complete_release(&mut answer, version, time_ms);
+            }
+            _ => return Err(Refusal::RequestIdReused.into()),
+        }
+        Ok(answer)
+    }
+
+    fn complete_release(&self, answer: &mut Answer, version: Version, time_ms: u64) {
+        let (directory, at) = (&self.view().directory, &self.write.at);
+        // The rollout that had this document may have ended before the commit.
+        if answer.effect == Effect::Unchanged && version != answer.newest_version {
+            answer.effect = Effect::Released;
+        }
+        // A switch during a rollout is shown by its lower version.
+        let below = answer
+            .release
+            .as_ref()
+            .map_or(0, |release| answer.newest_version.saturating_sub(release.version));
+        answer.newest_version = version;
+        // The stored release differs if another operator sent the request first. It is gone after a thousand newer ones.
+        match directory.release(at, version - below) {
+            Some(stored) => answer.release = Some(stored.clone()),
+            None => {
+                if let Some(release) = answer.release.as_mut().map(Arc::make_mut) {
+                    release.version = version - below;
+                    release.time_ms = time_ms;
+                }
+            }
+        }
+        if answer.effect != Effect::Unchanged {
+            super::pins::warn_as_recorded(answer);
+            answer.warnings.extend(gap_before(self.write, directory, version - below));
+        }
+        if let What::Document { .. } = self.write.what {
+            answer.schedule = super::schedule::of_running(directory, at, version);
+        }
+    }
+
+    /// Proposes facts without a release, under a request id of their own.
+    pub(super) async fn amend(&self, facts: Facts) -> Result<(), WriteError> {
+        let environment = self.write.at.clone();
+        let amend = Mutation::Amend {
+            environment,
+            amendment: Amendment::Facts,
+            reason: self.write.options.reason.clone(),
+        };
+        match self.propose(RequestId(Uuid::new_v4().into_bytes()), amend, Some(facts)).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            Outcome::Done | Outcome::Published { .. } | Outcome::IdListChanged { .. } => Ok(()),
+        }
+    }
+
+    pub(super) async fn propose(
+        &self,
+        id: RequestId,
+        mutation: Mutation,
+        facts: Option<Facts>,
+    ) -> Result<Committed, WriteError> {
+        let Sender { author, address, .. } = self.sender;
+        // A large document may have waited long for its turn to be checked.
+        if let Author::Operator(operator) = author
+            && self.auth.operator(operator.hash()).is_none()
+        {
+            self.auth.denials().note(Reason::Revoked, *address, Some(operator));
+            return Err(WriteError::Revoked);
+        }
+        let address = address.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
+        let proposed = self.handle.propose_with(
+            id,
+            author.name(),
+            address,
+            mutation,
+            facts.map(Box::new),
+            self.sender.time_left(),
+        );
+        proposed.await.map_err(|error| WriteError::Propose { error, id: self.write.id })
+    }
+
+    /// Refuses on a follower, whose state may be too old to check a request against.
+    pub(super) fn check_leader(&self) -> Result<(), WriteError> {
+        self.handle.check_leader().map_err(|error| WriteError::Propose { error, id: self.write.id })
+    }
+
+    pub(super) fn view(&self) -> Arc<View> {
+        self.handle.catalog().view()
+    }
+}
+
+/// A warning that explains the first version after a restore, a recovery or a purge.
+pub(super) fn gap_before(write: &Write, directory: &Directory, version: Version) -> Option<Finding> {
+    let floor = directory.environment(&write.at)?.version_floor;
+    (version == floor).then(|| {
+            let text = if floor == directory.version_floor() {
+                format!(
+                    "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
+                     version take this one when their region serves it"
+                )
+            } else {
+                format!("versions continue at {floor}, because clients may hold those of a purged environment")
+            };
+            Finding::at_root(Severity::Warning, rule::HISTORY_GAP, text)
+        })
+}

@@ -1,13 +1,15 @@
 //! The rules of pins (ADR 0028). The leader asks [`judge()`] about each write, and the log only stores the result.
 
+mod hits;
 mod judge;
 mod make;
-mod meet;
+mod ruling;
 mod stops;
 #[cfg(test)]
 mod tests;
 
-pub use judge::{Named, Ruling, WholeWrite, Write, is_switched_here, judge};
+pub use hits::{Effect, PinHit, Switched, Writer};
+pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
 pub use make::{Maker, NewPins, Step};
-pub use meet::{Effect, Met, Switched, Writer};
-pub use stops::Stops;
+pub use ruling::Ruling;
+pub use stops::{Stops, held};

@@ -2,7 +2,7 @@
 
 use meridian_flags::formats::change::{self, Accepted};
 use meridian_flags::formats::{Finding, Severity, rule};
-use meridian_flags::pins::Met;
+use meridian_flags::pins::PinHit;
 use meridian_model::id_list::{IdHashes, IdListError};
 use meridian_model::pin::Cause;
 use meridian_model::queue::ObjectChange;
@@ -186,11 +186,11 @@ impl Caller {
         })
     }
 
-    fn way_past_pins(&self, at: &EnvironmentRef, pins: &[Met]) -> String {
+    fn way_past_pins(&self, at: &EnvironmentRef, pins: &[PinHit]) -> String {
         if self.operator.is_policy_only() {
             return "keep that change, because a policy-only token cannot undo it".to_owned();
         }
-        if pins.iter().any(|met| met.pin.cause == Cause::TakenBack) {
+        if pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack) {
             return "correct the document, or use --again".to_owned();
         }
         let head = self

@@ -1,7 +1,7 @@
 //! Maps the errors of writes to gRPC statuses.
 
 use meridian_flags::formats::{Finding, Severity, rule};
-use meridian_flags::pins::Met;
+use meridian_flags::pins::PinHit;
 use meridian_model::pin::Cause;
 use meridian_proto::reason;
 use tonic::{Code, Status};
@@ -46,10 +46,10 @@ impl From<WriteError> for Status {
 }
 
 /// Pins have no reason of their own, because released clients take an unknown one for a decision of the log.
-pub(crate) fn pinned(text: String, pins: &[Met]) -> Status {
-    let is_take_back = pins.iter().any(|met| met.pin.cause == Cause::TakenBack);
+pub(crate) fn pinned(text: String, pins: &[PinHit]) -> Status {
+    let is_take_back = pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack);
     let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
-    let findings = pins.iter().map(|Met { pin, .. }| error_at(&pin.id, rule::PIN_STOPS, pin.to_string()));
+    let findings = pins.iter().map(|PinHit { pin, .. }| error_at(&pin.id, rule::PIN_STOPS, pin.to_string()));
     with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings))
 }
 

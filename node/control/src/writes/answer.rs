@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_flags::formats::Finding;
-use meridian_flags::pins::Met;
+use meridian_flags::pins::PinHit;
 use meridian_model::pin::Pin;
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
@@ -20,7 +20,7 @@ pub(crate) struct Answer {
     /// A view with at least this revision shows the write.
     pub(crate) revision: u64,
     pub(crate) warnings: Vec<Finding>,
-    pub(crate) pins: Vec<Met>,
+    pub(crate) pins: Vec<PinHit>,
     /// The stops that the write has made or repeated.
     pub(crate) stops: Vec<Pin>,
     pub(crate) schedule: Option<Schedule>,

@@ -2,7 +2,7 @@
 
 use meridian_flags::formats::Finding;
 use meridian_flags::objects::{Id, ObjectError};
-use meridian_flags::pins::Met;
+use meridian_flags::pins::PinHit;
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
@@ -23,7 +23,7 @@ pub(crate) enum WriteError {
     Object { error: ObjectError, document: String },
     /// Never empty.
     #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0]))]
-    Pinned { at: EnvironmentRef, pins: Vec<Met> },
+    Pinned { at: EnvironmentRef, pins: Vec<PinHit> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]
@@ -198,7 +198,7 @@ pub(super) fn as_argument(id: &str) -> &str {
 }
 
 /// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.
-fn way_out(at: &EnvironmentRef, Met { pin, .. }: &Met) -> String {
+fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit) -> String {
     let id = as_argument(&pin.id);
     let text = format!(
         "; this document cannot hold the stop, or the pin mode is strict: lift the stop with `meridian flag enable {at} {id}`, or with --over {id}"

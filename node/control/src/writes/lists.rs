@@ -9,7 +9,7 @@ use meridian_model::pin::Pinned;
 
 use super::attempt::{Attempt, Prepared};
 use super::log::Log;
-use super::pins::{Verdict, warnings};
+use super::pins::{PinCheck, warnings};
 use super::{Answer, Effect, ListChange, ListChanged, Mode, Write, WriteError};
 
 /// Accepts the removal of more than half of a list, and nothing else.
@@ -32,21 +32,21 @@ pub(super) fn prepare_list(
         _ => None,
     };
     let origin = options.source.unwrap_or(Origin::Objects);
-    let mut verdict = Verdict { facts: pins.facts(origin), ..Verdict::default() };
+    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
     let head = directory.environment(at).map_or(0, |environment| environment.head);
     let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
     let writer = pins.writer(origin);
     let id = Type::List.id(name.as_str());
     let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
-    let met = pin.map(|(number, pin)| writer.meet_list((number, pin.clone()), ids));
+    let hit = pin.map(|(number, pin)| writer.hit_of_list((number, pin.clone()), ids));
     if origin.is_source() {
-        verdict.ruling.met.extend(met);
-    } else if verdict.facts.is_some() {
+        pin_check.ruling.hit.extend(hit);
+    } else if pin_check.facts.is_some() {
         // A change by hand joins the list's pin instead of ending it, so it only warns.
-        let undone = met.filter(|met| {
-            met.pin.principal != writer.principal && matches!(met.pin.pinned, Pinned::Ids { .. })
+        let undone = hit.filter(|hit| {
+            hit.pin.principal != writer.principal && matches!(hit.pin.pinned, Pinned::Ids { .. })
         });
-        answer.warnings.extend(warnings::of_met(
+        answer.warnings.extend(warnings::of_hits(
             at,
             undone.as_slice(),
             &writer.principal,
@@ -54,10 +54,10 @@ pub(super) fn prepare_list(
             attempt.now_ms,
         ));
         // The log keeps the pin only if the environment has a source.
-        verdict.ruling.new.pins.extend(pins.maker(origin).list_pin(name, ids));
+        pin_check.ruling.new.pins.extend(pins.maker(origin).list_pin(name, ids));
     }
-    pins.refuse_pinned(&verdict)?;
-    let facts = pins.record(verdict, &mut answer);
+    pins.refuse_pinned(&pin_check)?;
+    let facts = pins.record(pin_check, &mut answer);
     Ok(Prepared { mutation: Some(mutation), facts, answer })
 }
 

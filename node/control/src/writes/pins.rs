@@ -5,7 +5,7 @@
 pub(super) mod warnings;
 
 use meridian_flags::objects::Id;
-use meridian_flags::pins::{self, Effect, Maker, Met, Ruling, WholeWrite, Writer, judge};
+use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
 use meridian_model::pin::{self, Cause, Numbered};
 use meridian_model::state::Directory;
@@ -22,7 +22,7 @@ const MAX_RECORDED_WARNINGS: usize = 8;
 
 /// What a write does to pins.
 #[derive(Default)]
-pub(super) struct Verdict {
+pub(super) struct PinCheck {
     /// `None` below state version 4, which has no pins.
     pub(super) facts: Option<Facts>,
     pub(super) ruling: Ruling,
@@ -33,7 +33,7 @@ pub(super) struct Verdict {
     pub(super) is_unchecked: bool,
 }
 
-impl Verdict {
+impl PinCheck {
     /// For a write that a pin can refuse.
     pub(super) fn new(mut facts: Option<Facts>, directory: &Directory, at: &EnvironmentRef) -> Self {
         if let Some(facts) = facts.as_mut().filter(|_| !planted("pins-unchecked-race")) {
@@ -44,31 +44,9 @@ impl Verdict {
         Self { facts, ..Self::default() }
     }
 
-    pub(super) fn is_stopped_by_take_back(&self) -> bool {
-        self.ruling.met.iter().any(|met| met.effect == Effect::Stops && met.pin.cause == Cause::TakenBack)
-    }
-
-    /// Whether the operator has named all that a take-back took, which is as good as `again`.
-    pub(super) fn lifts_take_back(&self) -> bool {
-        let met = self.ruling.met.iter();
-        let mut returning =
-            met.filter(|met| met.pin.cause == Cause::TakenBack && met.effect != Effect::Adopted).peekable();
-        returning.peek().is_some() && returning.all(|met| met.effect == Effect::Overridden)
-    }
-
     /// Whether nothing but what is kept tells the document from the newest one.
     pub(super) fn is_all_kept(&self) -> bool {
         self.kept.is_some() && self.ruling.changed.as_ref().is_some_and(Vec::is_empty)
-    }
-
-    pub(super) fn kept_stops(&self) -> impl Iterator<Item = &Met> {
-        self.ruling.met.iter().filter(|met| met.effect == Effect::Kept && met.pin.stop.is_some())
-    }
-
-    /// For a write that makes no release.
-    pub(super) fn leave_pins(&mut self) {
-        self.ruling.met.retain(|met| !met.effect.ends_pin());
-        self.ruling.new = Default::default();
     }
 }
 
@@ -93,30 +71,30 @@ impl Pins<'_> {
     }
 
     /// Holds a published document against pins. It costs nothing if there are none, and the write makes none.
-    pub(super) async fn meet_pins(
+    pub(super) async fn check_publish(
         &self,
         document: &Document,
         makes: Option<Cause>,
-        verdict: &mut Verdict,
+        pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
-        let Some(origin) = verdict.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
+        let Some(origin) = pin_check.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
         let has_pins = self.directory.pins(&self.write.at).any(|(_, pin)| !pin.is_of_list());
         let may_pin = makes.is_some() || self.write.options.pace == Pace::Now;
         // Few writes come from sources or under a policy, and their releases are those that operators look into.
         let records_ids = origin.is_source() || self.directory.policy_of(&self.write.at).is_some();
         if has_pins || may_pin || records_ids {
-            Box::pin(self.meet(self.writer(origin), makes, document, verdict)).await?;
+            Box::pin(self.check_document(self.writer(origin), makes, document, pin_check)).await?;
         }
         Ok(())
     }
 
     /// `makes` is the cause of the pins that the write makes, if it makes any.
-    pub(super) async fn meet(
+    pub(super) async fn check_document(
         &self,
         writer: Writer,
         makes: Option<Cause>,
         document: &Document,
-        verdict: &mut Verdict,
+        pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
         self.documents.check_leader_for_commit()?;
         let sent = self.documents.index(document).await?.ok();
@@ -129,7 +107,7 @@ impl Pins<'_> {
         if planted("stops-skip-source") && writer.origin == Origin::Apply {
             pins.retain(|(_, pin)| pin.stop.is_none());
         }
-        verdict.is_unchecked = match sent {
+        pin_check.is_unchecked = match sent {
             Some(_) => served.is_empty() && makes.is_some() && head > 0,
             None => makes.is_some() || !pins.is_empty(),
         };
@@ -146,23 +124,23 @@ impl Pins<'_> {
                 documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));
             Ok((ruling, sealed))
         });
-        (verdict.ruling, [verdict.kept, verdict.settled]) = judged.await?;
-        if let Some((facts, changed)) = verdict.facts.as_mut().zip(verdict.ruling.changed.as_ref()) {
+        (pin_check.ruling, [pin_check.kept, pin_check.settled]) = judged.await?;
+        if let Some((facts, changed)) = pin_check.facts.as_mut().zip(pin_check.ruling.changed.as_ref()) {
             facts.changed = Some(ChangedIds::new(head, changed));
         }
         Ok(())
     }
 
-    pub(super) fn refuse_pinned(&self, verdict: &Verdict) -> Result<(), WriteError> {
+    pub(super) fn refuse_pinned(&self, pin_check: &PinCheck) -> Result<(), WriteError> {
         // A rollback keeps off what a mirror has off, unless that is all that it would change.
-        let is_repaired = verdict.facts.as_ref().is_some_and(|facts| facts.origin == Origin::Rollback)
-            && verdict.kept.is_some()
-            && !verdict.is_all_kept();
+        let is_repaired = pin_check.facts.as_ref().is_some_and(|facts| facts.origin == Origin::Rollback)
+            && pin_check.kept.is_some()
+            && !pin_check.is_all_kept();
         if !self.write.options.keep_pins && !is_repaired {
-            self.refuse_off_at_source(&verdict.ruling.off_at_source)?;
+            self.refuse_off_at_source(&pin_check.ruling.off_at_source)?;
         }
         let pins =
-            Vec::from_iter(verdict.ruling.met.iter().filter(|met| met.effect == Effect::Stops).cloned());
+            Vec::from_iter(pin_check.ruling.hits.iter().filter(|hit| hit.effect == Effect::Stops).cloned());
         if pins.is_empty() || self.write.options.mode == Mode::Plan {
             return Ok(());
         }
@@ -170,8 +148,8 @@ impl Pins<'_> {
     }
 
     /// Refuses a policy-only token that would undo a colleague's kill switch.
-    pub(super) fn refuse_guarded(&self, verdict: &Verdict) -> Result<(), WriteError> {
-        match (&self.sender.author, &verdict.ruling.guarded) {
+    pub(super) fn refuse_guarded(&self, pin_check: &PinCheck) -> Result<(), WriteError> {
+        match (&self.sender.author, &pin_check.ruling.guarded) {
             (Author::Operator(operator), Some(pin)) => {
                 operator.must_override(&format!("{pin}; undoing that")).map_err(WriteError::NotAllowed)
             }
@@ -179,18 +157,18 @@ impl Pins<'_> {
         }
     }
 
-    /// Puts a verdict into the answer and into the facts for the log.
-    pub(super) fn record(&self, verdict: Verdict, answer: &mut Answer) -> Option<Facts> {
+    /// Puts a check into the answer and into the facts for the log.
+    pub(super) fn record(&self, pin_check: PinCheck, answer: &mut Answer) -> Option<Facts> {
         let directory = self.directory;
-        let kept_stops = verdict.kept_stops().map(|met| met.number).collect();
-        let Verdict { facts, ruling, is_unchecked, .. } = verdict;
+        let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
+        let PinCheck { facts, ruling, is_unchecked, .. } = pin_check;
         let mut facts = Facts { kept_stops, ..facts? };
         let at = &self.write.at;
-        let about_pins = warnings::of_met(at, &ruling.met, &facts.principal, facts.origin, self.now_ms);
+        let about_pins = warnings::of_hits(at, &ruling.hits, &facts.principal, facts.origin, self.now_ms);
         let undid = about_pins.iter().filter(|warning| warnings::is_of_ended(warning));
         facts.undid = undid.take(MAX_RECORDED_WARNINGS).map(|warning| warning.message.clone()).collect();
         facts.ended_pins =
-            ruling.met.iter().filter(|met| met.effect.ends_pin()).map(|met| met.number).collect();
+            ruling.hits.iter().filter(|hit| hit.effect.ends_pin()).map(|hit| hit.number).collect();
         answer.warnings.extend(about_pins);
 
         let staying = directory.pins(at).filter(|(number, _)| !facts.ended_pins.contains(number));
@@ -211,7 +189,7 @@ impl Pins<'_> {
         answer.warnings.extend(warnings::of_bounds(at, &ruling.new.left_out, &evicted));
         answer.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
         facts.new_pins = ruling.new.pins;
-        answer.pins = ruling.met;
+        answer.pins = ruling.hits;
         Some(facts)
     }
 

@@ -14,7 +14,7 @@ use super::checks::{Candidate, check_change, refuse_unaccepted};
 use super::error::and_more;
 use super::faults::Written;
 use super::log::{Log, gap_before};
-use super::pins::Verdict;
+use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
 use super::validation::Valid;
@@ -34,7 +34,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
 
     // Pins. Stops give another document, and so does `keep_pins`.
     let origin = options.source.unwrap_or(Origin::Publish);
-    let mut verdict = Verdict::new(pins.facts(origin), directory, at);
+    let mut pin_check = PinCheck::new(pins.facts(origin), directory, at);
     if !is_repeat(&valid.document) {
         let is_by_hand = options.source.is_none()
             && directory.pinning(at).is_some_and(|pinning| pinning.source.is_some())
@@ -42,29 +42,29 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
                     // A mirror would undo any publish at its next look.
                     || directory.mirror(at).is_some()
                     || overrides.replace && directory.running_rollout(at).is_some());
-        pins.meet_pins(&valid.document, is_by_hand.then_some(Cause::ByHand), &mut verdict).await?;
+        pins.check_publish(&valid.document, is_by_hand.then_some(Cause::ByHand), &mut pin_check).await?;
     }
-    if let Some(kept) = &verdict.kept {
+    if let Some(kept) = &pin_check.kept {
         bounds(attempt.write, directory).check_rollback(kept)?;
     }
-    let document = verdict.kept.as_ref().unwrap_or(&valid.document).clone();
-    let has_stops = verdict.kept_stops().next().is_some();
+    let document = pin_check.kept.as_ref().unwrap_or(&valid.document).clone();
+    let has_stops = pin_check.ruling.kept_stops().next().is_some();
     let compared = if has_stops { &document } else { &valid.document };
     let is_repeat = is_repeat(compared);
     if is_repeat {
-        verdict.leave_pins();
+        pin_check.ruling.leave_pins();
     }
     let git_revert = git_revert(attempt, compared).await?;
     overrides.replace |= git_revert.is_some();
-    overrides.again |= verdict.lifts_take_back();
+    overrides.again |= pin_check.ruling.lifts_take_back();
     // Pins decide for a mirror, because a take-back pauses it if an object gets none.
     overrides.again |= origin == Origin::Mirror && directory.reverted_with(at, document.digest).is_some();
     let plan = plan_publish(attempt, &document, &overrides);
-    if let Err(pinned) = pins.refuse_pinned(&verdict) {
+    if let Err(pinned) = pins.refuse_pinned(&pin_check) {
         // A pin tells more about a take-back than the log does.
         let is_told = |refusal: &WriteError| {
             matches!(refusal, WriteError::Refused(Refusal::RevertedBefore { .. }))
-                && verdict.is_stopped_by_take_back()
+                && pin_check.ruling.is_stopped_by_take_back()
         };
         return Err(plan.err().filter(|refusal| !is_told(refusal)).unwrap_or(pinned));
     }
@@ -102,8 +102,8 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
     answer.git_revert = git_revert;
     answer.written = Written::whole(&document);
-    let settled = verdict.settled.take();
-    let mut facts = pins.record(verdict, &mut answer);
+    let settled = pin_check.settled.take();
+    let mut facts = pins.record(pin_check, &mut answer);
     if let Some(facts) = facts.as_mut().filter(|_| has_stops) {
         // A retry may meet other stops.
         let as_sent = publish_mutation(attempt, valid.document.clone(), None, overrides.clone());

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use meridian_flags::pins::Effect as PinEffect;
 use meridian_model::facts::{Origin, Seen};
 use meridian_model::pin::{Cause, PinMode};
 use meridian_model::rollout::{Rollout, Step};
@@ -15,7 +14,7 @@ use meridian_replication::failpoint::planted;
 use super::attempt::{Attempt, Prepared};
 use super::checks::{Candidate, check_change, refuse_unaccepted};
 use super::log::Log;
-use super::pins::Verdict;
+use super::pins::PinCheck;
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
 use super::{Answer, Conflict, Effect, Mode, To, Write, WriteError};
@@ -93,22 +92,23 @@ async fn take_back(
     let directory = attempt.directory;
     let at = &attempt.write.at;
     let running = directory.running_rollout(at);
-    let mut verdict = Verdict { facts: pins.facts(origin), ..Verdict::default() };
-    if let (Some(facts), Some(settled)) = (&mut verdict.facts, running.and(directory.settled(at))) {
+    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
+    if let (Some(facts), Some(settled)) = (&mut pin_check.facts, running.and(directory.settled(at))) {
         // No new pin can stop it, but its own pins are those of this rollout.
         facts.seen = Some(Seen { counter: u64::MAX, rollout: running.map(|running| running.version) });
         let makes = (!origin.is_source()).then_some(Cause::TakenBack);
         // A source's files are not in this write, so it adopts no pin.
         let writer = pins.writer(if origin.is_source() { Origin::Abort } else { origin });
-        let mut held = Verdict { facts: Some(facts.clone()), ..Verdict::default() };
-        let hold =
-            async { pins.meet(writer, makes, &attempt.documents.stored(settled).await?, &mut held).await };
-        match tokio::time::timeout(attempt.sender.time_left() / 2, hold).await {
-            Ok(Ok(())) => verdict = held,
-            Ok(Err(_)) | Err(_) => verdict.is_unchecked = true,
+        let mut checked = PinCheck { facts: Some(facts.clone()), ..PinCheck::default() };
+        let checking = async {
+            pins.check_document(writer, makes, &attempt.documents.stored(settled).await?, &mut checked).await
+        };
+        match tokio::time::timeout(attempt.sender.time_left() / 2, checking).await {
+            Ok(Ok(())) => pin_check = checked,
+            Ok(Err(_)) | Err(_) => pin_check.is_unchecked = true,
         }
     }
-    pins.refuse_guarded(&verdict)?;
+    pins.refuse_guarded(&pin_check)?;
     let version = directory.environment(at).map_or(0, |environment| environment.next_version());
     let mut answer = Answer::new(Effect::Aborted, version);
     if attempt.write.options.mode != Mode::Commit {
@@ -116,7 +116,7 @@ async fn take_back(
             running.and(directory.settled(at)).ok_or_else(|| Refusal::RolloutMoved(at.to_string()))?;
         answer.release = Some(draft_copy(attempt, settled, version));
     }
-    let facts = pins.record(verdict, &mut answer);
+    let facts = pins.record(pin_check, &mut answer);
     Ok(Prepared { mutation: Some(mutation), facts, answer })
 }
 
@@ -145,46 +145,47 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     let directory = attempt.directory;
     let Write { at, options, what, .. } = attempt.write;
     let is_dry_run = options.mode != Mode::Commit;
-    let mut verdict = Verdict::new(pins.facts(Origin::Rollback), directory, at);
+    let mut pin_check = PinCheck::new(pins.facts(Origin::Rollback), directory, at);
     let target = match directory.find_release(at, version) {
         Ok(target) => target,
         Err(refusal) if is_dry_run => return Err(refusal.into()),
         // The log refuses the version, and audits that.
         Err(_) => {
             let mutation = Some(rollback_mutation(attempt.write, version, options.message.clone(), None));
-            return Ok(Prepared { mutation, facts: verdict.facts, answer: Answer::new(Effect::Released, 0) });
+            return Ok(Prepared {
+                mutation,
+                facts: pin_check.facts,
+                answer: Answer::new(Effect::Released, 0),
+            });
         }
     };
     must_be_tested(attempt.write, directory, &target)?;
     let document = attempt.documents.stored(&target).await?;
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
-    if verdict.facts.is_some() && !planted("pins-skip-rollback") {
-        meet_pins_of_rollback(attempt, &target, &document, &mut verdict).await?;
+    if pin_check.facts.is_some() && !planted("pins-skip-rollback") {
+        check_pins(attempt, &target, &document, &mut pin_check).await?;
     }
-    let kept = verdict.kept.clone();
+    let kept = pin_check.kept.clone();
     let environment = directory.find_environment(at)?;
     let served = match &kept {
-        Some(_) if verdict.is_all_kept() && !environment.is_cut() => {
+        Some(_) if pin_check.is_all_kept() && !environment.is_cut() => {
             served_already_as(attempt.write, directory, environment.head)
         }
         kept => attempt.served_already(kept.as_ref().unwrap_or(&document)),
     };
     if served.is_some() && !options.keep_pins {
-        // The switch is all that this rollback would undo.
-        let is_strict = directory.pinning(at).is_some_and(|pinning| pinning.mode == PinMode::Strict);
-        let kept = verdict.ruling.met.iter_mut().filter(|met| met.effect == PinEffect::Kept);
-        kept.filter(|met| met.pin.stop.is_none() || is_strict).for_each(|met| met.effect = PinEffect::Stops);
+        pin_check.ruling.refuse_kept(directory.pinning(at).map(|pinning| pinning.mode).unwrap_or_default());
     }
-    pins.refuse_pinned(&verdict)?;
+    pins.refuse_pinned(&pin_check)?;
 
     let mut answer =
         Answer::new(if served.is_some() { Effect::Unchanged } else { Effect::Released }, environment.head);
     if let Some(served) = served {
         answer.release = Some(served.clone());
         answer.revision = attempt.revision;
-        verdict.leave_pins();
-        let facts = pins.record(verdict, &mut answer);
+        pin_check.ruling.leave_pins();
+        let facts = pins.record(pin_check, &mut answer);
         return Ok(Prepared { mutation: None, facts, answer });
     }
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
@@ -204,16 +205,16 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
         answer.newest_version = environment.next_version();
         answer.release = Some(draft_copy(attempt, &target, environment.next_version()));
     }
-    let facts = pins.record(verdict, &mut answer);
+    let facts = pins.record(pin_check, &mut answer);
     answer.warnings.extend(warnings);
     Ok(Prepared { mutation: Some(mutation), facts, answer })
 }
 
-async fn meet_pins_of_rollback(
+async fn check_pins(
     attempt: &Attempt<'_>,
     target: &Release,
     document: &Document,
-    verdict: &mut Verdict,
+    pin_check: &mut PinCheck,
 ) -> Result<(), WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
@@ -227,7 +228,7 @@ async fn meet_pins_of_rollback(
     if is_slip {
         writer.based_on = Some(head);
     }
-    pins.meet(writer, (!is_slip).then_some(Cause::TakenBack), document, verdict).await
+    pins.check_document(writer, (!is_slip).then_some(Cause::TakenBack), document, pin_check).await
 }
 
 /// The newest release, if a rollback that only differs from it in layout would change nothing.

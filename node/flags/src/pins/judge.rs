@@ -1,17 +1,17 @@
 //! Decides what a write does to the pins of its environment, and what they do to the write. This blocks, and is pure.
 //!
-//! Stops come first, because they change the document. `meet` then has the rules of the other pins.
+//! Stops come first, because they change the document. `hits` then has the rules of the other pins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_model::bounds::MAX_PINS;
-use meridian_model::facts::{ChangedId, Origin};
+use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
 use meridian_model::queue::Intent;
 
 use super::stops::{Stops, held};
-use super::{Effect, Maker, Met, NewPins, Step, Switched, Writer};
+use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer};
 use crate::formats::Options;
 use crate::objects::{self, Change, Id, Index, SafeValue, Stop, changed_ids, is_inverted};
 
@@ -50,23 +50,6 @@ pub struct Named {
     pub maker: Maker,
 }
 
-#[derive(Default)]
-pub struct Ruling {
-    pub met: Vec<Met>,
-    pub new: NewPins,
-    /// The document to release instead of the sent one.
-    pub kept: Option<Arc<Index>>,
-    /// The settled document with the stops of the rollout that the write replaces.
-    pub settled: Option<Index>,
-    /// How the released document differs from the newest one, if the two were compared.
-    pub changed: Option<Vec<ChangedId>>,
-    /// The objects that the write would switch on, and that a mirror keeps off.
-    pub off_at_source: Vec<Id>,
-    /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the
-    /// right of `--over`.
-    pub guarded: Option<Arc<Pin>>,
-}
-
 /// `pins` are all pins of the environment, oldest first.
 pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
     let mut ruling = match write {
@@ -75,10 +58,10 @@ pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
     };
     // A reminder says nothing that the pin itself says too.
     let told = BTreeSet::from_iter(
-        ruling.met.iter().filter(|met| !met.pin.is_reminder).map(|met| met.pin.id.clone()),
+        ruling.hits.iter().filter(|hit| !hit.pin.is_reminder).map(|hit| hit.pin.id.clone()),
     );
-    for met in ruling.met.iter_mut().filter(|met| met.pin.is_reminder && told.contains(&met.pin.id)) {
-        met.effect = Effect::Adopted;
+    for hit in ruling.hits.iter_mut().filter(|hit| hit.pin.is_reminder && told.contains(&hit.pin.id)) {
+        hit.effect = Effect::Adopted;
     }
     ruling
 }
@@ -88,28 +71,28 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
     let Some(sent) = &write.sent else {
         let binding = writer.binding_stops(&stops).into_iter().filter(|_| !writer.takes_rollout_back());
-        let met = binding.map(|(number, pin)| Met {
+        let hits = binding.map(|(number, pin)| PinHit {
             number,
             effect: if writer.overrides(&pin) { Effect::Overridden } else { Effect::Stops },
             pin,
         });
-        return Ruling { met: met.collect(), ..Ruling::default() };
+        return Ruling { hits: hits.collect(), ..Ruling::default() };
     };
 
-    let (mut met_stops, in_force) = meet_stops(writer, &stops, &served, sent);
+    let (mut stop_hits, in_force) = judge_stops(writer, &stops, &served, sent);
     let mut next = in_force.force(sent).map_or_else(|| sent.clone(), Arc::new);
-    for met in met_stops.iter_mut().filter(|met| met.effect == Effect::Kept) {
-        if in_force.get(&met.pin.id).is_none_or(|stop| !stop.holds_in(&next, &met.pin.id)) {
-            met.effect = Effect::Stops;
+    for hit in stop_hits.iter_mut().filter(|hit| hit.effect == Effect::Kept) {
+        if in_force.get(&hit.pin.id).is_none_or(|stop| !stop.holds_in(&next, &hit.pin.id)) {
+            hit.effect = Effect::Stops;
         }
     }
-    let mut met = meet_and_keep(writer, &others, write, &mut next);
+    let mut hits = judge_other_pins(writer, &others, write, &mut next);
     // The files have not adopted what a stop has put in.
-    met.retain(|met| met.effect != Effect::Adopted || in_force.get(&met.pin.id).is_none());
+    hits.retain(|hit| hit.effect != Effect::Adopted || in_force.get(&hit.pin.id).is_none());
 
     let mut ruling = Ruling::default();
     if writer.origin == Origin::Abort {
-        ruling.guarded = guarded(writer, met_stops.iter().filter(|met| met.effect == Effect::Undone));
+        ruling.guarded = guarded(writer, stop_hits.iter().filter(|hit| hit.effect == Effect::Undone));
     }
     if writer.follows_mirror()
         && let Some(newest) = served.last()
@@ -126,8 +109,8 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     }
     // An object that is kept as it was may lack a stop that has not passed its stages.
     next = in_force.force(&next).map_or(next, Arc::new);
-    met.extend(met_stops);
-    met.sort_by_key(|met| met.number);
+    hits.extend(stop_hits);
+    hits.sort_by_key(|hit| hit.number);
 
     if let Some(newest) = served.last() {
         let changed = changed_ids(newest, &next);
@@ -150,20 +133,20 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     if writer.has_stops && writer.origin != Origin::Mirror {
         let has_reminder = |id: &Id| pins.iter().any(|(_, pin)| pin.is_reminder && pin.id == *id);
         let is_off = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(false));
-        let adopted = met.iter().filter(|met| met.effect == Effect::Adopted).map(|met| &met.pin);
+        let adopted = hits.iter().filter(|hit| hit.effect == Effect::Adopted).map(|hit| &hit.pin);
         let switches = adopted.filter(|pin| pin.is_emergency && pin.has_switch() && is_off(&pin.id));
         switches.filter(|pin| !has_reminder(&pin.id)).for_each(|pin| ruling.new.remember(pin));
     }
-    Ruling { met, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
+    Ruling { hits, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
 }
 
 /// What a document does to each stop, and the stops that stay.
-fn meet_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<Met>, Stops) {
-    let as_switches = writer.meet_document(pins, served, sent);
+fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<PinHit>, Stops) {
+    let as_switches = writer.hits_of_document(pins, served, sent);
     let mode = writer.pinning.mode;
-    let (mut met, mut in_force) = (Vec::new(), Stops::default());
+    let (mut hits, mut in_force) = (Vec::new(), Stops::default());
     for (number, pin) in pins {
-        let as_switch = as_switches.iter().find(|met| met.number == *number).map(|met| met.effect);
+        let as_switch = as_switches.iter().find(|hit| hit.number == *number).map(|hit| hit.effect);
         let stop = served.iter().rev().find_map(|document| held(document, pin));
         // If the served documents cannot be read, the flag's own safe value may be the pinned one.
         let stop = stop.or_else(|| {
@@ -186,43 +169,43 @@ fn meet_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Inde
         if effect == Some(Effect::Kept) || effect.is_none() && holds {
             in_force.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
         }
-        met.extend(effect.map(|effect| Met { number: *number, pin: pin.clone(), effect }));
+        hits.extend(effect.map(|effect| PinHit { number: *number, pin: pin.clone(), effect }));
     }
-    (met, in_force)
+    (hits, in_force)
 }
 
 /// Meets the pins that are no stops. A write that repairs gets their state into its document, instead of being refused.
-fn meet_and_keep(
+fn judge_other_pins(
     writer: &Writer,
     pins: &[Numbered],
     write: &WholeWrite<'_>,
     next: &mut Arc<Index>,
-) -> Vec<Met> {
+) -> Vec<PinHit> {
     let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
-    let mut met = writer.meet_document(pins, &served, next);
+    let mut hits = writer.hits_of_document(pins, &served, next);
     let mut stopping = Vec::new();
     for _ in 0..if writer.repairs() { KEEP_ROUNDS } else { 0 } {
-        let Some(kept) = keep(&met, write.keeps_from, next) else { break };
+        let Some(kept) = keep(&hits, write.keeps_from, next) else { break };
         *next = Arc::new(kept);
-        stopping.extend(met.into_iter().filter(|met| met.effect == Effect::Stops));
-        met = writer.meet_document(pins, &served, next);
+        stopping.extend(hits.into_iter().filter(|hit| hit.effect == Effect::Stops));
+        hits = writer.hits_of_document(pins, &served, next);
     }
     // The files have not adopted what the leader has put in.
-    let kept_ids = BTreeSet::from_iter(stopping.iter().map(|met| met.pin.id.clone()));
-    met.retain(|met| met.effect != Effect::Adopted || !kept_ids.contains(&met.pin.id));
+    let kept_ids = BTreeSet::from_iter(stopping.iter().map(|hit| hit.pin.id.clone()));
+    hits.retain(|hit| hit.effect != Effect::Adopted || !kept_ids.contains(&hit.pin.id));
     // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
-    let numbers = BTreeSet::from_iter(stopping.iter().map(|met| met.number));
-    met.retain(|met| {
-        met.effect == Effect::Stops || met.pin.cause != Cause::ByHand || !numbers.contains(&met.number)
+    let numbers = BTreeSet::from_iter(stopping.iter().map(|hit| hit.number));
+    hits.retain(|hit| {
+        hit.effect == Effect::Stops || hit.pin.cause != Cause::ByHand || !numbers.contains(&hit.number)
     });
-    let kept = stopping.into_iter().map(|met| Met { effect: Effect::Kept, ..met });
+    let kept = stopping.into_iter().map(|hit| PinHit { effect: Effect::Kept, ..hit });
     // What the changed document does to a pin comes last, and so wins.
-    BTreeMap::from_iter(kept.chain(met).map(|met| (met.number, met))).into_values().collect()
+    BTreeMap::from_iter(kept.chain(hits).map(|hit| (hit.number, hit))).into_values().collect()
 }
 
 /// The document with the state of each pin that stops it. `None` if no pin does, or if that gives no valid document.
-fn keep(met: &[Met], from: Option<&Arc<Index>>, next: &Index) -> Option<Index> {
-    let stopping = Vec::from_iter(met.iter().filter(|met| met.effect == Effect::Stops).map(|met| &met.pin));
+fn keep(hits: &[PinHit], from: Option<&Arc<Index>>, next: &Index) -> Option<Index> {
+    let stopping = Vec::from_iter(hits.iter().filter(|hit| hit.effect == Effect::Stops).map(|hit| &hit.pin));
     let ids: BTreeSet<&Id> = stopping.iter().map(|pin| &pin.id).collect();
     let changes = ids.into_iter().map(|id| {
         let is_switch = stopping.iter().all(|pin| pin.id != *id || pin.cause == Cause::Off)
@@ -254,8 +237,8 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
         Switched { on: with_intent(&[Intent::On]), off: with_intent(&[Intent::Off, Intent::Stop]) };
     let stops = writer.binding_stops(pins);
     let others = pins.iter().filter(|(number, _)| stops.iter().all(|(stop, _)| stop != number));
-    let met = writer.meet_objects(&Vec::from_iter(others.cloned()), steps, &switched);
-    let mut ruling = Ruling { met, ..Ruling::default() };
+    let hits = writer.hits_of_objects(&Vec::from_iter(others.cloned()), steps, &switched);
+    let mut ruling = Ruling { hits, ..Ruling::default() };
 
     let by_id = BTreeMap::from_iter(named.iter().map(|named| (&named.id, named)));
     for (number, pin) in stops {
@@ -270,9 +253,9 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
             Some(named) if named.intent != Intent::Stop && pin.ends_with.is_none() => Effect::Kept,
             _ => continue,
         };
-        ruling.met.push(Met { number, pin, effect });
+        ruling.hits.push(PinHit { number, pin, effect });
     }
-    ruling.guarded = guarded(writer, ruling.met.iter().filter(|met| met.effect.ends_pin()));
+    ruling.guarded = guarded(writer, ruling.hits.iter().filter(|hit| hit.effect.ends_pin()));
 
     pin_objects(writer, pins, steps, named, &mut ruling);
     if writer.follows_mirror()
@@ -288,14 +271,14 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
 }
 
 /// The first of the `undone` kill switches that a colleague has made, and that binds the writer.
-fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a Met>) -> Option<Arc<Pin>> {
-    let mut switches = undone.map(|met| &met.pin).filter(|pin| pin.cause == Cause::Off);
+fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a PinHit>) -> Option<Arc<Pin>> {
+    let mut switches = undone.map(|hit| &hit.pin).filter(|pin| pin.cause == Cause::Off);
     switches.find(|pin| pin.principal != writer.principal && writer.is_guarded(pin)).cloned()
 }
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
 fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named], ruling: &mut Ruling) {
-    let kept = ruling.met.iter().filter(|met| met.effect == Effect::Kept).map(|met| met.pin.id.clone());
+    let kept = ruling.hits.iter().filter(|hit| hit.effect == Effect::Kept).map(|hit| hit.pin.id.clone());
     let kept = BTreeSet::from_iter(kept);
     let mut room = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
@@ -317,14 +300,14 @@ fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[
             (_, Some(value)) => {
                 room -= 1;
                 ruling.new.add_switch(maker, id, Some(&value), steps);
-                let upgraded = own.filter(|(number, _)| ruling.met.iter().all(|met| met.number != *number));
-                let upgraded = upgraded.map(|(number, pin)| Met {
+                let upgraded = own.filter(|(number, _)| ruling.hits.iter().all(|hit| hit.number != *number));
+                let upgraded = upgraded.map(|(number, pin)| PinHit {
                     number: *number,
                     pin: pin.clone(),
                     effect: Effect::Adopted,
                 });
                 let upgraded = Vec::from_iter(upgraded.filter(|_| ruling.new.left_out.last() != Some(id)));
-                ruling.met.extend(upgraded);
+                ruling.hits.extend(upgraded);
             }
             (Intent::Stop | Intent::Off, None) if is_pinned(false) || kept.contains(id) => {}
             (Intent::Stop | Intent::Off, None) => ruling.new.add_switch(maker, id, None, steps),

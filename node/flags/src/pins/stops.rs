@@ -41,7 +41,7 @@ impl Stops {
 }
 
 /// The stop of a pin, if this document gives its value.
-pub(super) fn held(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
+pub fn held(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
     let pinned = pin.stop.as_ref()?;
     Stop::of(document, &pin.id).filter(|stop| stop.value.digest() == pinned.value).map(Arc::new)
 }

@@ -63,7 +63,7 @@ fn pins(cause: Cause, origin: Origin, old: &Index, new: &Index) -> Vec<(u64, Arc
 }
 
 fn effects(writer: &Writer, pins: &[(u64, Arc<Pin>)], served: &Index, next: &Index) -> Vec<Effect> {
-    writer.meet_document(pins, &[served], next).iter().map(|met| met.effect).collect()
+    writer.hits_of_document(pins, &[served], next).iter().map(|hit| hit.effect).collect()
 }
 
 fn kill_switch(is_emergency: bool) -> Vec<(u64, Arc<Pin>)> {
@@ -140,7 +140,9 @@ fn second_change_by_hand_leaves_the_pin_of_the_first() {
     let pins = pins(Cause::ByHand, Origin::Objects, &first, &second);
     let by_hand = writer(Origin::Objects, "ann", PinMode::Default);
     assert!(
-        by_hand.meet_objects(&pins, &[Step { old: &second, new: &third }], &Switched::default()).is_empty()
+        by_hand
+            .hits_of_objects(&pins, &[Step { old: &second, new: &third }], &Switched::default())
+            .is_empty()
     );
     let source = writer(Origin::Apply, "pipeline", PinMode::Default);
     for (price, expected) in [(10, Effect::Stops), (12, Effect::Adopted), (13, Effect::Undone)] {
@@ -168,9 +170,9 @@ fn list_pin_stops_only_a_change_of_its_ids() {
         (change(&[1, 2], &[], true), Effect::Stops),
         (change(&[1, 7], &[], true), Effect::Adopted),
     ] {
-        let met = writer(Origin::Apply, "pipeline", PinMode::Default)
-            .meet_list((1, Arc::new(pin.clone())), Some(&change));
-        assert_eq!(met.effect, expected, "{change:?}");
+        let hit = writer(Origin::Apply, "pipeline", PinMode::Default)
+            .hit_of_list((1, Arc::new(pin.clone())), Some(&change));
+        assert_eq!(hit.effect, expected, "{change:?}");
     }
 }
 

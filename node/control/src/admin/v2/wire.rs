@@ -1,6 +1,6 @@
 //! Converts origins, pins and queued changes from the model to the contract.
 
-use meridian_flags::pins::{Effect, Met};
+use meridian_flags::pins::{Effect, PinHit};
 use meridian_model::RequestId;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin};
@@ -43,10 +43,10 @@ pub(super) fn pin(pin: &Pin) -> pb::Pin {
     message
 }
 
-pub(super) fn met(met: &Met) -> pb::MetPin {
+pub(super) fn pin_hit(hit: &PinHit) -> pb::MetPin {
     let mut message = pb::MetPin::default();
-    message.pin = Some(pin(&met.pin));
-    message.set_effect(match met.effect {
+    message.pin = Some(pin(&hit.pin));
+    message.set_effect(match hit.effect {
         Effect::Stops => pb::PinEffect::Stops,
         Effect::Kept => pb::PinEffect::Kept,
         Effect::Undone | Effect::Overridden => pb::PinEffect::Undone,

@@ -179,7 +179,7 @@ fn response(answer: Answer) -> WriteResponse {
     response.newest_version = answer.newest_version;
     response.revision = answer.revision;
     response.warnings = answer.warnings.iter().map(crate::wire::finding).collect();
-    response.pins = answer.pins.iter().map(wire::met).collect();
+    response.pins = answer.pins.iter().map(wire::pin_hit).collect();
     response.stops = answer.stops.iter().map(wire::pin).collect();
     if let Some(schedule) = answer.schedule {
         let message = response.schedule.insert(pb::Schedule::default());

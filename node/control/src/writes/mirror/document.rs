@@ -22,7 +22,7 @@ use crate::writes::attempt::{Attempt, Prepared};
 use crate::writes::documents::Documents;
 use crate::writes::log::Log;
 use crate::writes::objects::prepare_objects;
-use crate::writes::pins::Verdict;
+use crate::writes::pins::PinCheck;
 use crate::writes::publish::prepare_publish;
 use crate::writes::validation::{Valid, id_lists, validate};
 use crate::writes::{NamedChange, Options, Pace, What, Write, WriteError};
@@ -145,20 +145,20 @@ async fn prepare_unchanged(
     let pins = attempt.pins();
     let directory = attempt.directory;
     let at = &attempt.write.at;
-    let mut verdict = Verdict::new(pins.facts(Origin::Mirror), directory, at);
-    pins.meet_pins(document, None, &mut verdict).await?;
-    pins.refuse_pinned(&verdict)?;
-    let changed = verdict.facts.as_ref().and_then(|facts| facts.changed.as_ref());
+    let mut pin_check = PinCheck::new(pins.facts(Origin::Mirror), directory, at);
+    pins.check_publish(document, None, &mut pin_check).await?;
+    pins.refuse_pinned(&pin_check)?;
+    let changed = pin_check.facts.as_ref().and_then(|facts| facts.changed.as_ref());
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
         return Ok(None);
     }
     // An abort would need the pins that the running rollout makes needless.
     if directory.running_rollout(at).is_some() {
-        verdict.leave_pins();
+        pin_check.ruling.leave_pins();
     }
     let mut prepared = Prepared::nothing(directory, at);
-    prepared.facts = pins.record(verdict, &mut prepared.answer);
+    prepared.facts = pins.record(pin_check, &mut prepared.answer);
     Ok(Some(prepared))
 }
 

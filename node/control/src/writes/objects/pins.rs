@@ -13,7 +13,7 @@ use meridian_replication::platform::offload;
 use super::Derived;
 use super::stops::describe_stops;
 use crate::writes::attempt::Attempt;
-use crate::writes::pins::Verdict;
+use crate::writes::pins::PinCheck;
 use crate::writes::{Answer, NamedChange, WriteError, queue};
 
 pub(super) async fn object_facts(
@@ -59,10 +59,10 @@ pub(super) async fn object_facts(
         judge(&writer, &all, Write::Objects { steps: &steps, named: &named })
     });
     let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
-    let verdict = Verdict { facts: Some(facts), ruling, ..Verdict::default() };
-    pins.refuse_pinned(&verdict)?;
-    pins.refuse_guarded(&verdict)?;
-    let facts = pins.record(verdict, answer);
+    let pin_check = PinCheck { facts: Some(facts), ruling, ..PinCheck::default() };
+    pins.refuse_pinned(&pin_check)?;
+    pins.refuse_guarded(&pin_check)?;
+    let facts = pins.record(pin_check, answer);
     describe_stops(attempt, changes, derived, facts.as_ref(), answer);
     Ok(facts)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_flags::objects::{Change, Id, Index, ObjectError, SafeValue, Stop, is_inverted};
-use meridian_flags::pins::Stops;
+use meridian_flags::pins::held;
 use meridian_model::Shown;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
@@ -28,11 +28,11 @@ pub(super) fn force(
     pins: &[Numbered],
 ) -> Result<Change, ObjectError> {
     // An operator who repeats a stop to be sure must not change the value that a colleague has named.
-    if let (None, Some(newest)) = (named, documents.last()) {
-        let own = Vec::from_iter(pins.iter().filter(|(_, pin)| pin.id == *id).cloned());
-        if let Some(pinned) = Stops::held_by(newest, &own).get(id) {
-            return Ok(Change::Force(pinned.clone()));
-        }
+    if let (None, Some(newest)) = (named, documents.last())
+        && let Some(pinned) =
+            pins.iter().filter(|(_, pin)| pin.id == *id).find_map(|(_, pin)| held(newest, pin))
+    {
+        return Ok(Change::Force(pinned));
     }
     let mut change = Ok(Change::Stop);
     for document in documents.iter().filter(|document| document.get(id).is_some()) {

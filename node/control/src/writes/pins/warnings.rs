@@ -2,7 +2,7 @@
 
 use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_flags::objects::Id;
-use meridian_flags::pins::{Effect, Met};
+use meridian_flags::pins::{Effect, PinHit};
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin, names};
@@ -17,14 +17,14 @@ use crate::writes::error::as_argument;
 /// Further pins are only counted, so that the answer stays small.
 pub(super) const MAX: usize = 100;
 
-pub(in crate::writes) fn of_met(
+pub(in crate::writes) fn of_hits(
     at: &EnvironmentRef,
-    met: &[Met],
+    hits: &[PinHit],
     principal: &str,
     origin: Origin,
     now_ms: u64,
 ) -> Vec<Finding> {
-    let mut all = met.iter().filter_map(|Met { pin, effect, .. }| {
+    let mut all = hits.iter().filter_map(|PinHit { pin, effect, .. }| {
         let (rule, message) = match (effect, &pin.stop) {
             (Effect::Kept, Some(stop)) => {
                 let age = duration_text(now_ms.saturating_sub(pin.time_ms) / 1_000);

@@ -40,7 +40,7 @@ pub struct Writer {
 
 /// A pin that a write meets.
 #[derive(Clone, Debug)]
-pub struct Met {
+pub struct PinHit {
     pub number: u64,
     pub pin: Arc<Pin>,
     pub effect: Effect,
@@ -77,7 +77,7 @@ enum Return {
 impl Writer {
     /// The pins that a whole document meets. `served` has the documents that regions serve, the newest last. It is
     /// empty if they cannot be read.
-    pub fn meet_document(&self, pins: &[Numbered], served: &[&Index], next: &Index) -> Vec<Met> {
+    pub fn hits_of_document(&self, pins: &[Numbered], served: &[&Index], next: &Index) -> Vec<PinHit> {
         let pins = pins.iter().filter(|(_, pin)| !pin.is_of_list());
         let returns = Vec::from_iter(pins.map(|(number, pin)| (*number, pin, return_in(next, pin))));
         // An operator who corrects one of the objects of a take-back has dealt with it.
@@ -85,7 +85,7 @@ impl Writer {
             .iter()
             .filter(|(_, pin, found)| pin.cause == Cause::TakenBack && *found != Return::WholeObject);
         let corrected = BTreeSet::from_iter(corrected.map(|(_, pin, _)| pin.version));
-        let met = returns.into_iter().filter_map(|(number, pin, found)| {
+        let hits = returns.into_iter().filter_map(|(number, pin, found)| {
             let is_whole = match pin.cause {
                 Cause::TakenBack if self.pinning.mode != PinMode::Strict => !corrected.contains(&pin.version),
                 Cause::TakenBack | Cause::Off | Cause::ByHand => found == Return::WholeObject,
@@ -104,19 +104,19 @@ impl Writer {
                 _ if self.origin != Origin::Mirror && only_switches_off(next, pin) => Effect::Overridden,
                 Return::Field | Return::WholeObject => self.with_return(pin, is_whole),
             };
-            Some(Met { number, pin: pin.clone(), effect })
+            Some(PinHit { number, pin: pin.clone(), effect })
         });
-        met.collect()
+        hits.collect()
     }
 
     /// The pins that a change of objects undoes. It names its objects, so no pin stops it.
-    pub fn meet_objects(&self, pins: &[Numbered], steps: &[Step<'_>], switched: &Switched) -> Vec<Met> {
+    pub fn hits_of_objects(&self, pins: &[Numbered], steps: &[Step<'_>], switched: &Switched) -> Vec<PinHit> {
         let undone = pins.iter().filter(|(_, pin)| {
             steps.iter().any(|Step { old, new }| {
                 old.differs(new, &pin.id) && has_returned(new, pin) && !has_returned(old, pin)
             })
         });
-        let met = undone.map(|(number, pin)| {
+        let hits = undone.map(|(number, pin)| {
             let effect = match pin.cause {
                 // A kill switch needs no warning, because the warning's way back would switch the object on.
                 Cause::ByHand | Cause::TakenBack if switched.off.contains(&pin.id) => Effect::Adopted,
@@ -125,13 +125,13 @@ impl Writer {
                 Cause::Off if switched.off.contains(&pin.id) => Effect::Overridden,
                 Cause::Off | Cause::ByHand | Cause::TakenBack => Effect::Undone,
             };
-            Met { number: *number, pin: pin.clone(), effect }
+            PinHit { number: *number, pin: pin.clone(), effect }
         });
-        met.collect()
+        hits.collect()
     }
 
     /// What a source's change of a list does to the pin of that list. `None` as a change deletes the list.
-    pub fn meet_list(&self, (number, pin): Numbered, change: Option<&IdListChange>) -> Met {
+    pub fn hit_of_list(&self, (number, pin): Numbered, change: Option<&IdListChange>) -> PinHit {
         let returns = match (&pin.pinned, change) {
             (Pinned::Ids { added, removed }, Some(change)) => {
                 let stays = change.added.iter().filter(|hash| added.contains(hash)).count();
@@ -145,7 +145,7 @@ impl Writer {
             (_, None) => true,
         };
         let effect = if returns { self.with_return(&pin, true) } else { Effect::Adopted };
-        Met { number, pin, effect }
+        PinHit { number, pin, effect }
     }
 
     /// Whether only an operator who has seen or named the pin may undo it.

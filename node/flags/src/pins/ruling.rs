@@ -1,0 +1,57 @@
+//! The result of holding a write against pins.
+
+use std::sync::Arc;
+
+use meridian_model::facts::ChangedId;
+use meridian_model::pin::{Cause, Pin, PinMode};
+
+use super::{Effect, NewPins, PinHit};
+use crate::objects::{Id, Index};
+
+#[derive(Default)]
+pub struct Ruling {
+    pub hits: Vec<PinHit>,
+    pub new: NewPins,
+    /// The document to release instead of the sent one.
+    pub kept: Option<Arc<Index>>,
+    /// The settled document with the stops of the rollout that the write replaces.
+    pub settled: Option<Index>,
+    /// How the released document differs from the newest one, if the two were compared.
+    pub changed: Option<Vec<ChangedId>>,
+    /// The objects that the write would switch on, and that a mirror keeps off.
+    pub off_at_source: Vec<Id>,
+    /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the
+    /// right of `--over`.
+    pub guarded: Option<Arc<Pin>>,
+}
+
+impl Ruling {
+    pub fn is_stopped_by_take_back(&self) -> bool {
+        self.hits.iter().any(|hit| hit.effect == Effect::Stops && hit.pin.cause == Cause::TakenBack)
+    }
+
+    /// Whether the operator has named all that a take-back took, which is as good as `again`.
+    pub fn lifts_take_back(&self) -> bool {
+        let hits = self.hits.iter();
+        let mut returning =
+            hits.filter(|hit| hit.pin.cause == Cause::TakenBack && hit.effect != Effect::Adopted).peekable();
+        returning.peek().is_some() && returning.all(|hit| hit.effect == Effect::Overridden)
+    }
+
+    pub fn kept_stops(&self) -> impl Iterator<Item = &PinHit> {
+        self.hits.iter().filter(|hit| hit.effect == Effect::Kept && hit.pin.stop.is_some())
+    }
+
+    /// For a write that makes no release.
+    pub fn leave_pins(&mut self) {
+        self.hits.retain(|hit| !hit.effect.ends_pin());
+        self.new = Default::default();
+    }
+
+    /// For a rollback that would undo nothing but what is kept. Kill switches refuse it, and stops do in the mode `strict`.
+    pub fn refuse_kept(&mut self, mode: PinMode) {
+        let kept = self.hits.iter_mut().filter(|hit| hit.effect == Effect::Kept);
+        kept.filter(|hit| hit.pin.stop.is_none() || mode == PinMode::Strict)
+            .for_each(|hit| hit.effect = Effect::Stops);
+    }
+}

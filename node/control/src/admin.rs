@@ -35,7 +35,6 @@ mod members;
 mod objects;
 mod operators;
 mod outcome;
-mod pace;
 pub mod permission;
 mod projects;
 mod quotas;
@@ -44,6 +43,7 @@ mod rollout;
 pub mod service;
 pub(crate) mod sign_in;
 mod targets;
+mod throttle;
 mod v2;
 mod write_headers;
 mod writes;
@@ -65,7 +65,7 @@ pub(crate) struct Shared {
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
     tails: Places,
-    pace: pace::Pace,
+    throttle: throttle::Throttle,
     pub(crate) issuers: Issuers,
     /// Bounds the sign-ins that wait for the log, so that they leave its room to changes.
     sign_ins: Semaphore,
@@ -93,7 +93,7 @@ impl Admin {
             writes,
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             tails: Places::new(MAX_TAILS),
-            pace: pace::Pace::default(),
+            throttle: throttle::Throttle::default(),
             issuers: Issuers::new(),
             sign_ins: Semaphore::new(MAX_PENDING_SIGN_INS),
         };

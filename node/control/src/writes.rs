@@ -4,10 +4,10 @@
 //! | module | subject |
 //! |---|---|
 //! | `pipeline` | the steps of every write: begin here |
-//! | `request`, `answer`, `error` | what goes in and comes out |
+//! | `request`, `receipt`, `error` | what goes in and comes out |
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
-//! | `mirror` | the writes of mirrors, their looks, and the rule that off wins |
+//! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
@@ -15,7 +15,6 @@
 //! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
-mod answer;
 mod attempt;
 mod checks;
 mod documents;
@@ -30,6 +29,7 @@ mod pins;
 mod pipeline;
 mod publish;
 mod queue;
+mod receipt;
 mod request;
 mod rollback;
 mod running;
@@ -41,13 +41,13 @@ mod validation;
 
 use std::sync::Arc;
 
-pub(crate) use answer::{Answer, Effect, GitRevert, ListChanged, Queued, Schedule};
 pub(crate) use error::{Conflict, WriteError};
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
-pub(crate) use mirror::{Look, Overdue, State as MirrorState, must_mirror};
+pub(crate) use mirror::{Overdue, State as MirrorState, SyncStatus, must_mirror};
 pub(crate) use objects::resolve as resolve_changes;
 pub(crate) use queue::describe as describe_queued;
+pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,
     What, WhenBusy, Write, check_objects, old_versions, reason, text,
@@ -79,7 +79,7 @@ struct Shared {
     waiting_dry_runs: Shares<KeyId>,
     /// Changes of objects take turns, so that they do not conflict in the log.
     turns: turns::Turns<EnvironmentRef>,
-    looks: mirror::Looks,
+    syncs: mirror::Syncs,
 }
 
 impl Writes {
@@ -91,7 +91,7 @@ impl Writes {
             dry_runs: Lane::new(MAX_DRY_RUNS),
             waiting_dry_runs: Shares::default(),
             turns: turns::Turns::new(MAX_WAITING_CHANGES),
-            looks: mirror::Looks::default(),
+            syncs: mirror::Syncs::default(),
         }))
     }
 
@@ -99,8 +99,8 @@ impl Writes {
         &self.0.handle
     }
 
-    pub(crate) fn looks(&self) -> &mirror::Looks {
-        &self.0.looks
+    pub(crate) fn syncs(&self) -> &mirror::Syncs {
+        &self.0.syncs
     }
 
     pub fn access(&self) -> &Arc<Access> {

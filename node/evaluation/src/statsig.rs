@@ -12,7 +12,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::budget::{Meter, text_steps};
-use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
+use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
 use crate::trial::user::User;
 use crate::trial::{Applies, Surroundings};
 
@@ -46,24 +46,24 @@ impl Judge for Project {
         &self,
         user: &User,
         surroundings: &Surroundings<'_>,
-        verdicts: &mut Vec<Verdict>,
+        outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
-    ) -> Result<Answer, Unknown> {
+    ) -> Result<Resolution, Unknown> {
         let (conditions, gates) = Default::default();
         Walk { project: self, user, surroundings, meter, conditions, gates, specs: 0 }
-            .spec(&self.subject, verdicts)
+            .spec(&self.subject, outcomes)
     }
 }
 
 impl<'a> Walk<'a> {
-    fn spec(&mut self, id: &str, verdicts: &mut Vec<Verdict>) -> Result<Answer, Unknown> {
+    fn spec(&mut self, id: &str, outcomes: &mut Vec<RuleOutcome>) -> Result<Resolution, Unknown> {
         self.specs += 1;
         if self.specs > MAX_SPECS {
             return Err(Unknown::too_costly());
         }
         let spec = match self.project.specs.get(id) {
             Some(spec) => spec.as_ref().map_err(Unknown::clone)?,
-            None => return Ok(Answer::default()),
+            None => return Ok(Resolution::default()),
         };
         // Several rules may hand the user to one experiment.
         self.meter.charge(spec.source_bytes / 2)?;
@@ -72,34 +72,34 @@ impl<'a> Walk<'a> {
         for rule in &spec.rules {
             // Nodes serve a disabled spec with only its holdouts.
             if spec.is_forced() || !spec.enabled && !self.project.is_holdout(rule, self.meter)? {
-                verdicts.push(Verdict::not_reached(&Answer::switched_off().because));
+                outcomes.push(RuleOutcome::not_reached(&Resolution::switched_off().because));
                 continue;
             }
             let delegate = rule.config_delegate.as_deref().map(|name| Type::Config.id(name));
             let delegate = delegate.filter(|id| self.project.specs.contains_key(id));
             let verdict = self.rule(spec, rule, delegate.is_none());
-            let applies = Verdict::add(verdicts, verdict)?;
+            let applies = RuleOutcome::add(outcomes, verdict)?;
             if applies == Applies::No {
                 continue;
             }
-            let answer = Answer::by_last(verdicts);
+            let answer = Resolution::by_last(outcomes);
             return Ok(if let Some(id) = delegate {
                 let given = self.spec(&id, &mut Vec::new())?;
                 let because = format!("{}, and {} decides", answer.because, short(&id));
-                Answer { because, rule: answer.rule, ..given }
+                Resolution { because, rule: answer.rule, ..given }
             } else if applies == Applies::OutsideShare {
                 answer.with(otherwise())
             } else if spec.is_gate {
                 answer.with(rule.return_value != false)
             } else {
-                Answer { variant: rule.group_name.clone(), ..answer.with(rule.return_value.clone()) }
+                Resolution { variant: rule.group_name.clone(), ..answer.with(rule.return_value.clone()) }
             });
         }
-        Ok(if spec.enabled { Answer::by_no_rule() } else { Answer::switched_off() }.with(otherwise()))
+        Ok(if spec.enabled { Resolution::by_no_rule() } else { Resolution::switched_off() }.with(otherwise()))
     }
 
     /// A rule that hands the user to an experiment has no share.
-    fn rule(&mut self, spec: &Spec, rule: &'a Rule, has_share: bool) -> Result<Verdict, Unknown> {
+    fn rule(&mut self, spec: &Spec, rule: &'a Rule, has_share: bool) -> Result<RuleOutcome, Unknown> {
         let mut facts = Vec::new();
         for key in &rule.conditions {
             if !self.conditions.contains_key(&**key) {

@@ -19,7 +19,7 @@ use crate::{Budget, Context, Unreadable, flagd, statsig, unleash};
 pub(crate) mod judge;
 pub(crate) mod user;
 
-use judge::{Answer, Judge, Unknown, Verdict, short};
+use judge::{Judge, Resolution, RuleOutcome, Unknown, short};
 use user::{Attributes, User};
 
 /// Prepares a [`Subject`] for a single user. It blocks for about as long as reading the document takes.
@@ -177,17 +177,17 @@ impl Subject {
     /// empty attribute counts as not given.
     pub fn try_user(&self, user: &Context, surroundings: &Surroundings<'_>) -> Result<Trial, TrialError> {
         let user = User::new(user, self.judge.id_attribute(), &self.attributes)?;
-        let mut verdicts = Vec::new();
+        let mut outcomes = Vec::new();
         let answer = Budget::full().spend(|meter| {
-            with_stack(COMPILING_OPERATORS, || self.judge.judge(&user, surroundings, &mut verdicts, meter))
+            with_stack(COMPILING_OPERATORS, || self.judge.judge(&user, surroundings, &mut outcomes, meter))
         });
-        let rest = Verdict::not_reached(match &answer {
-            Ok(Answer { rule: None, because, .. }) => because,
+        let rest = RuleOutcome::not_reached(match &answer {
+            Ok(Resolution { rule: None, because, .. }) => because,
             Ok(_) => "an earlier rule decides",
             Err(_) => "what comes before it is unclear",
         });
-        let verdicts = verdicts.into_iter().chain(std::iter::repeat(rest));
-        let rules = (1..).zip(&self.flag.rules).zip(verdicts).map(|((number, rule), verdict)| TriedRule {
+        let outcomes = outcomes.into_iter().chain(std::iter::repeat(rest));
+        let rules = (1..).zip(&self.flag.rules).zip(outcomes).map(|((number, rule), verdict)| TriedRule {
             number,
             sentence: rule.sentence.clone(),
             result: verdict.result,
@@ -198,7 +198,7 @@ impl Subject {
         let (outcome, answer) = match answer {
             Ok(answer) if answer.value.is_some() => (Outcome::Value, answer),
             Ok(answer) => (Outcome::CodeDefault, answer),
-            Err(Unknown(because)) => (Outcome::CannotTell, Answer { because, ..Answer::default() }),
+            Err(Unknown(because)) => (Outcome::CannotTell, Resolution { because, ..Resolution::default() }),
         };
         Ok(Trial {
             id: self.flag.id.to_string(),
@@ -215,7 +215,7 @@ impl Subject {
     }
 }
 
-fn gets(answer: &Answer) -> String {
+fn gets(answer: &Resolution) -> String {
     let value = match &answer.value {
         None => return "the default in the code".to_owned(),
         Some(Value::Bool(true)) => "on".to_owned(),

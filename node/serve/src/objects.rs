@@ -90,7 +90,7 @@ type Indexed = Result<Arc<Index>, TooManyObjects>;
 
 struct Inner {
     indexes: Cache<(Format, Digest), Indexed, ByBytes>,
-    answers: Cache<answers::Key, answers::Kept, ByBytes>,
+    answers: Cache<answers::Key, answers::CachedAnswer, ByBytes>,
     rows: Cache<(Format, Digest), Arc<[listing::Row]>, ByBytes>,
     /// All ids that differ between an old and a new document.
     changes: Cache<(Format, Digest, Digest), Arc<ChangedIds>, ByBytes>,

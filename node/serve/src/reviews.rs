@@ -29,11 +29,11 @@ const MAX_WAITING: usize = 256;
 pub(crate) type Key = (Format, Digest);
 
 pub struct Reviews {
-    kept: Arc<Kept>,
+    kept: Arc<Caches>,
     workers: Workers,
 }
 
-struct Kept {
+struct Caches {
     /// The latest of each environment. The next one compiles only the flags that differ from it.
     reviews: Cache<EnvironmentRef, (Key, Arc<Review>), ByMemory>,
     summaries: Cache<Key, Option<Arc<Summary>>>,
@@ -65,7 +65,7 @@ impl Default for Reviews {
         options.shards(1).estimated_items_capacity(256).weight_capacity(REVIEWS_BYTES);
         let options = options.build().expect("capacity, expected items and shards are all given");
         let reviews = Cache::with_options(options, ByMemory, Default::default(), Default::default());
-        let kept = Kept { reviews, summaries: Cache::new(MAX_SUMMARIES) };
+        let kept = Caches { reviews, summaries: Cache::new(MAX_SUMMARIES) };
         Self { kept: Arc::new(kept), workers: Workers::new(THREADS, MAX_WAITING) }
     }
 }
@@ -115,7 +115,7 @@ impl Reviews {
     }
 }
 
-impl Kept {
+impl Caches {
     fn make(&self, at: EnvironmentRef, document: &Document) -> Option<Arc<Review>> {
         let key = (document.format, document.digest);
         let earlier = self.reviews.get(&at).map(|(_, review)| review).unwrap_or_default();

@@ -4,10 +4,10 @@
 //! |---|---|
 //! | `clients` | streams and pollers, by environment and SDK key |
 //! | `ledger` | the counts of one key |
-//! | `life` | one client, and its reports |
+//! | `record` | one client, and its reports |
 //! | `history` | when the clients of a key have ended |
 //! | `legacy` | the counts for an older leader |
-//! | `kept` | the baselines of all nodes, as the leader hands them out |
+//! | `baselines` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
 //! | `local` | what an agent tells its upstream about its clients |
@@ -29,22 +29,22 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
+mod baselines;
 mod clients;
 mod edges;
 mod history;
-mod kept;
 mod ledger;
 mod legacy;
-mod life;
 mod local;
 mod names;
+mod record;
 
+pub use baselines::Baselines;
 pub use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
 pub use history::{WINDOW_MS, WINDOWS};
-pub use kept::Kept;
 pub use ledger::Poll;
-pub use life::{Report, SUDDEN_MS, Sight};
 pub(crate) use local::MAX_LOCAL_CLIENTS;
+pub use record::{Delivery, Report, SUDDEN_MS};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -64,7 +64,7 @@ pub struct Uptake {
     pub edges: Arc<Mutex<edges::Edges>>,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub holds: Mutex<Vec<RolloutHold>>,
-    kept: Mutex<Kept>,
+    kept: Mutex<Baselines>,
     /// Tells this run of the node from others. Never 0.
     boot: u64,
 }

@@ -81,7 +81,8 @@ pub struct Snapshot {
     mismatches: Arc<AtomicU64>,
     /// The mismatches of this snapshot alone. The first is logged.
     own_mismatches: AtomicU64,
-    /// Paths whose value is known to have another type. A version that keeps such a value is not to blame.
+    /// Paths whose value is known to have another type. The client does not reject a version for them, because an
+    /// earlier version brought the mismatch.
     mismatched: Mutex<BTreeSet<String>>,
     pub(super) reporter: AssertUnwindSafe<Reporter>,
 }

@@ -21,8 +21,8 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
 
-use super::pace::{Call, UnderWay};
 use super::permission::{AdminRequest, Permission};
+use super::throttle::{Call, UnderWay};
 use super::{Admin, Shared, change};
 use crate::status;
 use crate::writes::{Author, Sender};
@@ -62,21 +62,21 @@ impl Admin {
         caller.must(asked.permission()).await?;
         let project = asked.permission().project();
         telemetry::set_project(&extensions, project.as_ref()).await;
-        caller.keep_pace(project, extensions.get().map_or(0, |MessageBytes(bytes)| *bytes)).await?;
+        caller.wait_for_turn(project, extensions.get().map_or(0, |MessageBytes(bytes)| *bytes)).await?;
         Ok((caller, asked))
     }
 }
 
 impl Caller {
     /// A request that names no project counts in the first one of its token.
-    async fn keep_pace(&mut self, project: Option<Name>, bytes: usize) -> Result<(), Status> {
+    async fn wait_for_turn(&mut self, project: Option<Name>, bytes: usize) -> Result<(), Status> {
         let Some(project) = project.or_else(|| self.operator.token().projects.first().cloned()) else {
             return Ok(());
         };
         // A cluster admin must be able to stop a flood.
         let is_exempt = self.operator.may(Role::Admin, None);
         let call = Call { project: project.clone(), token: self.operator.id(), bytes, is_exempt };
-        let under_way = self.shared.pace.enter(call, self.time_left()).await.ok_or_else(|| {
+        let under_way = self.shared.throttle.enter(call, self.time_left()).await.ok_or_else(|| {
             status::busy(format!(
                 "project {project} sends more than its share of calls while other projects work: send fewer at once"
             ))

@@ -17,7 +17,7 @@ use super::caller::Caller;
 use super::change::parse_request_id;
 use super::write_headers::WriteHeaders;
 use crate::writes::{
-    Answer, Effect, ListChange, Mode, NamedChange, Options, Pace, To, What, WhenBusy, Write, WriteError,
+    Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, To, What, WhenBusy, Write, WriteError,
 };
 use crate::{status, wire};
 
@@ -31,12 +31,12 @@ const NO_POLICY: &str =
     "all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
 
 impl Caller {
-    pub(super) async fn submit(&self, write: Write) -> Result<Answer, Status> {
+    pub(super) async fn submit(&self, write: Write) -> Result<Receipt, Status> {
         Ok(self.submit_if_ready(&write).await??)
     }
 
     /// A node that is catching up would answer a dry run from an old view.
-    async fn submit_if_ready(&self, write: &Write) -> Result<Result<Answer, WriteError>, Status> {
+    async fn submit_if_ready(&self, write: &Write) -> Result<Result<Receipt, WriteError>, Status> {
         if write.options.mode != Mode::Commit {
             self.shared.access.ready()?;
         }
@@ -177,7 +177,7 @@ impl Caller {
     }
 
     /// Tells a client that cannot name a pin how to pass it.
-    async fn submit_released(&self, write: Write) -> Result<Answer, Status> {
+    async fn submit_released(&self, write: Write) -> Result<Receipt, Status> {
         self.submit_if_ready(&write).await?.map_err(|error| match &error {
             WriteError::Pinned { at, pins } => {
                 status::pinned(format!("{error}; {}", self.way_past_pins(at, pins)), pins)
@@ -236,7 +236,7 @@ pub(super) fn named_changes(
     named.collect()
 }
 
-pub(super) fn list_changed(answer: &Answer) -> Option<IdListChanged> {
+pub(super) fn list_changed(answer: &Receipt) -> Option<IdListChanged> {
     let Effect::ListChanged(crate::writes::ListChanged { added, removed, ids, created }) = answer.effect
     else {
         return None;
@@ -260,7 +260,7 @@ fn mode(validate_only: bool) -> Mode {
 }
 
 /// The warnings of a document, the first of which says that it makes no version.
-fn warnings(answer: &Answer) -> Vec<meridian_proto::admin::Finding> {
+fn warnings(answer: &Receipt) -> Vec<meridian_proto::admin::Finding> {
     let unchanged = (answer.effect == Effect::Unchanged).then(|| change::none(answer.newest_version));
     unchanged.iter().chain(&answer.warnings).map(wire::finding).collect()
 }

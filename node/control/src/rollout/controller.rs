@@ -22,7 +22,7 @@ use meridian_replication::Handle;
 use meridian_serve::millis;
 use meridian_serve::objects::{self, Objects};
 use meridian_serve::observability::slo;
-use meridian_serve::uptake::{self, Kept, Uptake};
+use meridian_serve::uptake::{self, Baselines, Uptake};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -74,7 +74,7 @@ type StageKey = (EnvironmentRef, Version, u32);
 struct Memory {
     /// The first of these rounds.
     since: Option<Instant>,
-    kept: Kept,
+    kept: Baselines,
     outages: BTreeMap<u64, Outage>,
     held_since: BTreeMap<StageKey, Instant>,
     seen: BTreeMap<StageKey, Seen>,
@@ -107,7 +107,7 @@ impl Controller {
                     self.metrics.follow(&directory, &mut audited);
                 }
                 let leads = self.handle.check_leader().is_ok();
-                self.metrics.set_mirrors(self.writes.looks().sweep(&directory, leads, self.handle.now_ms()));
+                self.metrics.set_mirrors(self.writes.syncs().sweep(&directory, leads, self.handle.now_ms()));
                 let holds = if leads && directory.running_rollouts().next().is_some() {
                     self.round(&directory, &mut memory).await
                 } else {

@@ -15,7 +15,7 @@ use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_proto::relay::{NodeUptake, VersionUptake};
 use meridian_serve::uptake::{
-    self, ClientId, Clients, Counted, Exposed, Kept, Poll, Report, Sight, TrackedStream,
+    self, Baselines, ClientId, Clients, Counted, Delivery, Exposed, Poll, Report, TrackedStream,
 };
 
 use super::judge::tests::rollout;
@@ -28,8 +28,8 @@ mod traffic;
 use fleets::{End, Fleet};
 use traffic::{Connection, Event, NEIGHBOUR_KEY, Reaction, Traffic};
 
-const OLD: Sight = Sight { version: 41, rollout: None, from: 0 };
-const NEW: Sight = Sight { version: 42, rollout: Some(42), from: 41 };
+const OLD: Delivery = Delivery { version: 41, rollout: None, from: 0 };
+const NEW: Delivery = Delivery { version: 42, rollout: Some(42), from: 41 };
 
 /// The nodes start this long before the version.
 const UPTIME_S: f64 = 12_000.0;
@@ -43,7 +43,7 @@ struct World {
     streams: BTreeMap<usize, TrackedStream>,
     has_arrived: bool,
     rollout: Rollout,
-    kept: Kept,
+    kept: Baselines,
     seen: Seen,
 }
 
@@ -57,7 +57,7 @@ impl World {
             streams: BTreeMap::new(),
             has_arrived: false,
             rollout: rollout(fleet.bake as u64),
-            kept: Kept::default(),
+            kept: Baselines::default(),
             seen: Seen::default(),
         };
         world.nodes = (0..4).map(|_| (world.start_node(), 1)).collect();
@@ -77,16 +77,16 @@ impl World {
         Counted { at: if key == NEIGHBOUR_KEY { &self.blog } else { &self.shop }, id: key, is_canary: false }
     }
 
-    fn sight(&self, connection: &Connection) -> Sight {
+    fn delivery(&self, connection: &Connection) -> Delivery {
         if self.has_arrived && connection.node < 2 && connection.key != NEIGHBOUR_KEY { NEW } else { OLD }
     }
 
     /// Sends what the node serves, and lets the client answer.
     fn push(&self, connection: &Connection, stream: &TrackedStream) {
-        let sight = self.sight(connection);
-        stream.sent(sight, true);
-        let version = sight.version;
-        let report = match (connection.reaction, sight.rollout) {
+        let delivery = self.delivery(connection);
+        stream.sent(delivery, true);
+        let version = delivery.version;
+        let report = match (connection.reaction, delivery.rollout) {
             (Reaction::Sick, _) => Report::Rejected { version, reason: "no program", old_too: true },
             (Reaction::Rejects, Some(_)) => Report::Rejected { version, reason: "no", old_too: false },
             (Reaction::Silent, Some(_)) => return,
@@ -100,7 +100,7 @@ impl World {
             Event::Open(number) => {
                 let connection = &connections[number];
                 let id = ClientId { id: connection.id, is_reconnect: connection.is_reconnect, age_ms: 0 };
-                let version = self.sight(connection).version;
+                let version = self.delivery(connection).version;
                 let stream =
                     self.nodes[connection.node].0.open(self.counted(connection.key), None, id, version);
                 self.push(connection, &stream);
@@ -111,22 +111,22 @@ impl World {
             }
             Event::Poll { number, names_version } => {
                 let connection = &connections[number];
-                let (session, sight) = (number as u64, self.sight(connection));
+                let (session, delivery) = (number as u64, self.delivery(connection));
                 let poll = Poll {
                     session,
                     has_session_id: true,
                     names_version,
                     address: None,
-                    version: sight.version,
+                    version: delivery.version,
                 };
                 let counted = self.counted(connection.key);
-                self.nodes[connection.node].0.poll(counted.id, || Some(counted), poll, || sight);
+                self.nodes[connection.node].0.poll(counted.id, || Some(counted), poll, || delivery);
             }
             Event::Sweep => self.nodes.iter().for_each(|(node, _)| node.sweep(|_| None)),
             Event::Arrive => {
                 self.has_arrived = true;
                 for (number, stream) in &self.streams {
-                    if self.sight(&connections[*number]).rollout.is_some() {
+                    if self.delivery(&connections[*number]).rollout.is_some() {
                         self.push(&connections[*number], stream);
                     }
                 }

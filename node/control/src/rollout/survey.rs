@@ -15,7 +15,7 @@ use meridian_proto::relay::{
     LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::uptake::{Kept, covers};
+use meridian_serve::uptake::{Baselines, covers};
 
 use super::groups::{is_in_stage, proof_ms};
 use super::words::Words;
@@ -38,7 +38,7 @@ pub struct Survey {
     pub(super) nodes: Vec<Node>,
     pub(super) names: Vec<NameUse>,
     pub(super) holds: Vec<RolloutHold>,
-    pub(super) kept: Kept,
+    pub(super) kept: Baselines,
 }
 
 /// A member or an edge.

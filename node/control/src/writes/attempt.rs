@@ -9,7 +9,7 @@ use meridian_model::{Document, Mutation, Release, Version};
 
 use super::documents::Documents;
 use super::pins::Pins;
-use super::{Answer, Sender, Write};
+use super::{Receipt, Sender, Write};
 
 /// A write on one view of the state.
 pub(super) struct Attempt<'a> {
@@ -30,7 +30,7 @@ pub(super) struct Prepared {
     /// `None` below state version 4.
     pub(super) facts: Option<Facts>,
     /// Complete for a dry run.
-    pub(super) answer: Answer,
+    pub(super) receipt: Receipt,
 }
 
 impl Attempt<'_> {

@@ -11,13 +11,13 @@ use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
 use meridian_model::Document;
 use meridian_serve::reviews::{Pending, Reviews};
 
-use super::{Answer, Author, Mode, Pace, Sender, Write};
+use super::{Author, Mode, Pace, Receipt, Sender, Write};
 use crate::writes::draft::Edited;
 
 /// As many as for any other rule.
 const MAX_FINDINGS: usize = 10;
 
-/// An operator in an emergency waits no longer for warnings, and neither does a mirror, whose next look may bring a switch.
+/// An operator in an emergency waits no longer for warnings, and neither does a mirror, whose next sync may bring a switch.
 const URGENT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What a write has made, or would make.
@@ -41,8 +41,8 @@ impl Written {
     }
 }
 
-pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &Write, answer: &mut Answer) {
-    let (Some(written), Author::Operator(_)) = (answer.written.take(), &sender.author) else {
+pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &Write, receipt: &mut Receipt) {
+    let (Some(written), Author::Operator(_)) = (receipt.written.take(), &sender.author) else {
         return;
     };
     let Written { document, ids } = *written;
@@ -59,7 +59,7 @@ pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &W
                 "the leader has not yet checked that nodes can evaluate each flag: `meridian flag list {at}` shows \
                      the result for a published document"
             );
-            return answer.warnings.push(Finding::at_root(
+            return receipt.warnings.push(Finding::at_root(
                 Severity::Warning,
                 rule::EVALUATION_UNCHECKED,
                 text,
@@ -68,7 +68,7 @@ pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &W
     };
     let mut faults =
         review.faults().iter().filter(|fault| ids.as_ref().is_none_or(|ids| ids.contains(&fault.id)));
-    answer.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
+    receipt.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
         path: fault.path.clone(),
         rule: rule::EVALUATION_FAILS,
         message: fault.message.clone(),
@@ -76,7 +76,7 @@ pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &W
     }));
     if let more @ 1.. = faults.count() {
         let text = format!("nodes cannot evaluate {more} more flags: `meridian flag list {at}` shows all");
-        answer.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
+        receipt.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
     }
 }
 

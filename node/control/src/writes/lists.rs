@@ -10,7 +10,7 @@ use meridian_model::pin::Pinned;
 use super::attempt::{Attempt, Prepared};
 use super::log::Log;
 use super::pins::{PinCheck, warnings};
-use super::{Answer, Effect, ListChange, ListChanged, Mode, Write, WriteError};
+use super::{Effect, ListChange, ListChanged, Mode, Receipt, Write, WriteError};
 
 /// Accepts the removal of more than half of a list, and nothing else.
 const REMOVAL: &str = "removal";
@@ -34,7 +34,7 @@ pub(super) fn prepare_list(
     let origin = options.source.unwrap_or(Origin::Objects);
     let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
     let head = directory.environment(at).map_or(0, |environment| environment.head);
-    let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
+    let mut receipt = Receipt::new(Effect::ListChanged(ListChanged::default()), head);
     let writer = pins.writer(origin);
     let id = Type::List.id(name.as_str());
     let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
@@ -46,7 +46,7 @@ pub(super) fn prepare_list(
         let undone = hit.filter(|hit| {
             hit.pin.principal != writer.principal && matches!(hit.pin.pinned, Pinned::Ids { .. })
         });
-        answer.warnings.extend(warnings::of_hits(
+        receipt.warnings.extend(warnings::of_hits(
             at,
             undone.as_slice(),
             &writer.principal,
@@ -57,8 +57,8 @@ pub(super) fn prepare_list(
         pin_check.ruling.new.pins.extend(pins.maker(origin).list_pin(name, ids));
     }
     pins.refuse_pinned(&pin_check)?;
-    let facts = pins.record(pin_check, &mut answer);
-    Ok(Prepared { mutation: Some(mutation), facts, answer })
+    let facts = pins.record(pin_check, &mut receipt);
+    Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
 
 /// Answers a retry. The log compares it with the first attempt.
@@ -67,9 +67,9 @@ pub(super) async fn repeat_list(
     write: &Write,
     name: &IdListName,
     change: &ListChange,
-) -> Result<Answer, WriteError> {
+) -> Result<Receipt, WriteError> {
     let first = log.propose(write.id, list_mutation(write, name, change), None).await?;
-    log.complete(Answer::new(Effect::ListChanged(ListChanged::default()), 0), first)
+    log.complete(Receipt::new(Effect::ListChanged(ListChanged::default()), 0), first)
 }
 
 pub(super) fn list_mutation(write: &Write, name: &IdListName, change: &ListChange) -> Mutation {

@@ -13,7 +13,7 @@ use meridian_serve::auth::{Auth, Reason};
 use uuid::Uuid;
 
 use super::attempt::Prepared;
-use super::{Answer, Author, Effect, Sender, What, Write, WriteError};
+use super::{Author, Effect, Receipt, Sender, What, Write, WriteError};
 
 /// The replicated log, as one write uses it.
 pub(super) struct Log<'a> {
@@ -36,65 +36,65 @@ impl Log<'_> {
 
     pub(super) async fn commit(
         &self,
-        Prepared { mutation, facts, answer }: Prepared,
-    ) -> Result<Answer, WriteError> {
+        Prepared { mutation, facts, receipt }: Prepared,
+    ) -> Result<Receipt, WriteError> {
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
         let committed = self.propose(self.write.id, mutation, facts).await?;
-        self.complete(answer, committed)
+        self.complete(receipt, committed)
     }
 
     /// Adds what only the log knows to a prepared answer.
     pub(super) fn complete(
         &self,
-        mut answer: Answer,
+        mut receipt: Receipt,
         Committed { revision, outcome }: Committed,
-    ) -> Result<Answer, WriteError> {
-        answer.revision = revision;
-        match (outcome, answer.effect) {
+    ) -> Result<Receipt, WriteError> {
+        receipt.revision = revision;
+        match (outcome, receipt.effect) {
             (Outcome::Refused(refusal), _) => return Err(refusal.into()),
             (Outcome::Done, Effect::Queued(_)) => {}
             (Outcome::IdListChanged { added, removed, ids, created }, Effect::ListChanged(_)) => {
-                answer.effect = Effect::ListChanged(super::ListChanged { added, removed, ids, created });
+                receipt.effect = Effect::ListChanged(super::ListChanged { added, removed, ids, created });
             }
             (
                 Outcome::Published { version, time_ms },
                 Effect::Released | Effect::Unchanged | Effect::Aborted,
             ) => {
-                self.complete_release(&mut answer, version, time_ms);
+                self.complete_release(&mut receipt, version, time_ms);
             }
             _ => return Err(Refusal::RequestIdReused.into()),
         }
-        Ok(answer)
+        Ok(receipt)
     }
 
-    fn complete_release(&self, answer: &mut Answer, version: Version, time_ms: u64) {
+    fn complete_release(&self, receipt: &mut Receipt, version: Version, time_ms: u64) {
         let (directory, at) = (&self.view().directory, &self.write.at);
         // The rollout that had this document may have ended before the commit.
-        if answer.effect == Effect::Unchanged && version != answer.newest_version {
-            answer.effect = Effect::Released;
+        if receipt.effect == Effect::Unchanged && version != receipt.newest_version {
+            receipt.effect = Effect::Released;
         }
         // A switch during a rollout is shown by its lower version.
-        let below = answer
+        let below = receipt
             .release
             .as_ref()
-            .map_or(0, |release| answer.newest_version.saturating_sub(release.version));
-        answer.newest_version = version;
+            .map_or(0, |release| receipt.newest_version.saturating_sub(release.version));
+        receipt.newest_version = version;
         // The stored release differs if another operator sent the request first. It is gone after a thousand newer ones.
         match directory.release(at, version - below) {
-            Some(stored) => answer.release = Some(stored.clone()),
+            Some(stored) => receipt.release = Some(stored.clone()),
             None => {
-                if let Some(release) = answer.release.as_mut().map(Arc::make_mut) {
+                if let Some(release) = receipt.release.as_mut().map(Arc::make_mut) {
                     release.version = version - below;
                     release.time_ms = time_ms;
                 }
             }
         }
-        if answer.effect != Effect::Unchanged {
-            super::pins::warn_as_recorded(answer);
-            answer.warnings.extend(gap_before(self.write, directory, version - below));
+        if receipt.effect != Effect::Unchanged {
+            super::pins::warn_as_recorded(receipt);
+            receipt.warnings.extend(gap_before(self.write, directory, version - below));
         }
         if let What::Document { .. } = self.write.what {
-            answer.schedule = super::schedule::of_running(directory, at, version);
+            receipt.schedule = super::schedule::of_running(directory, at, version);
         }
     }
 

@@ -5,7 +5,7 @@
 
 mod document;
 mod list;
-mod looks;
+mod syncs;
 
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::formats::{Finding, Severity, rule};
@@ -14,17 +14,17 @@ use meridian_model::mirror::{Mirror, Source};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Shown};
 
-pub(crate) use self::looks::{Look, Looks, Overdue, State};
+pub(crate) use self::syncs::{Overdue, State, SyncStatus, Syncs};
 use super::attempt::Prepared;
 use super::pipeline::{Job, MAX_ATTEMPTS};
-use super::{Answer, Conflict, Effect, MirrorOptions, Options, Sender, Shared, What, Write, WriteError};
+use super::{Conflict, Effect, MirrorOptions, Options, Receipt, Sender, Shared, What, Write, WriteError};
 
 pub(super) async fn submit(
     shared: &Shared,
     sender: &Sender,
     write: &Write,
     asked: MirrorOptions,
-) -> Result<Answer, WriteError> {
+) -> Result<Receipt, WriteError> {
     let job = Job::new(shared, sender, write);
     job.log.check_leader()?;
     job.log.handle.barrier(sender.time_left()).await?;
@@ -41,27 +41,27 @@ pub(super) async fn submit(
     for _ in 0..MAX_ATTEMPTS {
         let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
-        let prepared = match (Look::of_pause(&write.at, mirror), &write.what, &sent) {
+        let prepared = match (SyncStatus::of_pause(&write.at, mirror), &write.what, &sent) {
             (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
             (None, What::List(name, change), _) => {
                 list::prepare_mirrored_list(&job.on(&view), name, change).await?
             }
             (None, _, Some(sent)) => {
-                document::prepare_mirrored(&job.on(&view), &shared.looks, mirror, sent).await?
+                document::prepare_mirrored(&job.on(&view), &shared.syncs, mirror, sent).await?
             }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
-        let answer = match prepared {
+        let receipt = match prepared {
             Prepared { mutation: Some(_), .. } => job.log.commit(prepared).await,
-            Prepared { facts: Some(facts), answer, .. }
+            Prepared { facts: Some(facts), receipt, .. }
                 if job.log.changes_pins(&facts) || facts.order > Some(mirror.order) =>
             {
-                job.log.amend(facts).await.map(|()| answer)
+                job.log.amend(facts).await.map(|()| receipt)
             }
-            Prepared { answer, .. } => Ok(answer),
+            Prepared { receipt, .. } => Ok(receipt),
         };
-        if !matches!(answer, Err(WriteError::Refused(Refusal::Stale))) {
-            return answer;
+        if !matches!(receipt, Err(WriteError::Refused(Refusal::Stale))) {
+            return receipt;
         }
     }
     Err(WriteError::Busy(Refusal::Stale.to_string()))
@@ -101,11 +101,11 @@ pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl It
 impl Prepared {
     fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
         let head = directory.environment(at).map_or(0, |environment| environment.head);
-        Self { mutation: None, facts: None, answer: Answer::new(Effect::Unchanged, head) }
+        Self { mutation: None, facts: None, receipt: Receipt::new(Effect::Unchanged, head) }
     }
 
-    fn held(mut self, hold: Look) -> Self {
-        self.answer.hold = Some(hold);
+    fn held(mut self, hold: SyncStatus) -> Self {
+        self.receipt.hold = Some(hold);
         self
     }
 }

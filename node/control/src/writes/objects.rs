@@ -21,7 +21,7 @@ use super::faults::Written;
 use super::log::gap_before;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
 use super::size::bounds;
-use super::{Answer, Effect, Mode, NamedChange, Pace, WhenBusy, Write, WriteError, schedule};
+use super::{Effect, Mode, NamedChange, Pace, Receipt, WhenBusy, Write, WriteError, schedule};
 use crate::writes::draft::Draft;
 pub(crate) use derive::resolve;
 pub(super) use derive::{Bases, Derived};
@@ -56,10 +56,10 @@ pub(super) async fn prepare_objects(
     }
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if draft.changed.is_empty() && (waits_for.is_some() || !environment.is_cut_anywhere()) {
-        let mut answer = Answer::new(Effect::Unchanged, environment.head);
-        answer.revision = attempt.revision;
-        let facts = object_facts(attempt, changes, &derived, &mut answer).await?;
-        return Ok(Prepared { mutation: None, facts, answer });
+        let mut receipt = Receipt::new(Effect::Unchanged, environment.head);
+        receipt.revision = attempt.revision;
+        let facts = object_facts(attempt, changes, &derived, &mut receipt).await?;
+        return Ok(Prepared { mutation: None, facts, receipt });
     }
     let bounds = bounds(attempt.write, directory);
     draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
@@ -70,16 +70,16 @@ pub(super) async fn prepare_objects(
     // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
     let is_kill_switch = only_switches
         && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
-    let describe = |newest_version| Answer {
+    let describe = |newest_version| Receipt {
         written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
         ..describe(draft, newest_version)
     };
     if let Some(rollout) = waits_for {
-        let mut answer = describe(environment.head);
-        answer.warnings.extend(checked().await?);
+        let mut receipt = describe(environment.head);
+        receipt.warnings.extend(checked().await?);
         // Only for the warnings about pins, because the queue's release has no operator to tell.
-        object_facts(attempt, changes, &derived, &mut answer).await?;
-        return enqueue(attempt, rollout, changes, &derived, answer).await;
+        object_facts(attempt, changes, &derived, &mut receipt).await?;
+        return enqueue(attempt, rollout, changes, &derived, receipt).await;
     }
 
     let pace = match &draft.settled {
@@ -98,10 +98,10 @@ pub(super) async fn prepare_objects(
         let_queue_go_first(attempt)?;
     }
 
-    let mut answer = describe(plan.version);
-    answer.warnings.extend(checked().await?);
-    answer.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
-    answer.schedule = match (&plan.policy, running) {
+    let mut receipt = describe(plan.version);
+    receipt.warnings.extend(checked().await?);
+    receipt.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
+    receipt.schedule = match (&plan.policy, running) {
         (_, Some(running)) => Some(schedule::of_switch(running, plan.version, directory)),
         (Some((_, policy)), None) => Some(schedule::of_objects(policy, plan.version, 0)),
         (None, None) => None,
@@ -113,8 +113,8 @@ pub(super) async fn prepare_objects(
             None => (plan.version, &draft.newest),
         };
     let message = message(attempt, changes, &derived);
-    answer.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
-    let facts = object_facts(attempt, changes, &derived, &mut answer).await?;
+    receipt.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
+    let facts = object_facts(attempt, changes, &derived, &mut receipt).await?;
     if options.mode == Mode::Commit {
         // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
         if document.is_large() && plan.policy.is_none() {
@@ -128,7 +128,7 @@ pub(super) async fn prepare_objects(
             attempt.documents.cache().keep_index(&edited.document, Ok(edited.new.clone()));
         }
     } else {
-        answer.warnings.extend(gap_before(attempt.write, directory, version));
+        receipt.warnings.extend(gap_before(attempt.write, directory, version));
     }
     let publish = Mutation::Publish {
         environment: at.clone(),
@@ -140,7 +140,7 @@ pub(super) async fn prepare_objects(
         pace,
         overrides,
     };
-    Ok(Prepared { mutation: Some(publish), facts, answer })
+    Ok(Prepared { mutation: Some(publish), facts, receipt })
 }
 
 /// Applies the checks of a publish to each document, and returns the warnings.
@@ -174,13 +174,13 @@ async fn check_draft(
     refuse_unaccepted(at, &all).map(|()| all)
 }
 
-fn describe(draft: &Draft, newest_version: Version) -> Answer {
-    Answer {
+fn describe(draft: &Draft, newest_version: Version) -> Receipt {
+    Receipt {
         changed: draft.changed.clone(),
         consequences: draft.consequences.clone(),
         warnings: draft.warnings.clone(),
         diff: draft.diff.clone(),
         targets: draft.targets.clone(),
-        ..Answer::new(Effect::Released, newest_version)
+        ..Receipt::new(Effect::Released, newest_version)
     }
 }

@@ -14,7 +14,7 @@ use meridian_proto::formats::{PINS_STATE_VERSION, STOPS_STATE_VERSION};
 use meridian_replication::failpoint::planted;
 
 use super::documents::Documents;
-use super::{Answer, Author, Conflict, Mode, Pace, Sender, WhenBusy, Write, WriteError, mirror};
+use super::{Author, Conflict, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
 pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
@@ -158,7 +158,7 @@ impl Pins<'_> {
     }
 
     /// Puts a check into the answer and into the facts for the log.
-    pub(super) fn record(&self, pin_check: PinCheck, answer: &mut Answer) -> Option<Facts> {
+    pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
         let PinCheck { facts, ruling, is_unchecked, .. } = pin_check;
@@ -169,7 +169,7 @@ impl Pins<'_> {
         facts.undid = undid.take(MAX_RECORDED_WARNINGS).map(|warning| warning.message.clone()).collect();
         facts.ended_pins =
             ruling.hits.iter().filter(|hit| hit.effect.ends_pin()).map(|hit| hit.number).collect();
-        answer.warnings.extend(about_pins);
+        receipt.warnings.extend(about_pins);
 
         let staying = directory.pins(at).filter(|(number, _)| !facts.ended_pins.contains(number));
         let all = staying
@@ -182,14 +182,14 @@ impl Pins<'_> {
         let lacks_pins = is_unchecked || !evicted.is_empty() || !ruling.new.left_out.is_empty();
         facts.pauses_mirror =
             lacks_pins && directory.follows_mirror(at) && self.write.options.mirror.is_none();
-        answer
+        receipt
             .warnings
             .extend(mirror::warnings(at, &ruling.off_at_source, facts.pauses_mirror).take(warnings::MAX));
-        answer.warnings.extend(is_unchecked.then(|| warnings::unchecked(at)));
-        answer.warnings.extend(warnings::of_bounds(at, &ruling.new.left_out, &evicted));
-        answer.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
+        receipt.warnings.extend(is_unchecked.then(|| warnings::unchecked(at)));
+        receipt.warnings.extend(warnings::of_bounds(at, &ruling.new.left_out, &evicted));
+        receipt.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
         facts.new_pins = ruling.new.pins;
-        answer.pins = ruling.hits;
+        receipt.pins = ruling.hits;
         Some(facts)
     }
 

@@ -27,7 +27,7 @@ use super::publish::{prepare_publish, repeat_publish};
 use super::rollback::{prepare_rollback, repeat_rollback};
 use super::validation::{Valid, validate};
 use super::{
-    Answer, Author, Conflict, Effect, ListChange, Mode, NamedChange, Sender, Shared, To, What, Write,
+    Author, Conflict, Effect, ListChange, Mode, NamedChange, Receipt, Sender, Shared, To, What, Write,
     WriteError, Writes,
 };
 
@@ -57,18 +57,18 @@ enum Validated<'a> {
 
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
-    pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Answer, WriteError> {
+    pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
         self.check_overrides(sender, write)?;
         write.check()?;
         let job = Job::new(&self.0, sender, write);
-        let mut answer = match write.options.mirror {
+        let mut receipt = match write.options.mirror {
             Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
             None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
         };
-        if answer.written.is_some() {
-            Box::pin(warn_of_faults(&self.0.access.reviews, sender, write, &mut answer)).await;
+        if receipt.written.is_some() {
+            Box::pin(warn_of_faults(&self.0.access.reviews, sender, write, &mut receipt)).await;
         }
-        Ok(answer)
+        Ok(receipt)
     }
 
     /// A plan may have any option, because it uses them to find out what a change needs.
@@ -107,7 +107,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    pub(super) async fn run(&self) -> Result<Answer, WriteError> {
+    pub(super) async fn run(&self) -> Result<Receipt, WriteError> {
         let what = &self.validate().await?;
         if self.write.options.mode != Mode::Commit {
             // Boxed, as are other rare paths, so that they do not enlarge the future of a publish.
@@ -121,7 +121,7 @@ impl<'a> Job<'a> {
         for _ in 0..MAX_ATTEMPTS {
             match self.attempt(what).await {
                 Err(WriteError::Refused(Refusal::Stale)) => {}
-                answer => return answer,
+                receipt => return receipt,
             }
         }
         Err(WriteError::Busy(Refusal::Stale.to_string()))
@@ -144,11 +144,11 @@ impl<'a> Job<'a> {
         })
     }
 
-    async fn attempt(&self, what: &Validated<'_>) -> Result<Answer, WriteError> {
+    async fn attempt(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
         // An ordinary publish passes on this node's view alone.
         if !self.depends_on_state() {
             match self.prepare(&self.log.view(), what).await {
-                Ok(prepared) if prepared.answer.effect != Effect::Unchanged => {
+                Ok(prepared) if prepared.receipt.effect != Effect::Unchanged => {
                     return self.log.commit(prepared).await;
                 }
                 Err(error) if !error.is_refusal() => return Err(error),
@@ -158,15 +158,15 @@ impl<'a> Job<'a> {
         Box::pin(self.attempt_behind_barrier(what)).await
     }
 
-    async fn attempt_behind_barrier(&self, what: &Validated<'_>) -> Result<Answer, WriteError> {
-        if let Some(first) = self.first_answer(what).await? {
+    async fn attempt_behind_barrier(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
+        if let Some(first) = self.first_receipt(what).await? {
             return Ok(first);
         }
         match self.prepare(&self.log.view(), what).await {
             Ok(prepared) if prepared.mutation.is_some() => self.log.commit(prepared).await,
             Ok(unchanged) => self.settle(unchanged, what).await,
             // An earlier attempt may have committed since the look-up, so that the request has met its own result.
-            Err(error) if error.is_refusal() => self.first_answer(what).await?.ok_or(error),
+            Err(error) if error.is_refusal() => self.first_receipt(what).await?.ok_or(error),
             Err(error) => Err(error),
         }
     }
@@ -192,18 +192,18 @@ impl<'a> Job<'a> {
     }
 
     /// Ends a write that makes no release.
-    async fn settle(&self, prepared: Prepared, what: &Validated<'_>) -> Result<Answer, WriteError> {
+    async fn settle(&self, prepared: Prepared, what: &Validated<'_>) -> Result<Receipt, WriteError> {
         if let Some(facts) = prepared.facts.filter(|facts| self.log.changes_pins(facts)) {
             self.log.amend(facts).await?;
         }
         // Uses up the request id. Otherwise a delayed or repeated attempt could undo a later write.
         if self.log.propose(self.write.id, Mutation::Settle, None).await?.outcome != SETTLED {
-            return self.first_answer(what).await?.ok_or(Refusal::RequestIdReused.into());
+            return self.first_receipt(what).await?.ok_or(Refusal::RequestIdReused.into());
         }
-        Ok(prepared.answer)
+        Ok(prepared.receipt)
     }
 
-    async fn dry_run(&self, what: &Validated<'_>) -> Result<Answer, WriteError> {
+    async fn dry_run(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
         let Write { at, options, .. } = self.write;
         // The client has seen a version that this node does not have yet.
         let head = self.log.view().directory.environment(at).map_or(0, |environment| environment.head);
@@ -216,13 +216,13 @@ impl<'a> Job<'a> {
             && is_new
         {
             let warnings = valid.warnings.clone();
-            return Ok(Answer {
+            return Ok(Receipt {
                 warnings,
                 written: Written::whole(&valid.document),
-                ..Answer::new(Effect::Released, 0)
+                ..Receipt::new(Effect::Released, 0)
             });
         }
-        Ok(self.prepare(&view, what).await?.answer)
+        Ok(self.prepare(&view, what).await?.receipt)
     }
 
     /// Whether the mutation of a retry could differ from that of its first attempt. The log would then take the retry
@@ -238,7 +238,7 @@ impl<'a> Job<'a> {
     }
 
     /// The answer to a request that the log has decided. Afterwards the view has all earlier commits.
-    async fn first_answer(&self, what: &Validated<'_>) -> Result<Option<Answer>, WriteError> {
+    async fn first_receipt(&self, what: &Validated<'_>) -> Result<Option<Receipt>, WriteError> {
         self.log.check_leader()?;
         let (outcome, revision) = self.log.handle.outcome(self.write.id, self.sender.time_left()).await?;
         // A request that changed nothing gets that answer for as long as it is true.
@@ -246,13 +246,13 @@ impl<'a> Job<'a> {
         let first = Committed { revision, outcome };
         let view = self.log.view();
         let attempt = &self.on(&view);
-        let answer = match what {
+        let receipt = match what {
             Validated::Document(valid) => repeat_publish(&self.log, attempt, valid, first).await,
             Validated::Objects { changes, format } => repeat_objects(attempt, changes, *format, first).await,
             Validated::Rollback(to) => repeat_rollback(&self.log, self.write, *to, first).await,
             Validated::List(name, change) => repeat_list(&self.log, self.write, name, change).await,
         };
-        answer.map(Some)
+        receipt.map(Some)
     }
 
     async fn take_turn(&self) -> Result<impl Sized + use<>, WriteError> {

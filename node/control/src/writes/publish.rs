@@ -18,7 +18,7 @@ use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
 use super::validation::Valid;
-use super::{Answer, Author, Effect, GitRevert, Mode, Pace, Write, WriteError, schedule};
+use super::{Author, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, schedule};
 
 pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Prepared, WriteError> {
     let pins = attempt.pins();
@@ -39,7 +39,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         let is_by_hand = options.source.is_none()
             && directory.pinning(at).is_some_and(|pinning| pinning.source.is_some())
             && (options.pace == Pace::Now
-                    // A mirror would undo any publish at its next look.
+                    // A mirror would undo any publish at its next sync.
                     || directory.mirror(at).is_some()
                     || overrides.replace && directory.running_rollout(at).is_some());
         pins.check_publish(&valid.document, is_by_hand.then_some(Cause::ByHand), &mut pin_check).await?;
@@ -93,35 +93,35 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     // The answer.
     let version = served.map(|served| served.version).or(plan.as_ref().map(|plan| plan.version)).unwrap_or(0);
     let effect = if served.is_some() || is_repeat { Effect::Unchanged } else { Effect::Released };
-    let mut answer = Answer::new(effect, version);
-    answer.release = match served {
+    let mut receipt = Receipt::new(effect, version);
+    receipt.release = match served {
         Some(served) if !is_dry_run => Some(served.clone()),
         _ => Some(attempt.draft_release(&document, version, options.message.clone())),
     };
-    answer.revision = if is_dry_run { 0 } else { attempt.revision };
-    answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
-    answer.git_revert = git_revert;
-    answer.written = Written::whole(&document);
+    receipt.revision = if is_dry_run { 0 } else { attempt.revision };
+    receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
+    receipt.git_revert = git_revert;
+    receipt.written = Written::whole(&document);
     let settled = pin_check.settled.take();
-    let mut facts = pins.record(pin_check, &mut answer);
+    let mut facts = pins.record(pin_check, &mut receipt);
     if let Some(facts) = facts.as_mut().filter(|_| has_stops) {
         // A retry may meet other stops.
         let as_sent = publish_mutation(attempt, valid.document.clone(), None, overrides.clone());
         facts.fingerprint = Some(wire::fingerprint(&as_sent));
     }
-    answer.warnings.extend(warnings);
-    answer.warnings.extend(valid.warnings.iter().cloned());
+    receipt.warnings.extend(warnings);
+    receipt.warnings.extend(valid.warnings.iter().cloned());
     if is_dry_run {
-        answer
+        receipt
             .warnings
             .extend(gap_before(attempt.write, directory, version).filter(|_| effect == Effect::Released));
-        answer.schedule = match begins {
+        receipt.schedule = match begins {
             Some((_, policy)) => Some(schedule::planned(policy, version)),
             None => schedule::of_running(directory, at, version),
         };
     }
     let mutation = served.is_none().then(|| publish_mutation(attempt, document, settled, overrides));
-    Ok(Prepared { mutation, facts, answer })
+    Ok(Prepared { mutation, facts, receipt })
 }
 
 /// Answers a retry. The log compares it with the first attempt, unless it depends on `keep_pins`.
@@ -130,18 +130,18 @@ pub(super) async fn repeat_publish(
     attempt: &Attempt<'_>,
     valid: &Valid,
     mut first: Committed,
-) -> Result<Answer, WriteError> {
+) -> Result<Receipt, WriteError> {
     let Write { at, options, id, .. } = attempt.write;
     if !options.keep_pins {
         let mutation = publish_mutation(attempt, valid.document.clone(), None, options.overrides());
         first = log.propose(*id, mutation, None).await?;
     }
-    let mut answer = Answer::new(Effect::Released, 0);
-    answer.release = Some(attempt.draft_release(&valid.document, 0, options.message.clone()));
-    answer.warnings.clone_from(&valid.warnings);
-    answer.written = Written::whole(&valid.document);
-    answer.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(attempt.directory, at);
-    log.complete(answer, first)
+    let mut receipt = Receipt::new(Effect::Released, 0);
+    receipt.release = Some(attempt.draft_release(&valid.document, 0, options.message.clone()));
+    receipt.warnings.clone_from(&valid.warnings);
+    receipt.written = Written::whole(&valid.document);
+    receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(attempt.directory, at);
+    log.complete(receipt, first)
 }
 
 fn publish_mutation(

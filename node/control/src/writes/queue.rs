@@ -26,7 +26,7 @@ use super::objects::Derived;
 use super::objects::message::what_was_done;
 use super::pipeline::Job;
 use super::{
-    Answer, Author, Conflict, Effect, Mode, NamedChange, Options, Queued, Sender, What, Write, WriteError,
+    Author, Conflict, Effect, Mode, NamedChange, Options, Queued, Receipt, Sender, What, Write, WriteError,
     Writes,
 };
 
@@ -43,13 +43,13 @@ const MAX_NAMED_BYTES: usize = 256;
 
 type Numbered = (u64, Arc<QueuedChange>);
 
-/// `answer` describes the change as it would be made on the newest document.
+/// `receipt` describes the change as it would be made on the newest document.
 pub(super) async fn enqueue(
     attempt: &Attempt<'_>,
     rollout: &Rollout,
     changes: &[NamedChange],
     Derived { draft, ids }: &Derived,
-    mut answer: Answer,
+    mut receipt: Receipt,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
     let Write { at, id, options, .. } = attempt.write;
@@ -85,11 +85,11 @@ pub(super) async fn enqueue(
     } else if queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES {
         return full(format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"));
     }
-    answer.effect =
+    receipt.effect =
         Effect::Queued(Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) });
     let amendment = Amendment::Enqueue(Box::new(change));
     let mutation = Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() };
-    Ok(Prepared { mutation: Some(mutation), facts: None, answer })
+    Ok(Prepared { mutation: Some(mutation), facts: None, receipt })
 }
 
 pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {

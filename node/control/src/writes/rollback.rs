@@ -17,7 +17,7 @@ use super::log::Log;
 use super::pins::PinCheck;
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
-use super::{Answer, Conflict, Effect, Mode, To, Write, WriteError};
+use super::{Conflict, Effect, Mode, Receipt, To, Write, WriteError};
 
 /// Two operators who take a release back within this time react to the same fault.
 const REACTION_MS: u64 = 60_000;
@@ -60,7 +60,7 @@ pub(super) async fn repeat_rollback(
     write: &Write,
     to: To,
     mut first: Committed,
-) -> Result<Answer, WriteError> {
+) -> Result<Receipt, WriteError> {
     let Write { at, id, options, .. } = write;
     if let To::Version(version) = to {
         first =
@@ -79,7 +79,7 @@ pub(super) async fn repeat_rollback(
             effect = Effect::Aborted;
         }
     }
-    log.complete(Answer::new(effect, 0), first)
+    log.complete(Receipt::new(effect, 0), first)
 }
 
 /// Prepares a mutation that ends the running rollout, and brings back the settled document.
@@ -110,14 +110,14 @@ async fn take_back(
     }
     pins.refuse_guarded(&pin_check)?;
     let version = directory.environment(at).map_or(0, |environment| environment.next_version());
-    let mut answer = Answer::new(Effect::Aborted, version);
+    let mut receipt = Receipt::new(Effect::Aborted, version);
     if attempt.write.options.mode != Mode::Commit {
         let settled =
             running.and(directory.settled(at)).ok_or_else(|| Refusal::RolloutMoved(at.to_string()))?;
-        answer.release = Some(draft_copy(attempt, settled, version));
+        receipt.release = Some(draft_copy(attempt, settled, version));
     }
-    let facts = pins.record(pin_check, &mut answer);
-    Ok(Prepared { mutation: Some(mutation), facts, answer })
+    let facts = pins.record(pin_check, &mut receipt);
+    Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
 
 async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError> {
@@ -155,7 +155,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
             return Ok(Prepared {
                 mutation,
                 facts: pin_check.facts,
-                answer: Answer::new(Effect::Released, 0),
+                receipt: Receipt::new(Effect::Released, 0),
             });
         }
     };
@@ -179,17 +179,17 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     }
     pins.refuse_pinned(&pin_check)?;
 
-    let mut answer =
-        Answer::new(if served.is_some() { Effect::Unchanged } else { Effect::Released }, environment.head);
+    let mut receipt =
+        Receipt::new(if served.is_some() { Effect::Unchanged } else { Effect::Released }, environment.head);
     if let Some(served) = served {
-        answer.release = Some(served.clone());
-        answer.revision = attempt.revision;
+        receipt.release = Some(served.clone());
+        receipt.revision = attempt.revision;
         pin_check.ruling.leave_pins();
-        let facts = pins.record(pin_check, &mut answer);
-        return Ok(Prepared { mutation: None, facts, answer });
+        let facts = pins.record(pin_check, &mut receipt);
+        return Ok(Prepared { mutation: None, facts, receipt });
     }
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
-    answer.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
+    receipt.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
     // Undoing the last publish is the way out of a wrong format.
     let may_change_format = matches!(what, super::What::Rollback(To::Previous));
     let content = attempt.documents.content(&target).await?;
@@ -202,12 +202,12 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     let mutation = rollback_mutation(attempt.write, version, options.message.clone(), kept);
     if is_dry_run {
         directory.must_not_be_reverted(at, target.digest, &options.overrides())?;
-        answer.newest_version = environment.next_version();
-        answer.release = Some(draft_copy(attempt, &target, environment.next_version()));
+        receipt.newest_version = environment.next_version();
+        receipt.release = Some(draft_copy(attempt, &target, environment.next_version()));
     }
-    let facts = pins.record(pin_check, &mut answer);
-    answer.warnings.extend(warnings);
-    Ok(Prepared { mutation: Some(mutation), facts, answer })
+    let facts = pins.record(pin_check, &mut receipt);
+    receipt.warnings.extend(warnings);
+    Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
 
 async fn check_pins(

@@ -38,7 +38,7 @@ pub(super) struct Part {
 
 #[derive(Default)]
 struct Reads {
-    attributes: BTreeSet<(String, Place)>,
+    attributes: BTreeSet<(String, Expectation)>,
     has_shares: bool,
     /// Whether a literal or the flag's key is hashed, and is not ASCII.
     hashes_non_ascii: bool,
@@ -46,7 +46,7 @@ struct Reads {
 
 /// What the operator around an expression expects of it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Expectation {
     /// `None` for any single value.
     kind: Option<Kind>,
     may_be_list: bool,
@@ -70,12 +70,12 @@ impl Scope<'_> {
         // The compiler refuses cycles and bounds the size, so it comes before the survey.
         let rule = Rule::compile_within(logic, self.evaluators, &mut self.room_bytes)?;
         let mut reads = Reads::default();
-        self.survey(logic, Place::default(), &mut reads)?;
+        self.survey(logic, Expectation::default(), &mut reads)?;
         let hashings = if reads.has_shares { self.hashings.clone() } else { vec![Hashing::Text] };
         Ok(Part { rule, key: self.key.unwrap_or_default().to_owned(), hashings, reads })
     }
 
-    fn survey(&mut self, logic: &Value, place: Place, reads: &mut Reads) -> Result<(), Unknown> {
+    fn survey(&mut self, logic: &Value, place: Expectation, reads: &mut Reads) -> Result<(), Unknown> {
         let (operator, operand) = match logic {
             Value::Array(items) => return items.iter().try_for_each(|item| self.survey(item, place, reads)),
             Value::Object(members) if let Some((operator, operand)) = members.iter().next() => {
@@ -88,13 +88,17 @@ impl Scope<'_> {
             }
         };
         let arguments = operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice);
-        let single = Place { is_hashed: place.is_hashed, ..Place::default() };
-        let any = Place { may_be_list: true, ..single };
-        let of = |kind| Place { kind: Some(kind), ..single };
+        let single = Expectation { is_hashed: place.is_hashed, ..Expectation::default() };
+        let any = Expectation { may_be_list: true, ..single };
+        let of = |kind| Expectation { kind: Some(kind), ..single };
         let inner = match (operator, arguments) {
             ("$ref", [name]) => return self.survey(self.evaluators.get(name), place, reads),
             ("var", [Value::String(name), default @ ..]) if !name.is_empty() => {
-                self.read(name, Place { is_needed: place.is_needed && default.is_empty(), ..place }, reads)?;
+                self.read(
+                    name,
+                    Expectation { is_needed: place.is_needed && default.is_empty(), ..place },
+                    reads,
+                )?;
                 return default.iter().try_for_each(|default| self.survey(default, place, reads));
             }
             ("missing" | "missing_some", _) if let Some(names) = texts(arguments) => {
@@ -102,7 +106,7 @@ impl Scope<'_> {
             }
             ("fractional", [first, buckets @ ..]) => {
                 reads.has_shares = true;
-                let hashed = Place { is_hashed: true, ..of(Kind::Id) };
+                let hashed = Expectation { is_hashed: true, ..of(Kind::Id) };
                 if first.is_array() {
                     self.read(FLAG_KEY, hashed, reads)?;
                     self.read(TARGETING_KEY, hashed, reads)?;
@@ -112,24 +116,28 @@ impl Scope<'_> {
             }
             ("if" | "and" | "or" | "!" | "!!" | "merge", _) => any,
             ("cat", _) => of(if place.is_hashed { Kind::Id } else { Kind::Text }),
-            ("in", [_, Value::String(_)]) | ("substr", _) => Place { is_needed: true, ..of(Kind::Text) },
-            ("in", [Value::String(_), _]) => Place { may_be_list: true, ..of(Kind::Text) },
+            ("in", [_, Value::String(_)]) | ("substr", _) => {
+                Expectation { is_needed: true, ..of(Kind::Text) }
+            }
+            ("in", [Value::String(_), _]) => Expectation { may_be_list: true, ..of(Kind::Text) },
             ("in", [item, Value::Object(_)]) if !item.is_object() => of(Kind::List),
-            ("in", [_, Value::Array(items)]) if has_values_with_their_texts(items) => Place {
+            ("in", [_, Value::Array(items)]) if has_values_with_their_texts(items) => Expectation {
                 is_beside_boolean: items.iter().any(Value::is_boolean),
                 is_beside_bit: items.iter().any(is_bit),
                 ..single
             },
-            ("in", [_, Value::Array(items)]) => Place { kind: items.iter().find_map(kind_of), ..single },
-            ("in", _) => Place { is_needed: true, may_be_list: true, ..of(Kind::Text) },
+            ("in", [_, Value::Array(items)]) => {
+                Expectation { kind: items.iter().find_map(kind_of), ..single }
+            }
+            ("in", _) => Expectation { is_needed: true, may_be_list: true, ..of(Kind::Text) },
             ("==" | "!=" | "===" | "!==", [a, b]) if !a.is_array() && !b.is_array() => {
                 let kind =
                     kind_of(a).or(kind_of(b)).or((a.is_object() && b.is_object()).then_some(Kind::Text));
                 let is_beside_null = ["==", "!="].contains(&operator) && (a.is_null() || b.is_null());
-                Place { kind, is_needed: a == "" || b == "", is_beside_null, ..single }
+                Expectation { kind, is_needed: a == "" || b == "", is_beside_null, ..single }
             }
             ("<" | "<=" | ">" | ">=", _) if arguments.iter().any(Value::is_string) => {
-                Place { is_needed: true, ..of(Kind::Text) }
+                Expectation { is_needed: true, ..of(Kind::Text) }
             }
             ("<" | "<=" | ">" | ">=" | "+" | "-" | "*" | "/" | "%" | "min" | "max", _) => of(Kind::Number),
             ("starts_with" | "ends_with", _) => of(Kind::Text),
@@ -139,7 +147,7 @@ impl Scope<'_> {
         arguments.iter().try_for_each(|argument| self.survey(argument, inner, reads))
     }
 
-    fn read(&mut self, name: &str, place: Place, reads: &mut Reads) -> Result<(), Unknown> {
+    fn read(&mut self, name: &str, place: Expectation, reads: &mut Reads) -> Result<(), Unknown> {
         if name == FLAG_KEY {
             let key = self.key.ok_or_else(|| Unknown("it depends on the flag that uses it".to_owned()))?;
             reads.hashes_non_ascii |= place.is_hashed && !key.is_ascii();
@@ -151,7 +159,7 @@ impl Scope<'_> {
     }
 }
 
-impl Place {
+impl Expectation {
     fn fits(self, value: Option<&Value>) -> bool {
         match (value, self.kind) {
             (None, _) => !self.is_needed,
@@ -207,7 +215,7 @@ impl Part {
     }
 
     pub(super) fn describe(&self, user: &User) -> String {
-        let fact = |(name, _): &(String, Place)| Fact { holds: true, because: user.describe(name) };
+        let fact = |(name, _): &(String, Expectation)| Fact { holds: true, because: user.describe(name) };
         if self.reads.attributes.is_empty() {
             return "a condition is the same for all users".to_owned();
         }

@@ -10,7 +10,7 @@ use super::part::{Part, Scope};
 use super::set::{self, PublishedFlag, Set};
 use super::{Failure, Flag, Reason};
 use crate::budget::Meter;
-use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
+use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
 use crate::trial::user::{Attributes, User};
 use crate::trial::{Applies, Surroundings};
 use crate::{MAX_ENGINE_BYTES, Unreadable};
@@ -66,13 +66,13 @@ impl Chain {
     }
 
     /// Stops at the first rule whose conditions hold.
-    fn walk(&self, user: &mut Tried<'_>, verdicts: &mut Vec<Verdict>) -> Result<Answer, Unknown> {
+    fn walk(&self, user: &mut Tried<'_>, outcomes: &mut Vec<RuleOutcome>) -> Result<Resolution, Unknown> {
         for link in self.links.as_ref().map_err(Unknown::clone)? {
-            if Verdict::add(verdicts, link.verdict(user))? != Applies::No {
-                return Ok(Answer::by_last(verdicts));
+            if RuleOutcome::add(outcomes, link.verdict(user))? != Applies::No {
+                return Ok(Resolution::by_last(outcomes));
             }
         }
-        Ok(Answer::by_no_rule())
+        Ok(Resolution::by_no_rule())
     }
 }
 
@@ -92,15 +92,15 @@ impl Judge for Chain {
         &self,
         user: &User,
         surroundings: &Surroundings<'_>,
-        verdicts: &mut Vec<Verdict>,
+        outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
-    ) -> Result<Answer, Unknown> {
+    ) -> Result<Resolution, Unknown> {
         let engine = super::User::of_paths(&user.values, surroundings.now_ms / 1_000);
         let user = &mut Tried { typed: user, engine, meter };
         let answer = match self.state {
-            State::Active => self.walk(user, verdicts)?,
-            State::Stopped => Answer::because("it is stopped"),
-            _ => Answer::switched_off(),
+            State::Active => self.walk(user, outcomes)?,
+            State::Stopped => Resolution::because("it is stopped"),
+            _ => Resolution::switched_off(),
         };
         if let Some(part) = &self.is_member {
             return Ok(answer.with(part.as_ref().map_err(Unknown::clone)?.run(user)?));
@@ -117,11 +117,13 @@ impl Judge for Chain {
         match first {
             Ok((Some((name, value)), _)) => {
                 let value = serde_json::from_str::<Value>(value).map_err(|_| Unknown::too_costly())?;
-                Ok(Answer { variant: Some(name.clone()), ..answer.with(value) })
+                Ok(Resolution { variant: Some(name.clone()), ..answer.with(value) })
             }
-            Ok((None, Reason::Disabled)) => Ok(Answer::switched_off()),
+            Ok((None, Reason::Disabled)) => Ok(Resolution::switched_off()),
             Ok((None, _)) => Ok(answer),
-            Err(failure @ Failure::UnknownVariant) => Ok(Answer { because: failure.to_string(), ..answer }),
+            Err(failure @ Failure::UnknownVariant) => {
+                Ok(Resolution { because: failure.to_string(), ..answer })
+            }
             Err(failure @ (Failure::Parse | Failure::Rule | Failure::TooCostly)) => {
                 Err(Unknown(failure.to_string()))
             }
@@ -143,7 +145,7 @@ impl Link {
     }
 
     /// Stops at the first condition that fails, as `and` does.
-    fn verdict(&self, user: &mut Tried<'_>) -> Result<Verdict, Unknown> {
+    fn verdict(&self, user: &mut Tried<'_>) -> Result<RuleOutcome, Unknown> {
         let mut facts = Vec::new();
         for (part, test) in &self.conditions {
             let holds = part.run(user)? == true;

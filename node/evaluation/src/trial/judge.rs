@@ -22,9 +22,9 @@ pub(crate) trait Judge {
         &self,
         user: &User,
         surroundings: &Surroundings<'_>,
-        verdicts: &mut Vec<Verdict>,
+        outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
-    ) -> Result<Answer, Unknown>;
+    ) -> Result<Resolution, Unknown>;
 }
 
 /// Why a node cannot tell.
@@ -32,7 +32,7 @@ pub(crate) trait Judge {
 pub(crate) struct Unknown(pub(crate) String);
 
 #[derive(Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct Resolution {
     /// `None` for the default in the application's code.
     pub(crate) value: Option<Value>,
     pub(crate) variant: Option<String>,
@@ -48,7 +48,7 @@ pub(crate) struct Fact {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct RuleOutcome {
     pub(crate) result: Applies,
     pub(crate) because: String,
     pub(crate) position: Option<f64>,
@@ -87,22 +87,22 @@ impl Judge for Unknown {
         &self,
         _: &User,
         _: &Surroundings<'_>,
-        _: &mut Vec<Verdict>,
+        _: &mut Vec<RuleOutcome>,
         _: &mut Meter,
-    ) -> Result<Answer, Unknown> {
+    ) -> Result<Resolution, Unknown> {
         Err(self.clone())
     }
 }
 
-impl Answer {
+impl Resolution {
     /// The answer of the last of these rules, without its value.
-    pub(crate) fn by_last(verdicts: &[Verdict]) -> Self {
-        let number = verdicts.len();
-        let because = match verdicts.last() {
-            Some(Verdict { missing_id: Some(id), .. }) => {
+    pub(crate) fn by_last(outcomes: &[RuleOutcome]) -> Self {
+        let number = outcomes.len();
+        let because = match outcomes.last() {
+            Some(RuleOutcome { missing_id: Some(id), .. }) => {
                 format!("the share of rule {number} goes by {id}, which is not given")
             }
-            Some(Verdict { result: Applies::OutsideShare, .. }) => {
+            Some(RuleOutcome { result: Applies::OutsideShare, .. }) => {
                 format!("this user is outside of the share of rule {number}")
             }
             _ => format!("rule {number} applies"),
@@ -148,14 +148,14 @@ impl Fact {
     }
 
     /// The verdict on a rule whose conditions these are, before its share counts.
-    pub(crate) fn verdict(self) -> Verdict {
+    pub(crate) fn verdict(self) -> RuleOutcome {
         let result = if self.holds { Applies::Yes } else { Applies::No };
-        let because = if self.because.is_empty() { Verdict::FOR_ALL.to_owned() } else { self.because };
-        Verdict { result, because, position: None, missing_id: None }
+        let because = if self.because.is_empty() { RuleOutcome::FOR_ALL.to_owned() } else { self.because };
+        RuleOutcome { result, because, position: None, missing_id: None }
     }
 }
 
-impl Verdict {
+impl RuleOutcome {
     const FOR_ALL: &str = "the rule is for all users";
 
     pub(crate) fn not_reached(because: &str) -> Self {
@@ -163,9 +163,9 @@ impl Verdict {
     }
 
     /// Adds the verdict on a rule, or that a node cannot tell.
-    pub(crate) fn add(verdicts: &mut Vec<Self>, verdict: Result<Self, Unknown>) -> Result<Applies, Unknown> {
+    pub(crate) fn add(outcomes: &mut Vec<Self>, verdict: Result<Self, Unknown>) -> Result<Applies, Unknown> {
         let result = verdict.as_ref().map(|verdict| verdict.result).map_err(Unknown::clone);
-        verdicts.push(verdict.unwrap_or_else(|Unknown(because)| Self {
+        outcomes.push(verdict.unwrap_or_else(|Unknown(because)| Self {
             result: Applies::CannotTell,
             because,
             position: None,

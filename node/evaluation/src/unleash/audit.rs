@@ -17,11 +17,11 @@ const MAX_PATTERNS_BYTES: usize = MAX_ENGINE_BYTES / 2;
 
 pub(super) struct Audit<'a> {
     segments: HashMap<i32, Option<Finding>>,
-    patterns: HashMap<&'a Source, Verdict>,
+    patterns: HashMap<&'a Source, Usability>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum Usability {
     Usable,
     Unusable(Unusable),
     NoRoom,
@@ -75,7 +75,7 @@ impl<'a> Audit<'a> {
     }
 
     pub(super) fn usable_patterns(&self) -> impl Iterator<Item = &'a Source> {
-        self.patterns.iter().filter(|(_, verdict)| **verdict == Verdict::Usable).map(|(source, _)| *source)
+        self.patterns.iter().filter(|(_, verdict)| **verdict == Usability::Usable).map(|(source, _)| *source)
     }
 
     pub(super) fn turns_off(&self, feature: &Needs) -> bool {
@@ -100,9 +100,11 @@ impl<'a> Audit<'a> {
 
     fn of_pattern(&self, Used { what: source, place }: &Used<Source>) -> Option<Finding> {
         let (effect, cause) = match self.patterns.get(source)? {
-            Verdict::Usable => return None,
-            Verdict::Unusable(unusable) => (Effect::NeverMatches, Flaw::of_pattern(source, *unusable).cause),
-            Verdict::NoRoom => {
+            Usability::Usable => return None,
+            Usability::Unusable(unusable) => {
+                (Effect::NeverMatches, Flaw::of_pattern(source, *unusable).cause)
+            }
+            Usability::NoRoom => {
                 let pattern = Quoted(&source.text);
                 let limit = MAX_PATTERNS_BYTES >> 20;
                 let cause = format!(
@@ -121,20 +123,20 @@ fn admit(
     sources: Vec<&Source>,
     mut weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
     mut is_portable: impl FnMut(&Source, usize) -> bool,
-) -> HashMap<&Source, Verdict> {
+) -> HashMap<&Source, Usability> {
     let reading = Vec::from_iter(sources.iter().map(|source| source.reading_bytes()));
     let readable = sources.iter().zip(affordable(&reading, MAX_ENGINE_BYTES));
     let weights = Vec::from_iter(readable.map(|(source, is_read)| is_read.then(|| weigh(source))));
     let bytes = Vec::from_iter(weights.iter().map(|weight| weight.and_then(Result::ok).unwrap_or(0)));
     let judged = sources.into_iter().zip(weights).zip(affordable(&bytes, MAX_PATTERNS_BYTES));
-    let verdicts = judged.map(|((source, weight), fits)| {
+    let outcomes = judged.map(|((source, weight), fits)| {
         let verdict = match weight {
-            Some(Err(unusable)) => Verdict::Unusable(unusable),
-            Some(Ok(bytes)) if fits && is_portable(source, bytes) => Verdict::Usable,
-            Some(Ok(_)) if fits => Verdict::Unusable(Unusable::TooLarge),
-            Some(Ok(_)) | None => Verdict::NoRoom,
+            Some(Err(unusable)) => Usability::Unusable(unusable),
+            Some(Ok(bytes)) if fits && is_portable(source, bytes) => Usability::Usable,
+            Some(Ok(_)) if fits => Usability::Unusable(Unusable::TooLarge),
+            Some(Ok(_)) | None => Usability::NoRoom,
         };
         (source, verdict)
     });
-    verdicts.collect()
+    outcomes.collect()
 }

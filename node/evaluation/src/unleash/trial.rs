@@ -13,7 +13,7 @@ use unleash_yggdrasil::strategy_parsing::normalized_hash;
 use super::Engine;
 use super::probes::{Probe, Probes, items, text};
 use crate::budget::Meter;
-use crate::trial::judge::{Answer, Fact, Judge, Unknown, Verdict, short};
+use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
 use crate::trial::user::{Attributes, User};
 use crate::trial::{Applies, Kind, Surroundings};
 use crate::{Review, Unreadable};
@@ -57,7 +57,7 @@ struct Walk<'a> {
 
 /// What a feature gives.
 struct Given {
-    answer: Answer,
+    answer: Resolution,
     is_on: bool,
     variant: Result<Option<String>, Unknown>,
 }
@@ -115,14 +115,14 @@ impl Judge for Family {
         &self,
         user: &User,
         surroundings: &Surroundings<'_>,
-        verdicts: &mut Vec<Verdict>,
+        outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
-    ) -> Result<Answer, Unknown> {
+    ) -> Result<Resolution, Unknown> {
         let mut context = user.values.clone();
         context.entry("currentTime").or_insert_with(|| surroundings.now().into());
         let mut walk =
             Walk { family: self, user, context: super::User::new(context), meter, segments: BTreeMap::new() };
-        let Given { mut answer, is_on, variant } = walk.feature(&self.subject, verdicts)?;
+        let Given { mut answer, is_on, variant } = walk.feature(&self.subject, outcomes)?;
         match variant {
             Ok(variant) => answer.variant = variant,
             Err(Unknown(because)) => {
@@ -178,7 +178,7 @@ fn read_by_variants(variants: &Value, stickiness: &str, attributes: &mut Attribu
 }
 
 impl Walk<'_> {
-    fn feature(&mut self, feature: &Feature, verdicts: &mut Vec<Verdict>) -> Result<Given, Unknown> {
+    fn feature(&mut self, feature: &Feature, outcomes: &mut Vec<RuleOutcome>) -> Result<Given, Unknown> {
         let published = &feature.published;
         let name = text(&published["name"]);
         if let Some(fault) =
@@ -186,7 +186,7 @@ impl Walk<'_> {
         {
             return Err(Unknown(fault.message.clone()));
         }
-        let (answer, strategy) = self.passing_strategy(feature, verdicts)?;
+        let (answer, strategy) = self.passing_strategy(feature, outcomes)?;
         let is_on = strategy.is_some();
         let toggle = self.family.answers.evaluate(name, &self.context, self.meter)?;
         let toggle = toggle.filter(|toggle| toggle.enabled == is_on).ok_or_else(|| {
@@ -204,25 +204,25 @@ impl Walk<'_> {
     fn passing_strategy<'f>(
         &mut self,
         feature: &'f Feature,
-        verdicts: &mut Vec<Verdict>,
-    ) -> Result<(Answer, Option<&'f Value>), Unknown> {
+        outcomes: &mut Vec<RuleOutcome>,
+    ) -> Result<(Resolution, Option<&'f Value>), Unknown> {
         if feature.published["enabled"] != true {
-            return Ok((Answer::switched_off(), None));
+            return Ok((Resolution::switched_off(), None));
         }
         if let Some(because) = self.unmet_dependency(&feature.published)? {
-            return Ok((Answer::because(because), None));
+            return Ok((Resolution::because(because), None));
         }
         let strategies = items(&feature.published["strategies"]);
         if strategies.is_empty() {
-            verdicts.push(Fact::all(&[]).verdict());
-            return Ok((Answer::by_last(verdicts), Some(&Value::Null)));
+            outcomes.push(Fact::all(&[]).verdict());
+            return Ok((Resolution::by_last(outcomes), Some(&Value::Null)));
         }
         for (strategy, constraints) in strategies.iter().zip(&feature.constraints) {
-            if Verdict::add(verdicts, self.strategy(strategy, constraints))? == Applies::Yes {
-                return Ok((Answer::by_last(verdicts), Some(strategy)));
+            if RuleOutcome::add(outcomes, self.strategy(strategy, constraints))? == Applies::Yes {
+                return Ok((Resolution::by_last(outcomes), Some(strategy)));
             }
         }
-        Ok((Answer::by_no_rule(), None))
+        Ok((Resolution::by_no_rule(), None))
     }
 
     fn unmet_dependency(&mut self, feature: &Value) -> Result<Option<String>, Unknown> {
@@ -246,7 +246,7 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    fn strategy(&mut self, strategy: &Value, constraints: &[Probe]) -> Result<Verdict, Unknown> {
+    fn strategy(&mut self, strategy: &Value, constraints: &[Probe]) -> Result<RuleOutcome, Unknown> {
         let mut facts = Vec::from_iter(items(&strategy["segments"]).iter().map(|id| self.segment(id)));
         facts.extend(constraints.iter().map(|probe| self.constraint(probe)));
         let verdict = all(facts)?.verdict();
@@ -275,7 +275,7 @@ impl Walk<'_> {
         self.segments[id].clone()
     }
 
-    fn share(&self, share: &Share<'_>, verdict: Verdict) -> Result<Verdict, Unknown> {
+    fn share(&self, share: &Share<'_>, verdict: RuleOutcome) -> Result<RuleOutcome, Unknown> {
         let percent = share.percent.parse::<u32>().ok().filter(|percent| *percent <= 100);
         let percent = percent
             .ok_or_else(|| Unknown::disagreement("about a share that is not a whole number up to 100"))?;

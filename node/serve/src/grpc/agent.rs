@@ -55,7 +55,7 @@ pub(super) const SERVICE: SdkService = SdkService {
 /// The number of `FollowResponse.documents`.
 const DOCUMENTS_FIELD: u32 = 3;
 
-type Answer = Result<Response<GrpcFrame>, Status>;
+type UnaryResult = Result<Response<GrpcFrame>, Status>;
 
 async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
     let request: FollowRequest = decode(body)?;
@@ -86,7 +86,7 @@ async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream
 }
 
 /// Also answers an agent without a stream, which looks for a fresh node.
-async fn prove(caller: &Caller<'_>, body: Body) -> Answer {
+async fn prove(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let reader = keeper(caller)?;
     let request: ProveRequest = decode(read_body(body).await?)?;
     let proof = edge::proof(&*caller.access.replica, request.confirm).await?;
@@ -96,7 +96,7 @@ async fn prove(caller: &Caller<'_>, body: Body) -> Answer {
     Ok(respond(&proof))
 }
 
-async fn report_clients(caller: &Caller<'_>, body: Body) -> Answer {
+async fn report_clients(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let reader = keeper(caller)?;
     let report: ReportClientsRequest = decode(read_body(body).await?)?;
     let agent = agent(caller, &reader).ok_or_else(|| Status::not_found("this agent has no stream here"))?;
@@ -105,7 +105,7 @@ async fn report_clients(caller: &Caller<'_>, body: Body) -> Answer {
     Ok(respond(&ReportClientsResponse {}))
 }
 
-async fn send_events(caller: &Caller<'_>, body: Body) -> Answer {
+async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let at = keeper(caller)?.environment;
     let invalid = |error: BatchError| Status::invalid_argument(error.to_string());
     let (mut body, mut bytes) = (tonic::body::Body::new(body), Vec::new());
@@ -160,7 +160,7 @@ struct AgentStream {
     change: Option<Change>,
     sent_revision: Option<u64>,
     releases: Subscription,
-    /// Changes of other projects do not wake the stream, so its revision follows the proofs.
+    /// Each proof of freshness wakes the stream to send the newest revision, because changes of other projects do not.
     proofs: watch::Receiver<()>,
     stream_deadline: StreamDeadline,
     ends: Instant,

@@ -25,7 +25,7 @@ use meridian_replication::reads::catalog::Served;
 use super::caching::Lifetime;
 use super::heads::Head;
 use super::negotiation::{Preconditions, Tag};
-use super::polling::{self, Answer, Content, PollRequest};
+use super::polling::{self, Content, PollRequest, PollResponse};
 use super::routes::{Methods, Route, Waits};
 use super::{Call, Context, Refusal, catch_up};
 use crate::admission::MeteredBody;
@@ -138,7 +138,7 @@ async fn version(call: &Call<'_>) -> Result<Response, Refusal> {
     };
     let preconditions = Preconditions::from_headers(&call.head.headers);
     let conditions = Conditions { preconditions, poll: Poll::default(), consistency };
-    let Answer { head, content } = conditions.answer_for(&visible, release, lifetime)?;
+    let PollResponse { head, content } = conditions.answer_for(&visible, release, lifetime)?;
     let mut response = (head.status, call.context.heads.make(&head), Body::empty()).into_response();
     if let Content::Document { size_bytes } = content {
         let permit = access.admission.deliver(&at.project, size_bytes).await?;
@@ -245,7 +245,7 @@ impl Conditions {
         visible: &Visible<'_>,
         release: &Release,
         lifetime: Lifetime,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<PollResponse, Refusal> {
         let Release { digest, size_bytes, .. } = *release;
         let not_modified = Head {
             status: StatusCode::NOT_MODIFIED,
@@ -256,7 +256,7 @@ impl Conditions {
             fixed: &HEADERS[..1],
             number: None,
         };
-        let empty = |head| Ok(Answer { head, content: Content::Short(Bytes::new()) });
+        let empty = |head| Ok(PollResponse { head, content: Content::Short(Bytes::new()) });
         if let Some(coding) = self.preconditions.find(&digest, size_bytes) {
             return empty(Head { tag: Some(Tag { digest, coding }), ..not_modified });
         }
@@ -266,7 +266,7 @@ impl Conditions {
         let coding = self.preconditions.accepted().choose(size_bytes).ok_or_else(Refusal::no_coding)?;
         let tag = Some(Tag { digest, coding });
         let head = Head { status: StatusCode::OK, tag, coding, fixed: &HEADERS, ..not_modified };
-        Ok(Answer { head, content: Content::Document { size_bytes } })
+        Ok(PollResponse { head, content: Content::Document { size_bytes } })
     }
 }
 
@@ -279,7 +279,7 @@ impl PollRequest for Conditions {
         self.preconditions.has_tags() && self.has_update(visible)
     }
 
-    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal> {
+    fn answer(&self, visible: &Visible<'_>) -> Result<PollResponse, Refusal> {
         let served = visible.served().ok_or_else(|| not_found(visible))?;
         // A cached response would not meet the next client's consistency requirement.
         let lifetime = if self.poll != Poll::default() || self.consistency != Consistency::default() {
@@ -302,7 +302,7 @@ impl PollRequest for Conditions {
                 fixed: &HEADERS[..1],
                 ..answer.head
             };
-            return Ok(Answer { head, content: Content::Short(Bytes::new()) });
+            return Ok(PollResponse { head, content: Content::Short(Bytes::new()) });
         }
         Ok(answer)
     }

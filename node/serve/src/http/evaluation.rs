@@ -32,7 +32,7 @@ const SEND_A_KEY: &str =
     "send an sdk key as `authorization: Bearer …`; `meridian key create --public` makes one";
 
 /// The JSON for one user.
-pub(crate) struct Answer {
+pub(crate) struct EvaluationResponse {
     /// `None` if the client has it.
     json: Option<Bytes>,
     coding: Coding,
@@ -107,7 +107,7 @@ pub(crate) async fn respond(
     reader: &Reader,
     context: Bytes,
     has_quick_rules: bool,
-    evaluate: impl Fn(&[u8], &mut Budget) -> Result<Answer, Refusal> + Send + 'static,
+    evaluate: impl Fn(&[u8], &mut Budget) -> Result<EvaluationResponse, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let headers = &call.head.headers;
     if has_quick_rules && context.len() <= MAX_QUICK_CONTEXT_BYTES {
@@ -123,16 +123,16 @@ pub(crate) async fn respond(
         let answer = evaluate(&context, &mut Budget::full())?.unless_held(held.as_ref());
         let Some(json) = answer.json else { return Ok::<_, Refusal>(answer) };
         let coding = accepted.choose(json.len() as u64).unwrap_or(Coding::Identity);
-        Ok(Answer { json: Some(coding.pack_quickly(json)?), coding, ..answer })
+        Ok(EvaluationResponse { json: Some(coding.pack_quickly(json)?), coding, ..answer })
     };
     let evaluations = &call.context.access.evaluations;
     let project = &reader.environment.project;
     let answer = Box::pin(evaluations.in_turn(project, work)).await??;
     let json = answer.json.map(|json| evaluations.metered(project, json)).transpose()?;
-    Ok(Answer { json, ..answer }.into_response())
+    Ok(EvaluationResponse { json, ..answer }.into_response())
 }
 
-impl Answer {
+impl EvaluationResponse {
     pub(crate) fn new(json: &impl serde::Serialize) -> Self {
         let mut text = Vec::with_capacity(256);
         serde_json::to_writer(&mut text, json).expect("answers have only texts as keys");

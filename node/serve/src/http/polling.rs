@@ -27,7 +27,7 @@ pub(crate) trait PollRequest: Sync {
         false
     }
 
-    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal>;
+    fn answer(&self, visible: &Visible<'_>) -> Result<PollResponse, Refusal>;
 
     /// The body for [`Content::Document`].
     fn render(
@@ -42,7 +42,7 @@ pub(crate) trait PollRequest: Sync {
     }
 }
 
-pub(crate) struct Answer {
+pub(crate) struct PollResponse {
     pub(crate) head: Head,
     pub(crate) content: Content,
 }
@@ -66,11 +66,11 @@ pub(crate) async fn respond<P: PollRequest>(
         let answer = request.answer(&visible)?;
         Ok::<_, Refusal>((visible, stamp, answer))
     };
-    let weigh = |(_, _, answer): &(_, _, Answer)| match answer.content {
+    let weigh = |(_, _, answer): &(_, _, PollResponse)| match answer.content {
         Content::Short(_) => 0,
         Content::Document { size_bytes } => size_bytes,
     };
-    let ((visible, stamp, Answer { head, content }), permit) =
+    let ((visible, stamp, PollResponse { head, content }), permit) =
         access.admission.deliver_newest(&reader.environment.project, decide, weigh).await?;
     let names_version = request.names_version();
     access.count_poll(

@@ -23,15 +23,15 @@ pub trait Question: Message + Send + 'static {
 pub(super) type Key = (Query, Vec<u8>);
 
 #[derive(Clone)]
-pub(super) struct Kept {
+pub(super) struct CachedAnswer {
     encoded: Bytes,
     document: (Format, Digest),
     mentions: Arc<[Id]>,
     stamp: u128,
 }
 
-impl Weighter<Key, Kept> for ByBytes {
-    fn weight(&self, (_, request): &Key, kept: &Kept) -> u64 {
+impl Weighter<Key, CachedAnswer> for ByBytes {
+    fn weight(&self, (_, request): &Key, kept: &CachedAnswer) -> u64 {
         let mentions: usize = kept.mentions.iter().map(|id| 2 * size_of::<Id>() + id.len()).sum();
         (ENTRY_BYTES + request.len() + kept.encoded.len() + mentions) as u64
     }
@@ -56,7 +56,7 @@ impl Objects {
             kept => (kept, index.await?),
         };
         let (kept, from) = match kept.filter(|kept| kept.stamp == index.stamp(&kept.mentions)) {
-            Some(kept) => (Kept { document, ..kept }, Source::Kept),
+            Some(kept) => (CachedAnswer { document, ..kept }, Source::Kept),
             None => (self.make_answer(question, document, index).await?, Source::Made),
         };
         let encoded = kept.encoded.clone();
@@ -70,13 +70,13 @@ impl Objects {
         question: impl Question,
         document: (Format, Digest),
         index: Arc<Index>,
-    ) -> Result<Kept, QuestionError> {
+    ) -> Result<CachedAnswer, QuestionError> {
         let make = move || {
             let mut mentions = Vec::new();
             let encoded = question.answer(&index, &mut mentions)?.encode_to_vec().into();
             mentions.sort_unstable();
             mentions.dedup();
-            Ok(Kept { encoded, document, stamp: index.stamp(&mentions), mentions: mentions.into() })
+            Ok(CachedAnswer { encoded, document, stamp: index.stamp(&mentions), mentions: mentions.into() })
         };
         super::run(self.turn().await?, make).await?
     }

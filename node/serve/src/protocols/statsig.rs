@@ -137,7 +137,7 @@ impl Feed for StatsigFeed {
     type Error = Status;
 
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
-        bytes_due(visible, self.position.version)
+        response_bytes(visible, self.position.version)
     }
 
     async fn next(
@@ -189,7 +189,7 @@ fn time_for(visible: &Visible<'_>, since_ms: u64) -> Option<u64> {
 }
 
 /// The size of the served project if it is newer than `since_ms`, or 0.
-fn bytes_due(visible: &Visible<'_>, since_ms: u64) -> u64 {
+fn response_bytes(visible: &Visible<'_>, since_ms: u64) -> u64 {
     let newer = visible.served_as(Format::Statsig).and(visible.update_for(Held::TimeMs(since_ms)));
     newer.map_or(0, |served| served.document.size_bytes)
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::access::{Access, Reader};
-use super::counting::sight;
+use super::counting::delivery;
 use super::streams::StreamPermit;
 use super::visible::Visible;
 use crate::uptake::{ClientId, MAX_LOCAL_CLIENTS, Poll, Report, TrackedStream};
@@ -164,7 +164,7 @@ impl Agent {
                 address: Some(address),
                 version: local.version,
             };
-            all.poll(counted.id, || Some(counted), poll, || sight(visible, local.version));
+            all.poll(counted.id, || Some(counted), poll, || delivery(visible, local.version));
         }
     }
 }
@@ -175,7 +175,7 @@ impl Mirrored {
         let version = local.version;
         if version > self.version {
             self.version = version;
-            self.tracked.sent(sight(visible, version), local.has_document);
+            self.tracked.sent(delivery(visible, version), local.has_document);
         }
         let report = match (&local.rejected, &local.obstacle) {
             (Some(reason), _) => Report::Rejected { version, reason, old_too: local.rejects_old_too },

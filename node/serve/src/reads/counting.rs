@@ -14,7 +14,7 @@ use super::access::{Access, Reader};
 use super::payloads::Held;
 use super::visible::Visible;
 use crate::auth::Holder;
-use crate::uptake::{Counted, Poll, Report, Sight};
+use crate::uptake::{Counted, Delivery, Poll, Report};
 
 /// The headers by which SDKs tell one process from another.
 static SESSION_IDS: [HeaderName; 2] =
@@ -64,7 +64,7 @@ impl Access {
             key,
             || reader.counted(visible.directory()),
             poll,
-            || sight(visible, version),
+            || delivery(visible, version),
         );
     }
 
@@ -87,12 +87,12 @@ impl Access {
 }
 
 /// Whether a rollout brings the version that a reader is served.
-pub(super) fn sight(visible: &Visible<'_>, version: Version) -> Sight {
+pub(super) fn delivery(visible: &Visible<'_>, version: Version) -> Delivery {
     let environment = visible.directory().environment(visible.environment()).filter(|it| it.head == version);
     match environment.and_then(|environment| environment.staged) {
         Some(staged) if !visible.has_same_payload(Held::Version(staged.from)) => {
-            Sight { version, rollout: Some(staged.version), from: staged.from }
+            Delivery { version, rollout: Some(staged.version), from: staged.from }
         }
-        Some(_) | None => Sight { version, ..Sight::default() },
+        Some(_) | None => Delivery { version, ..Delivery::default() },
     }
 }

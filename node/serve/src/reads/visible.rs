@@ -33,7 +33,7 @@ struct Bound<'a> {
 }
 
 /// A release of the history, as the reader sees it.
-pub(crate) enum Kept {
+pub(crate) enum PastRelease {
     Whole(Arc<Release>),
     InMemory(Arc<Served>),
 }
@@ -143,7 +143,7 @@ impl<'a> Visible<'a> {
     }
 
     /// A release of the history. `None` if this node does not keep it.
-    pub(crate) async fn kept(&self, version: Version) -> Result<Option<Kept>, PayloadError> {
+    pub(crate) async fn kept(&self, version: Version) -> Result<Option<PastRelease>, PayloadError> {
         let at_hand = self.at_hand(version);
         let (None, Some(bound), Some(release)) =
             (&at_hand, &self.bound, self.directory().release(self.at, version))
@@ -151,23 +151,25 @@ impl<'a> Visible<'a> {
             return Ok(at_hand);
         };
         let payload = Box::pin(bound.payloads.of_kept(&bound.audience, release)).await?;
-        Ok(payload.map(|payload| Kept::InMemory(payload.served.clone())))
+        Ok(payload.map(|payload| PastRelease::InMemory(payload.served.clone())))
     }
 
     /// Like [`Self::kept`], but `None` for a payload that would have to be made.
-    pub(crate) fn at_hand(&self, version: Version) -> Option<Kept> {
+    pub(crate) fn at_hand(&self, version: Version) -> Option<PastRelease> {
         if let Some(served) = self.served().filter(|served| served.release.version == version) {
-            return Some(Kept::InMemory(served.clone()));
+            return Some(PastRelease::InMemory(served.clone()));
         }
         let release = self.directory().release(self.at, version)?;
         Some(match &self.bound {
-            None => Kept::Whole(release.clone()),
-            Some(bound) => Kept::InMemory(bound.payloads.cached(&bound.audience, release)?.served.clone()),
+            None => PastRelease::Whole(release.clone()),
+            Some(bound) => {
+                PastRelease::InMemory(bound.payloads.cached(&bound.audience, release)?.served.clone())
+            }
         })
     }
 }
 
-impl Kept {
+impl PastRelease {
     pub(crate) fn release(&self) -> &Arc<Release> {
         match self {
             Self::Whole(release) => release,

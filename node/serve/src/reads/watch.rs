@@ -24,7 +24,7 @@ use crate::admission::BytePermit;
 use crate::lifecycle::NotServingError;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
-use crate::reads::counting::sight;
+use crate::reads::counting::delivery;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::uptake::{ClientId, TrackedStream};
@@ -289,7 +289,7 @@ impl<F: Feed> Watch<F> {
         let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
         let version = served.release.version;
         let Some((message, document)) = next else { return tracked.unchanged(version) };
-        F::ask_for_report(message, tracked.sent(sight(visible, version), !document.is_empty()));
+        F::ask_for_report(message, tracked.sent(delivery(visible, version), !document.is_empty()));
         tracked.set_unread(!document.is_empty());
     }
 

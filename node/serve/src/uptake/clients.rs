@@ -16,9 +16,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::history::WINDOW_MS;
-use super::ledger::{Ledger, Place, Poll};
-use super::life::{Life, Report, Sight, Stream};
+use super::ledger::{Ledger, Poll, StreamId};
 use super::local::{self, MAX_LOCAL_CLIENTS};
+use super::record::{ClientRecord, Delivery, Report, Stream};
 use crate::millis;
 
 /// The clients of an environment that are asked for reports. Further ones count when a version is sent.
@@ -130,12 +130,16 @@ impl Clients {
         let key = self.key(counted);
         let one_more = |reporters| (id != 0 && reporters < MAX_REPORTERS).then_some(reporters + 1);
         let rank = key.reporters.fetch_update(Relaxed, Relaxed, one_more).map_or(0, |others| others + 1);
-        let life =
-            Life { began: self.uptime_ms().saturating_sub(age_ms), address, is_reconnect, ..Life::default() };
+        let record = ClientRecord {
+            began: self.uptime_ms().saturating_sub(age_ms),
+            address,
+            is_reconnect,
+            ..ClientRecord::default()
+        };
         let place = (id, self.serial.fetch_add(1, Relaxed));
         let mut ledger = key.ledger.lock();
         ledger.legacy.opened(version);
-        let stream = ledger.open(place, Stream::new(life, rank * REPORT_SPACING_MS));
+        let stream = ledger.open(place, Stream::new(record, rank * REPORT_SPACING_MS));
         drop(ledger);
         self.streams.fetch_add(1, Relaxed);
         TrackedStream {
@@ -167,7 +171,7 @@ impl Clients {
         key: u64,
         counted: impl FnOnce() -> Option<Counted<'a>>,
         poll: Poll,
-        sight: impl FnOnce() -> Sight,
+        delivery: impl FnOnce() -> Delivery,
     ) {
         let index = self.index.read();
         let created;
@@ -181,7 +185,7 @@ impl Clients {
             }
         };
         let mut ledger = key.ledger.lock();
-        if ledger.poll(poll, sight, self.pollers.load(Relaxed) < MAX_POLLERS, self.uptime_ms()) {
+        if ledger.poll(poll, delivery, self.pollers.load(Relaxed) < MAX_POLLERS, self.uptime_ms()) {
             self.pollers.fetch_add(1, Relaxed);
         }
     }
@@ -325,7 +329,7 @@ pub struct TrackedStream {
     clients: Arc<Clients>,
     key: Arc<Key>,
     stream: Arc<Mutex<Stream>>,
-    place: Place,
+    place: StreamId,
     opened_on: Version,
     pub is_ended_by_node: bool,
     /// As [`ClientId::age_ms`].
@@ -335,7 +339,7 @@ pub struct TrackedStream {
 impl TrackedStream {
     /// Records that the client needs no message for this version.
     pub(crate) fn unchanged(&self, version: Version) {
-        self.stream.lock().life.sent = version;
+        self.stream.lock().record.sent = version;
     }
 
     pub(crate) fn set_unread(&self, is_unread: bool) {
@@ -347,10 +351,10 @@ impl TrackedStream {
     }
 
     /// Records a message, and returns its `report_within_ms`.
-    pub fn sent(&self, sight: Sight, has_document: bool) -> u32 {
+    pub fn sent(&self, delivery: Delivery, has_document: bool) -> u32 {
         // Only a rollout needs the time, so other pushes do not read the clock.
-        let now = sight.rollout.map_or(0, |_| self.clients.uptime_ms());
-        self.stream.lock().send(sight, has_document, now)
+        let now = delivery.rollout.map_or(0, |_| self.clients.uptime_ms());
+        self.stream.lock().send(delivery, has_document, now)
     }
 }
 
@@ -360,7 +364,7 @@ impl Drop for TrackedStream {
         let mut stream = std::mem::take(&mut *self.stream.lock());
         // A client may read a document and end before the node notices that it has.
         stream.is_unread = false;
-        let now = self.clients.uptime_ms().saturating_sub(self.ended_ms_ago).max(stream.life.began);
+        let now = self.clients.uptime_ms().saturating_sub(self.ended_ms_ago).max(stream.record.began);
         self.clients.streams.fetch_sub(1, Relaxed);
         self.key.reporters.fetch_sub(u32::from(stream.report_within_ms > 0), Relaxed);
         if let Some(ended) = self.clients.ended.get() {

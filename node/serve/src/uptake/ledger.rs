@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::history::{History, ShortLives, WINDOW_MS};
 use super::legacy::Legacy;
-use super::life::{Exposure, Life, Poller, Polling, SUDDEN_MS, Sight, Stream};
+use super::record::{ClientRecord, Delivery, Exposure, Poller, Polling, SUDDEN_MS, Stream};
 
 /// Further pollers of a key are not counted.
 pub(crate) const MAX_POLLERS_PER_KEY: usize = 1_000;
@@ -34,18 +34,18 @@ const ESTABLISHED_MS: u64 = 60_000;
 const CROWDED_MS: u64 = 60_000;
 
 /// The client's id, and a serial number.
-pub(super) type Place = (u64, u64);
+pub(super) type StreamId = (u64, u64);
 
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) is_canary: bool,
     /// Each with its beginning. A push locks only the record of its own stream.
-    pub(super) streams: BTreeMap<Place, (u64, Arc<Mutex<Stream>>)>,
+    pub(super) streams: BTreeMap<StreamId, (u64, Arc<Mutex<Stream>>)>,
     pub(super) pollers: BTreeMap<u64, Poller>,
     pub(super) legacy: Legacy,
     departed: VecDeque<Departed>,
     history: History,
-    trial: Option<Box<Trial>>,
+    trial: Option<Box<RolloutCounts>>,
     crowded_until: u64,
 }
 
@@ -57,7 +57,7 @@ struct Departed {
 }
 
 /// What has happened since a rollout, or one of its stages, began.
-struct Trial {
+struct RolloutCounts {
     rollout: Version,
     /// `None` if the key's clients get the new version.
     control: Option<Control>,
@@ -88,9 +88,9 @@ pub struct Poll {
 }
 
 impl Ledger {
-    pub(super) fn open(&mut self, place: Place, stream: Stream) -> Arc<Mutex<Stream>> {
+    pub(super) fn open(&mut self, place: StreamId, stream: Stream) -> Arc<Mutex<Stream>> {
         self.departed.retain(|departed| departed.id != place.0);
-        let began = stream.life.began;
+        let began = stream.record.began;
         let stream = Arc::new(Mutex::new(stream));
         self.streams.insert(place, (began, stream.clone()));
         stream
@@ -102,15 +102,15 @@ impl Ledger {
     }
 
     /// A stream that the node has cut is neither a failure nor a short life.
-    pub(super) fn close(&mut self, place: Place, stream: Stream, is_cut: bool, now: u64) {
+    pub(super) fn close(&mut self, place: StreamId, stream: Stream, is_cut: bool, now: u64) {
         self.streams.remove(&place);
         let has_hung = stream.is_overdue(now);
         if stream.is_left_out() {
             return;
         }
-        let mut life = stream.life;
-        life.exposure.iter_mut().for_each(|exposure| exposure.was_there &= !stream.is_sick);
-        self.end(&life, End { heard: now, noticed: now, is_cut, has_hung });
+        let mut record = stream.record;
+        record.exposure.iter_mut().for_each(|exposure| exposure.was_there &= !stream.rejects_old_too);
+        self.end(&record, End { heard: now, noticed: now, is_cut, has_hung });
         if (has_hung || stream.rejected.is_some()) && !is_cut && self.stream_of(place.0).is_none() {
             if self.departed.len() == MAX_DEPARTED {
                 self.departed.pop_front();
@@ -119,11 +119,11 @@ impl Ledger {
         }
     }
 
-    /// Returns whether it has added a poller, which needs `has_room`. An unchanged poll does not call `sight`.
+    /// Returns whether it has added a poller, which needs `has_room`. An unchanged poll does not call `delivery`.
     pub(super) fn poll(
         &mut self,
         poll: Poll,
-        sight: impl FnOnce() -> Sight,
+        delivery: impl FnOnce() -> Delivery,
         has_room: bool,
         now: u64,
     ) -> bool {
@@ -134,8 +134,8 @@ impl Ledger {
                 poller.state = Polling::Ended;
             }
             poller.hear(now, poll.names_version);
-            if poller.life.sent != poll.version {
-                poller.life.see(sight(), now);
+            if poller.record.sent != poll.version {
+                poller.record.receive(delivery(), now);
             }
             if has_ended {
                 self.end_poller(&silent);
@@ -147,12 +147,12 @@ impl Ledger {
             return false;
         }
         let state = match (poll.has_session_id, poll.names_version) {
-            (false, _) => Polling::Glimpsed,
+            (false, _) => Polling::PolledOnce,
             (true, false) => Polling::Starting,
             (true, true) => Polling::Present,
         };
         let mut poller = Poller::new(now, poll.address, state);
-        poller.life.see(sight(), now);
+        poller.record.receive(delivery(), now);
         self.pollers.insert(poll.session, poller);
         true
     }
@@ -191,41 +191,41 @@ impl Ledger {
     }
 
     fn end_poller(&mut self, poller: &Poller) {
-        if poller.state != Polling::Glimpsed {
+        if poller.state != Polling::PolledOnce {
             let end = End { heard: poller.heard, noticed: poller.ends_at(), is_cut: false, has_hung: false };
-            self.end(&poller.life, end);
+            self.end(&poller.record, end);
         }
     }
 
-    fn end(&mut self, life: &Life, end: End) {
-        let is_short = !end.is_cut && !life.is_reconnect && end.heard < life.began + WINDOW_MS;
+    fn end(&mut self, record: &ClientRecord, end: End) {
+        let is_short = !end.is_cut && !record.is_reconnect && end.heard < record.began + WINDOW_MS;
         let newest = self.trial.as_ref().map_or(0, |trial| trial.rollout);
-        if let Some(exposure) = life.exposure.filter(|exposure| exposure.rollout >= newest) {
+        if let Some(exposure) = record.exposure.filter(|exposure| exposure.rollout >= newest) {
             let trial = self.trial(exposure.rollout, None, end.noticed);
             if exposure.was_there {
-                trial.ended_ages_s.push((age_ms(life, exposure) / 1_000) as u16);
+                trial.ended_ages_s.push((age_ms(record, exposure) / 1_000) as u16);
                 trial.failed +=
                     u32::from(!end.is_cut && (end.has_hung || end.heard <= exposure.at + SUDDEN_MS));
             } else if is_short {
-                trial.short.add(life.began, end.noticed);
+                trial.short.add(record.began, end.noticed);
             }
         } else if let Some(trial) = &mut self.trial
             && trial.control.is_some()
             && is_short
-            && life.began >= trial.since
+            && record.began >= trial.since
         {
-            trial.short.add(life.began, end.noticed);
+            trial.short.add(record.began, end.noticed);
         }
-        self.history.add(end.noticed, life.sent, is_short);
+        self.history.add(end.noticed, record.sent, is_short);
     }
 
     /// Begins the trial if it is new. A control group begins anew with each stage.
-    fn trial(&mut self, rollout: Version, control: Option<Control>, now: u64) -> &mut Trial {
+    fn trial(&mut self, rollout: Version, control: Option<Control>, now: u64) -> &mut RolloutCounts {
         // A late question must not erase what has happened since it was asked.
         let is_over = |old: &Control| control.as_ref().is_none_or(|new| new.stage > old.stage);
         self.trial.take_if(|trial| trial.rollout != rollout || trial.control.as_ref().is_some_and(is_over));
         self.trial.get_or_insert_with(|| {
-            Box::new(Trial {
+            Box::new(RolloutCounts {
                 rollout,
                 control,
                 since: now,
@@ -276,15 +276,15 @@ impl Ledger {
         };
         for ((id, _), (_, stream)) in &self.streams {
             let stream = stream.lock();
-            let Some(exposure) = stream.life.exposure_to(asked.rollout) else {
-                counts.awaited += u32::from(stream.life.sent < version);
+            let Some(exposure) = stream.record.exposure_to(asked.rollout) else {
+                counts.awaited += u32::from(stream.record.sent < version);
                 continue;
             };
             if stream.is_left_out() {
                 continue;
             }
-            if exposure.was_there && !stream.is_sick {
-                was_there(age_ms(&stream.life, exposure));
+            if exposure.was_there && !stream.rejects_old_too {
+                was_there(age_ms(&stream.record, exposure));
             }
             let has_lasted = now >= exposure.at + asked.proof_ms;
             counts.present += 1;
@@ -293,18 +293,18 @@ impl Ledger {
             object(&mut counts, *id, &stream, exposure, owes || stream.is_overdue(now));
         }
         for Departed { id, stream, .. } in &self.departed {
-            if let Some(exposure) = stream.life.exposure_to(asked.rollout) {
+            if let Some(exposure) = stream.record.exposure_to(asked.rollout) {
                 object(&mut counts, *id, stream, exposure, false);
             }
         }
         for poller in self.pollers.values().filter(|poller| poller.state != Polling::Ended) {
             let is_present = poller.state == Polling::Present;
-            let Some(exposure) = poller.life.exposure_to(asked.rollout) else {
-                counts.awaited += u32::from(is_present && poller.life.sent < version);
+            let Some(exposure) = poller.record.exposure_to(asked.rollout) else {
+                counts.awaited += u32::from(is_present && poller.record.sent < version);
                 continue;
             };
             if exposure.was_there {
-                was_there(age_ms(&poller.life, exposure));
+                was_there(age_ms(&poller.record, exposure));
             }
             counts.present += u32::from(is_present);
             counts.settled += u32::from(is_present && poller.heard >= exposure.at + asked.proof_ms);
@@ -325,17 +325,17 @@ impl Ledger {
                 obstacle: obstacle.unwrap_or_default().to_owned(),
                 disconnected,
                 has: stream.has_read(),
-                ..laggard(&stream.life, key)
+                ..laggard(&stream.record, key)
             });
         };
-        for departed in self.departed.iter().filter(|departed| departed.stream.life.sent == version) {
+        for departed in self.departed.iter().filter(|departed| departed.stream.record.sent == version) {
             add(departed.id, &departed.stream, true);
         }
         for ((id, _), (_, stream)) in &self.streams {
             add(*id, &stream.lock(), false);
         }
         for poller in self.present_pollers() {
-            add_client(sum, poller.life.sent >= version, || laggard(&poller.life, key));
+            add_client(sum, poller.record.sent >= version, || laggard(&poller.record, key));
         }
     }
 }
@@ -349,8 +349,8 @@ struct End {
 }
 
 /// No proof time is longer than the window.
-fn age_ms(life: &Life, exposure: Exposure) -> u64 {
-    exposure.at.saturating_sub(life.began).min(WINDOW_MS)
+fn age_ms(record: &ClientRecord, exposure: Exposure) -> u64 {
+    exposure.at.saturating_sub(record.began).min(WINDOW_MS)
 }
 
 /// Adds what a client has reported, or has failed to report.
@@ -372,9 +372,9 @@ fn object(counts: &mut KeyCounts, id: u64, stream: &Stream, exposure: Exposure, 
     }
 }
 
-fn laggard(life: &Life, key: u64) -> LaggingClient {
-    let address = life.address.map(|address| address.to_string()).unwrap_or_default();
-    LaggingClient { address, key, has: life.sent, ..LaggingClient::default() }
+fn laggard(record: &ClientRecord, key: u64) -> LaggingClient {
+    let address = record.address.map(|address| address.to_string()).unwrap_or_default();
+    LaggingClient { address, key, has: record.sent, ..LaggingClient::default() }
 }
 
 /// Keeps the laggards that reject the version first.

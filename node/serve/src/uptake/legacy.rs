@@ -3,7 +3,7 @@
 use meridian_model::Version;
 use meridian_proto::relay::{StreamCounts, VersionUptake};
 
-use super::life::Stream;
+use super::record::Stream;
 
 /// A stream that ends within this time has ended early.
 const EARLY_MS: u64 = 10_000;
@@ -30,10 +30,11 @@ impl Legacy {
     }
 
     pub(super) fn closed(&mut self, stream: &Stream, opened_on: Version, is_cut: bool, now: u64) {
-        let life = &stream.life;
+        let record = &stream.record;
         self.ended_at = Some(now);
-        self.ended_with = self.ended_with.max(life.sent);
-        let is_early = now < life.began + EARLY_MS && life.sent == opened_on && !life.is_reconnect && !is_cut;
+        self.ended_with = self.ended_with.max(record.sent);
+        let is_early =
+            now < record.began + EARLY_MS && record.sent == opened_on && !record.is_reconnect && !is_cut;
         if let Some(counts) = self.opened.iter_mut().find(|counts| counts.version == opened_on) {
             counts.ended_early = counts.ended_early.saturating_add(is_early.into());
         }
@@ -51,10 +52,10 @@ impl Legacy {
         let is_reporter = stream.report_within_ms > 0;
         let rejects = stream.rejection(version).is_some();
         sum.idle_ms = Some(0);
-        sum.delivered |= stream.life.sent >= version;
+        sum.delivered |= stream.record.sent >= version;
         sum.reporters += u32::from(is_reporter && !rejects);
         sum.applied += u32::from(is_reporter && stream.has() >= version);
-        if rejects && !stream.is_sick && sum.rejected_by.len() < MAX_REJECTIONS {
+        if rejects && !stream.rejects_old_too && sum.rejected_by.len() < MAX_REJECTIONS {
             sum.rejected_by.push(id);
         }
     }

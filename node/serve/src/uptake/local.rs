@@ -12,8 +12,8 @@ use meridian_proto::relay::{LocalPoll, LocalStream, ReportClientsRequest};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::ledger::{Ledger, Place};
-use super::life::{Polling, Stream};
+use super::ledger::{Ledger, StreamId};
+use super::record::{Polling, Stream};
 use super::{REPORT_TIMEOUT, Uptake};
 
 /// The clients of one pod or machine. It bounds what one stream with an SDK key can make a node count.
@@ -89,30 +89,30 @@ pub(super) fn add_clients(report: &mut ReportClientsRequest, ledger: &Ledger, si
     report.open.extend(streams.into_iter().map(|(place, (_, stream))| describe(*place, &stream.lock())));
 
     let mut pollers = Vec::from_iter(ledger.pollers.iter().filter(|(_, it)| it.state != Polling::Ended));
-    pollers.sort_by_key(|(_, poller)| poller.life.began);
+    pollers.sort_by_key(|(_, poller)| poller.record.began);
     pollers.truncate(MAX_LOCAL_CLIENTS);
     let polls = pollers.into_iter().filter(|(_, poller)| poller.heard >= since_ms);
     report.polls.extend(polls.map(|(session, poller)| LocalPoll {
         // Pollers without a session id all have the address of loopback.
         session: session ^ boot,
-        has_session_id: poller.state != Polling::Glimpsed,
+        has_session_id: poller.state != Polling::PolledOnce,
         names_version: poller.state != Polling::Starting,
-        version: poller.life.sent,
+        version: poller.record.sent,
     }));
 }
 
-pub(super) fn describe((client_id, serial): Place, stream: &Stream) -> LocalStream {
+pub(super) fn describe((client_id, serial): StreamId, stream: &Stream) -> LocalStream {
     LocalStream {
         serial,
         client_id,
-        is_reconnect: stream.life.is_reconnect,
-        version: stream.life.sent,
-        has_document: stream.document == stream.life.sent,
+        is_reconnect: stream.record.is_reconnect,
+        version: stream.record.sent,
+        has_document: stream.document == stream.record.sent,
         owes_report: stream.asked_at.is_some(),
         rejected: stream.rejected.as_deref().map(str::to_owned),
-        rejects_old_too: stream.is_sick,
+        rejects_old_too: stream.rejects_old_too,
         obstacle: stream.obstacle.as_deref().map(str::to_owned),
-        began_ms: stream.life.began,
+        began_ms: stream.record.began,
         ..LocalStream::default()
     }
 }

@@ -10,8 +10,8 @@ use crate::events::batch::Batch;
 const SHOP: &str = "shop/live";
 const BLOG: &str = "blog/live";
 
-const OLD: Sight = Sight { version: 1, rollout: None, from: 0 };
-const NEW: Sight = Sight { version: 2, rollout: Some(2), from: 1 };
+const OLD: Delivery = Delivery { version: 1, rollout: None, from: 0 };
+const NEW: Delivery = Delivery { version: 2, rollout: Some(2), from: 1 };
 
 /// Its clients read [`SHOP`], with key 7 unless they say otherwise.
 #[derive(Default)]
@@ -22,18 +22,18 @@ async fn pass(seconds: u64) {
 }
 
 impl Node {
-    fn open(&self, id: u64, sight: Sight) -> TrackedStream {
+    fn open(&self, id: u64, delivery: Delivery) -> TrackedStream {
         let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
-        let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() }, sight.version);
-        stream.sent(sight, true);
+        let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() }, delivery.version);
+        stream.sent(delivery, true);
         stream
     }
 
-    fn poll_as(&self, key: u64, session: u64, has_session_id: bool, sight: Sight) {
+    fn poll_as(&self, key: u64, session: u64, has_session_id: bool, delivery: Delivery) {
         let at = &parse(SHOP).unwrap();
         let poll =
-            Poll { session, has_session_id, names_version: true, address: None, version: sight.version };
-        self.0.poll(key, || Some(Counted { at, id: key, is_canary: false }), poll, || sight);
+            Poll { session, has_session_id, names_version: true, address: None, version: delivery.version };
+        self.0.poll(key, || Some(Counted { at, id: key, is_canary: false }), poll, || delivery);
     }
 
     fn reject(&self, id: u64, version: Version, reason: &str, old_too: bool) {
@@ -71,7 +71,7 @@ async fn stream_fails_only_if_it_ends_by_itself_soon_after_its_payload_changed()
     drop(late);
     assert_eq!(node.count(), [4, 1, 1, 0, 1]);
     // A switch restarts no clock.
-    lasting.sent(Sight { version: 4, from: 3, ..NEW }, true);
+    lasting.sent(Delivery { version: 4, from: 3, ..NEW }, true);
     pass(44).await;
     assert_eq!(node.count(), [4, 1, 1, 1, 1]);
 }
@@ -85,7 +85,7 @@ async fn rounds_count_lives_in_a_row_and_reverted_version_excuses_nothing() {
     }
     let counts = node.count_for(2, Vec::new());
     assert_eq!((counts.short, counts.rounds), (12, 3));
-    let _next = node.open(0, Sight { version: 4, rollout: Some(4), from: 3 });
+    let _next = node.open(0, Delivery { version: 4, rollout: Some(4), from: 3 });
     let short_before = |taken_back| node.count_for(4, taken_back).baseline.unwrap().short.iter().sum::<u32>();
     assert_eq!((short_before(vec![]), short_before(vec![2])), (12, 0));
 }
@@ -125,10 +125,10 @@ async fn poller_settles_only_by_polling_and_ends_after_three_intervals() {
 #[tokio::test(start_paused = true)]
 async fn slow_poller_counts_from_its_second_poll() {
     let node = Node::default();
-    for sight in [OLD, OLD, NEW, NEW] {
+    for delivery in [OLD, OLD, NEW, NEW] {
         pass(120).await;
         node.0.sweep(|_| Some(2));
-        node.poll_as(7, 1, false, sight);
+        node.poll_as(7, 1, false, delivery);
     }
     assert_eq!(node.count(), [1, 0, 1, 1, 0]);
 }

@@ -42,7 +42,7 @@ impl State {
         }
     }
 
-    /// Records the counts of the refusals that have stopped, or have gone on for long.
+    /// Audits how often a refusal was repeated, once the repeats have ended or have lasted [`MAX_REPEATS_MS`].
     pub(super) fn end_repeats(&mut self, clock_ms: u64, changes: &mut Changes) {
         let due = self.repeats.iter().filter(|(_, repeats)| {
             clock_ms.abs_diff(repeats.last_time_ms) >= REPEATS_END_AFTER_MS

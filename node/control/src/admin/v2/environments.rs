@@ -91,7 +91,8 @@ impl Caller {
         let is_setting =
             adds_mirror || matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
         let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
-        // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
+        // Below version 4 there is nothing to remove or resume. The leader refuses here, because a proposal would
+        // raise the state version, which prevents a downgrade.
         let is_below = directory.state_version() < PINS_STATE_VERSION;
         if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
             return Err(status::refusal(&refusal));

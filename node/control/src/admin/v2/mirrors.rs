@@ -18,7 +18,7 @@ use tonic::Status;
 use crate::admin::caller::Caller;
 use crate::admin::writes::known_format;
 use crate::status;
-use crate::writes::{Conflict, Look, MirrorOptions, MirrorState, WriteError, must_mirror};
+use crate::writes::{Conflict, MirrorOptions, MirrorState, SyncStatus, WriteError, must_mirror};
 
 /// The thresholds of the alert `MeridianMirrorBehind`.
 const LONG_BEHIND: Duration = Duration::from_secs(300);
@@ -64,7 +64,7 @@ impl Caller {
         if let Some(look) = request.look {
             let known = STATES.into_iter().find(|(_, named)| *named == look.state());
             let (state, _) = known.ok_or_else(|| Status::invalid_argument("the look has no known state"))?;
-            self.shared.writes.looks().report(&at, Look::new(state, look.problem));
+            self.shared.writes.syncs().report(&at, SyncStatus::new(state, look.problem));
             if state == MirrorState::Current && !mirror.accepted.is_empty() {
                 let amendment = Amendment::Mirror(MirrorChange::EndAcceptance);
                 let end = Mutation::Amend { environment: at.clone(), amendment, reason: String::new() };
@@ -74,7 +74,7 @@ impl Caller {
         let mut response = ReportLookResponse::default();
         response.newest_version = directory.environment(&at).map_or(0, |environment| environment.head);
         response.stamp = stamp(directory, &at, mirror);
-        response.pause = Look::of_pause(&at, mirror).map(look);
+        response.pause = SyncStatus::of_pause(&at, mirror).map(look);
         Ok(response)
     }
 
@@ -84,9 +84,10 @@ impl Caller {
     }
 
     fn describe_mirror(&self, directory: &Directory, at: &EnvironmentRef, mirror: &Mirror) -> pb::Mirror {
-        let looks = self.shared.writes.looks();
-        let overdue = looks.overdue(at, mirror, self.handle().now_ms());
-        let last = Look::of_pause(at, mirror).map(|pause| (pause, overdue.paused)).or_else(|| looks.last(at));
+        let syncs = self.shared.writes.syncs();
+        let overdue = syncs.overdue(at, mirror, self.handle().now_ms());
+        let last =
+            SyncStatus::of_pause(at, mirror).map(|pause| (pause, overdue.paused)).or_else(|| syncs.last(at));
         let mut releases = directory.releases(at, 0..u64::MAX);
         let changed = releases.rfind(|release| release.provenance.origin == Some(Origin::Mirror));
         let mut message = pb::Mirror::default();
@@ -118,8 +119,8 @@ pub(super) fn source(given: Option<pb::MirrorSource>) -> Result<Source, Status> 
     Ok(Source { format: known_format(Format::from_name(&given.format))?, key: Digest(key) })
 }
 
-pub(super) fn look(look: Look) -> pb::Look {
-    let mut message = pb::Look::default();
+pub(super) fn look(look: SyncStatus) -> pb::SyncStatus {
+    let mut message = pb::SyncStatus::default();
     let named = STATES.into_iter().find(|(state, _)| *state == look.state);
     message.set_state(named.map_or(pb::MirrorState::Unspecified, |(_, named)| named));
     message.problem = look.problem;

@@ -16,7 +16,7 @@ use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
 use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to};
 use crate::writes::{
-    Answer, Effect, ListChange, Mode, NamedChange, Options, Pace, To, What, WhenBusy, Write,
+    Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, To, What, WhenBusy, Write,
 };
 
 impl Caller {
@@ -158,7 +158,7 @@ pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
     Ok(Accepted(accepted))
 }
 
-fn response(answer: Answer) -> WriteResponse {
+fn response(answer: Receipt) -> WriteResponse {
     let mut response = WriteResponse::default();
     response.set_effect(match answer.effect {
         Effect::Released => pb::Effect::Released,

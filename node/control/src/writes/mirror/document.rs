@@ -17,7 +17,7 @@ use meridian_model::{Document, Format, Refusal, Shown};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::failpoint::planted;
 
-use super::{Look, Looks, State};
+use super::{State, SyncStatus, Syncs};
 use crate::writes::attempt::{Attempt, Prepared};
 use crate::writes::documents::Documents;
 use crate::writes::log::Log;
@@ -34,7 +34,7 @@ const OLDER_PATIENCE: Duration = Duration::from_secs(600);
 const MAX_FREE_REMOVALS: usize = 3;
 
 /// After this many releases in an hour, a document waits a minute. The 1,000 kept releases then last 16 hours, even if
-/// the source changes at each look.
+/// the source changes at each sync.
 const RELEASES_PER_HOUR: usize = 60;
 const MINUTE_MS: u64 = 60_000;
 
@@ -42,7 +42,7 @@ const MINUTE_MS: u64 = 60_000;
 pub(super) enum Sent {
     Valid(Valid, Arc<Index>),
     /// It has an index if it is JSON.
-    Invalid(Look, Option<Arc<Index>>),
+    Invalid(SyncStatus, Option<Arc<Index>>),
 }
 
 pub(super) async fn read_sent(
@@ -56,7 +56,7 @@ pub(super) async fn read_sent(
         Ok(valid) => {
             return Ok(match documents.index(&valid.document).await? {
                 Ok(index) => Sent::Valid(valid, index),
-                Err(too_many) => Sent::Invalid(Look::new(State::Held, too_many), None),
+                Err(too_many) => Sent::Invalid(SyncStatus::new(State::Held, too_many), None),
             });
         }
         Err(error) => hold_for(write, error)?,
@@ -71,7 +71,7 @@ pub(super) async fn read_sent(
 
 pub(super) async fn prepare_mirrored(
     attempt: &Attempt<'_>,
-    looks: &Looks,
+    syncs: &Syncs,
     mirror: &Mirror,
     sent: &Sent,
 ) -> Result<Prepared, WriteError> {
@@ -92,9 +92,9 @@ pub(super) async fn prepare_mirrored(
         let text = format!(
             "the source gives an older document than before: if it was restored, run `meridian mirror resume {at}`"
         );
-        let is_restored = looks.lasted(at, State::Older) >= OLDER_PATIENCE;
+        let is_restored = syncs.lasted(at, State::Older) >= OLDER_PATIENCE;
         let switches = if is_restored { switches } else { Vec::new() };
-        return Ok(prepare_switches(attempt, switches).await?.held(Look::new(State::Older, text)));
+        return Ok(prepare_switches(attempt, switches).await?.held(SyncStatus::new(State::Older, text)));
     }
     let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages())
         && !planted("mirror-stages-switches");
@@ -102,7 +102,7 @@ pub(super) async fn prepare_mirrored(
         Sent::Invalid(hold, _) => Err(hold.clone()),
         // The stages would delay them.
         Sent::Valid(..) if is_staged && !switches.is_empty() => {
-            Err(Look::new(State::Waiting, "switches go first"))
+            Err(SyncStatus::new(State::Waiting, "switches go first"))
         }
         Sent::Valid(valid, _) => match prepare_whole(attempt, valid, index, &served).await {
             Ok(taken) => taken,
@@ -124,7 +124,7 @@ async fn prepare_whole(
     valid: &Valid,
     sent: &Index,
     served: &[Arc<Index>],
-) -> Result<Result<Prepared, Look>, WriteError> {
+) -> Result<Result<Prepared, SyncStatus>, WriteError> {
     if let Some(unchanged) = prepare_unchanged(attempt, &valid.document).await? {
         return Ok(Ok(unchanged));
     }
@@ -158,12 +158,12 @@ async fn prepare_unchanged(
         pin_check.ruling.leave_pins();
     }
     let mut prepared = Prepared::nothing(directory, at);
-    prepared.facts = pins.record(pin_check, &mut prepared.answer);
+    prepared.facts = pins.record(pin_check, &mut prepared.receipt);
     Ok(Some(prepared))
 }
 
 /// Holds under every policy, because a broken source often looks like an empty one.
-fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<SyncStatus> {
     let Write { at, options, .. } = attempt.write;
     let pinned = BTreeSet::from_iter(attempt.directory.pins(at).map(|(_, pin)| &pin.id));
     let before = newest.map_or(&[][..], Index::objects);
@@ -183,7 +183,7 @@ fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> 
 }
 
 /// SDKs take a missing list as empty, so "not in this list" would pass all users.
-fn wait_for_lists(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<Look> {
+fn wait_for_lists(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<SyncStatus> {
     attempt.write.options.mirror.filter(|mirror| mirror.lists_pending)?;
     let lists = id_lists(attempt.write, attempt.directory);
     let mut named = sent.references().iter().filter(|reference| reference.connection == Connection::List);
@@ -191,10 +191,10 @@ fn wait_for_lists(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -
         !lists.iter().any(|list| Some(list.as_str()) == reference.to.strip_prefix("list/"))
             && newest.is_none_or(|newest| newest.references_to(&reference.to).next().is_none())
     })?;
-    Some(Look::new(State::Waiting, format_args!("the document waits for {}", Shown(&missing.to))))
+    Some(SyncStatus::new(State::Waiting, format_args!("the document waits for {}", Shown(&missing.to))))
 }
 
-fn wait_for_turn(attempt: &Attempt<'_>) -> Option<Look> {
+fn wait_for_turn(attempt: &Attempt<'_>) -> Option<SyncStatus> {
     let directory = attempt.directory;
     let at = &attempt.write.at;
     let is_within = |back: usize, span_ms: u64| {
@@ -209,7 +209,7 @@ fn wait_for_turn(attempt: &Attempt<'_>) -> Option<Look> {
         }
         None => return None,
     };
-    Some(Look::new(State::Waiting, text))
+    Some(SyncStatus::new(State::Waiting, text))
 }
 
 /// Switches objects in all regions, as `flag disable --now` does, but without pins.
@@ -228,30 +228,30 @@ async fn prepare_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> R
         facts.origin = Origin::Mirror;
         facts.new_pins.clear();
     }
-    prepared.answer.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
+    prepared.receipt.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
     Ok(prepared)
 }
 
 /// Turns a refusal into a hold. Other errors say nothing about the document.
-fn hold_for(write: &Write, error: WriteError) -> Result<Look, WriteError> {
+fn hold_for(write: &Write, error: WriteError) -> Result<SyncStatus, WriteError> {
     let at = &write.at;
     Ok(match &error {
         WriteError::Unaccepted { findings, .. } => {
             let names = Vec::from_iter(findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()));
             held_until_accepted(write, &error.to_string(), &names.join(","))
         }
-        WriteError::Pinned { .. } => Look::new(
+        WriteError::Pinned { .. } => SyncStatus::new(
             State::Held,
             format_args!("{error}; the source's document is invalid with that: see `meridian pin list {at}`"),
         ),
-        _ if error.is_refusal() => Look::new(State::Held, error),
+        _ if error.is_refusal() => SyncStatus::new(State::Held, error),
         _ => return Err(error),
     })
 }
 
-fn held_until_accepted(write: &Write, problem: &str, checks: &str) -> Look {
+fn held_until_accepted(write: &Write, problem: &str, checks: &str) -> SyncStatus {
     let command = format!("meridian mirror resume {} --accept {checks}", write.at);
-    Look::new(State::Held, format_args!("{problem}: if that is intended, run `{command}`"))
+    SyncStatus::new(State::Held, format_args!("{problem}: if that is intended, run `{command}`"))
 }
 
 /// The objects that are off at the source, and on in a region. For an object that stops something by being on, both

@@ -54,7 +54,7 @@ pub(super) async fn prepare_mirrored_list(
         }
     }
     if prepared.mutation.is_some() {
-        prepared.answer.effect = Effect::ListChanged(ListChanged::default());
+        prepared.receipt.effect = Effect::ListChanged(ListChanged::default());
     }
     Ok(prepared)
 }

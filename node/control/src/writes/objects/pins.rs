@@ -14,19 +14,19 @@ use super::Derived;
 use super::stops::describe_stops;
 use crate::writes::attempt::Attempt;
 use crate::writes::pins::PinCheck;
-use crate::writes::{Answer, NamedChange, WriteError, queue};
+use crate::writes::{NamedChange, Receipt, WriteError, queue};
 
 pub(super) async fn object_facts(
     attempt: &Attempt<'_>,
     changes: &[NamedChange],
     derived: &Derived,
-    answer: &mut Answer,
+    receipt: &mut Receipt,
 ) -> Result<Option<Facts>, WriteError> {
     let pins = attempt.pins();
     let Derived { draft, ids } = derived;
     let origin = if attempt.queued.is_empty() { Origin::Objects } else { Origin::Queue };
     let Some(mut facts) = pins.facts(origin) else {
-        describe_stops(attempt, changes, derived, None, answer);
+        describe_stops(attempt, changes, derived, None, receipt);
         return Ok(None);
     };
     let changed = draft.positions.iter().filter_map(|position| {
@@ -39,7 +39,7 @@ pub(super) async fn object_facts(
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
     if origin == Origin::Objects {
         let off = ids.iter().zip(changes).filter(|(_, named)| named.change.switch() == Some(false));
-        facts.drops = overtake_queue(attempt, &off.map(|(id, _)| id.clone()).collect(), answer);
+        facts.drops = overtake_queue(attempt, &off.map(|(id, _)| id.clone()).collect(), receipt);
     }
 
     let own = pins.maker(origin);
@@ -62,17 +62,17 @@ pub(super) async fn object_facts(
     let pin_check = PinCheck { facts: Some(facts), ruling, ..PinCheck::default() };
     pins.refuse_pinned(&pin_check)?;
     pins.refuse_guarded(&pin_check)?;
-    let facts = pins.record(pin_check, answer);
-    describe_stops(attempt, changes, derived, facts.as_ref(), answer);
+    let facts = pins.record(pin_check, receipt);
+    describe_stops(attempt, changes, derived, facts.as_ref(), receipt);
     Ok(facts)
 }
 
 /// A kill switch drops the queued changes of its object, because one of them could switch it on.
-fn overtake_queue(attempt: &Attempt<'_>, off: &BTreeSet<Id>, answer: &mut Answer) -> Vec<DroppedChange> {
+fn overtake_queue(attempt: &Attempt<'_>, off: &BTreeSet<Id>, receipt: &mut Receipt) -> Vec<DroppedChange> {
     let overtaken = attempt.directory.queue(&attempt.write.at).filter_map(|(number, change)| {
         let id = Shown(&change.objects.iter().find(|object| off.contains(&object.id))?.id);
         let text = format!("the change of {id} that {} has queued is dropped", change.by);
-        answer.warnings.push(Finding::at_root(Severity::Warning, rule::QUEUE_DROPPED, text));
+        receipt.warnings.push(Finding::at_root(Severity::Warning, rule::QUEUE_DROPPED, text));
         Some(DroppedChange { number, why: format!("{} switched {id} off", attempt.sender.author.name()) })
     });
     overtaken.collect()

@@ -16,7 +16,7 @@ use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
 use crate::writes::queue::place_in_queue;
 use crate::writes::request::old_versions;
-use crate::writes::{Answer, Effect, NamedChange, WhenBusy, Write, WriteError, pins, schedule};
+use crate::writes::{Effect, NamedChange, Receipt, WhenBusy, Write, WriteError, pins, schedule};
 
 /// It is the same request if it gives the same documents when it is made again on the releases before.
 pub(in crate::writes) async fn repeat_objects(
@@ -24,7 +24,7 @@ pub(in crate::writes) async fn repeat_objects(
     changes: &[NamedChange],
     format: Option<Format>,
     Committed { outcome, revision }: Committed,
-) -> Result<Answer, WriteError> {
+) -> Result<Receipt, WriteError> {
     let directory = attempt.directory;
     let reused = || WriteError::from(Refusal::RequestIdReused);
     let at = &attempt.write.at;
@@ -32,9 +32,9 @@ pub(in crate::writes) async fn repeat_objects(
         Outcome::Refused(refusal) => return Err(refusal.into()),
         Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
             let head = directory.find_environment(at)?.head;
-            return Ok(Answer {
+            return Ok(Receipt {
                 revision,
-                ..Answer::new(Effect::Queued(place_in_queue(attempt.write, directory)), head)
+                ..Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head)
             });
         }
         Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),
@@ -52,7 +52,7 @@ pub(in crate::writes) async fn repeat_objects(
         old_versions(changes).into_iter().chain(twin.and_then(|twin| twin.follows)).chain([version - 1]);
     if oldest > 1 && needed.any(|needed| needed < oldest) {
         // The history has dropped what the comparison needs.
-        return Ok(Answer { release: made.cloned(), revision, ..Answer::new(Effect::Released, version) });
+        return Ok(Receipt { release: made.cloned(), revision, ..Receipt::new(Effect::Released, version) });
     }
     let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
     let derived = derive(attempt, changes, format, bases, Vec::new()).await;
@@ -65,9 +65,9 @@ pub(in crate::writes) async fn repeat_objects(
         }
     }
     let draft = &derived.draft;
-    let mut answer = Answer { revision, ..describe(draft, version) };
-    describe_stops(attempt, changes, &derived, None, &mut answer);
-    answer.schedule =
+    let mut receipt = Receipt { revision, ..describe(draft, version) };
+    describe_stops(attempt, changes, &derived, None, &mut receipt);
+    receipt.schedule =
         directory.running_rollout(at).filter(|running| running.covers(version)).map(|running| match twin {
             Some(_) => schedule::of_switch(running, version, directory),
             None => {
@@ -77,9 +77,9 @@ pub(in crate::writes) async fn repeat_objects(
     let was_last_stage = directory.rollout_of(at, version).is_some_and(|rollout| {
         rollout.is_last_stage() && rollout.stages.last().is_some_and(|last| last.began_at_ms <= time_ms)
     });
-    answer.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
-    pins::warn_as_recorded(&mut answer);
-    Ok(answer)
+    receipt.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
+    pins::warn_as_recorded(&mut receipt);
+    Ok(receipt)
 }
 
 /// Whether a release has the edited document with the stops that its objects had. Their pins may have ended since.

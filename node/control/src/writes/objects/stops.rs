@@ -15,7 +15,7 @@ use meridian_proto::formats::STOPS_STATE_VERSION;
 use super::Derived;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::as_argument;
-use crate::writes::{Answer, NamedChange};
+use crate::writes::{NamedChange, Receipt};
 
 /// Further flags get no warning of their own, so that the answer stays small.
 const MAX_WARNINGS: usize = 100;
@@ -51,7 +51,7 @@ pub(super) fn describe_stops(
     changes: &[NamedChange],
     Derived { draft, ids }: &Derived,
     facts: Option<&Facts>,
-    answer: &mut Answer,
+    receipt: &mut Receipt,
 ) {
     let directory = attempt.directory;
     let at = &attempt.write.at;
@@ -64,7 +64,7 @@ pub(super) fn describe_stops(
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-        answer.stops.extend(pin.filter(|_| is_binding).cloned());
+        receipt.stops.extend(pin.filter(|_| is_binding).cloned());
 
         let warning = |rule, message| Finding {
             path: Shown(id).to_string(),
@@ -115,5 +115,5 @@ pub(super) fn describe_stops(
             "SDKs on gRPC that keep the limit of 4 MiB do not get this stop, because the document is larger";
         warn(rule::STOP_TOO_LARGE, text.to_owned());
     }
-    answer.warnings.splice(..0, warnings);
+    receipt.warnings.splice(..0, warnings);
 }

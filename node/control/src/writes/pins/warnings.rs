@@ -11,7 +11,7 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Shown};
 
 use super::MAX_RECORDED_WARNINGS;
-use crate::writes::Answer;
+use crate::writes::Receipt;
 use crate::writes::error::as_argument;
 
 /// Further pins are only counted, so that the answer stays small.
@@ -113,14 +113,14 @@ pub(super) fn of_unused(at: &EnvironmentRef, over: &[String], directory: &Direct
 
 /// Replaces the warnings about undone pins with those of the stored release, if they differ. They do for a retry,
 /// because its first attempt has ended the pins.
-pub(in crate::writes) fn warn_as_recorded(answer: &mut Answer) {
-    let Some(release) = &answer.release else { return };
+pub(in crate::writes) fn warn_as_recorded(receipt: &mut Receipt) {
+    let Some(release) = &receipt.release else { return };
     let recorded = &release.provenance.undid;
-    let own = answer.warnings.iter().filter(|warning| is_of_ended(warning)).take(MAX_RECORDED_WARNINGS);
+    let own = receipt.warnings.iter().filter(|warning| is_of_ended(warning)).take(MAX_RECORDED_WARNINGS);
     if !own.map(|warning| &warning.message).eq(recorded) {
-        answer.pins.clear();
-        answer.warnings.retain(|warning| !is_of_ended(warning));
-        answer.warnings.splice(..0, recorded.iter().map(|text| warning(rule::PIN_ENDED, text.clone())));
+        receipt.pins.clear();
+        receipt.warnings.retain(|warning| !is_of_ended(warning));
+        receipt.warnings.splice(..0, recorded.iter().map(|text| warning(rule::PIN_ENDED, text.clone())));
     }
 }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::http::evaluation::{self, Answer, ContextError, MAX_CONTEXT_BYTES};
+use crate::http::evaluation::{self, ContextError, EvaluationResponse, MAX_CONTEXT_BYTES};
 use crate::http::routes::{Methods, Route, Waits};
 use crate::http::{Call, Refusal, parameter};
 use crate::now_ms;
@@ -109,7 +109,7 @@ async fn one_flag(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
             let hint = "`meridian flag list` shows the flags that nodes cannot evaluate, each with its cause";
             refusal(StatusCode::BAD_REQUEST, &key, failure.code(), failure.to_string(), hint)
         })?;
-        Ok(Answer::new(&Evaluation::new(flag, Ok(resolution))))
+        Ok(EvaluationResponse::new(&Evaluation::new(flag, Ok(resolution))))
     })
     .await
 }
@@ -127,7 +127,7 @@ async fn all_flags(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
         let mut user = user(context).map_err(|error| invalid("", error))?;
         let flags = engine.iter().flat_map(|engine| engine.evaluate(&mut user, budget));
         let flags = flags.map(|(flag, result)| Evaluation::new(flag, result)).collect();
-        Ok(Answer::new(&AllFlags { flags, event_streams: [&stream] }).tagged())
+        Ok(EvaluationResponse::new(&AllFlags { flags, event_streams: [&stream] }).tagged())
     })
     .await
 }

@@ -27,7 +27,7 @@ use crate::auth::{self, Credential, DeniedError, Holder};
 use crate::http::caching::Lifetime;
 use crate::http::heads::Head;
 use crate::http::negotiation::Accepted;
-use crate::http::polling::{self, Answer, Content, PollRequest};
+use crate::http::polling::{self, Content, PollRequest, PollResponse};
 use crate::http::routes::{Methods, Route, Waits};
 use crate::http::{Call, KEY_PARAMETER, Refusal, authenticate, parameter};
 use crate::reads::access::{AccessError, Reader};
@@ -129,7 +129,7 @@ impl PollRequest for SpecsRequest<'_> {
         self.since_ms > 0
     }
 
-    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal> {
+    fn answer(&self, visible: &Visible<'_>) -> Result<PollResponse, Refusal> {
         if let Some(text) = other_format(visible, self.since_ms) {
             // SDKs retry most other statuses three times at once.
             return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
@@ -147,14 +147,14 @@ impl PollRequest for SpecsRequest<'_> {
         };
         if newest_ms <= self.since_ms {
             let content = Content::Short(NO_UPDATES.into());
-            return Ok(Answer { head: Head { fixed: &HEADERS, ..head }, content });
+            return Ok(PollResponse { head: Head { fixed: &HEADERS, ..head }, content });
         }
         let Some(size_bytes) = release.map(|release| release.size_bytes) else {
-            return Ok(Answer { head, content: Content::Short(self.version.empty_project()) });
+            return Ok(PollResponse { head, content: Content::Short(self.version.empty_project()) });
         };
         let coding =
             Accepted::from_headers(&self.head.headers).choose(size_bytes).ok_or_else(Refusal::no_coding)?;
-        Ok(Answer { head: Head { coding, ..head }, content: Content::Document { size_bytes } })
+        Ok(PollResponse { head: Head { coding, ..head }, content: Content::Document { size_bytes } })
     }
 
     async fn render(

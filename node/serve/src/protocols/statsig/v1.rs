@@ -108,7 +108,8 @@ impl Converter {
                     (true, false) => {}
                     (true, true) => rule.set("passPercentage", 100),
                     (false, true) if percentage < 100.0 => {
-                        // A percentage selects the lowest hashes, but here the others pass.
+                        // The users outside the percentage get true. Format 1 can only pass those inside it, so a
+                        // segment selects the others.
                         let outside = self.push_segment(spec, &rule)?;
                         rule.set("passPercentage", 100);
                         rules.push(self.inline(rule.clone(), Some(outside))?);

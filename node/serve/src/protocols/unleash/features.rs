@@ -12,7 +12,7 @@ use super::{identify, served};
 use crate::http::caching::Lifetime;
 use crate::http::heads::Head;
 use crate::http::negotiation::{Accepted, Tag};
-use crate::http::polling::{self, Answer, Content, PollRequest};
+use crate::http::polling::{self, Content, PollRequest, PollResponse};
 use crate::http::{Call, Refusal};
 use crate::reads::consistency::Consistency;
 use crate::reads::visible::Visible;
@@ -59,7 +59,7 @@ impl PollRequest for FeaturesRequest<'_> {
         self.held.is_some()
     }
 
-    fn answer(&self, visible: &Visible<'_>) -> Result<Answer, Refusal> {
+    fn answer(&self, visible: &Visible<'_>) -> Result<PollResponse, Refusal> {
         let release = &*served(visible)?.release;
         let size_bytes = release.size_bytes;
         let coding =
@@ -75,8 +75,8 @@ impl PollRequest for FeaturesRequest<'_> {
             number: None,
         };
         Ok(match self.held.filter(|held| held.is_current(visible, release)) {
-            None => Answer { head, content: Content::Document { size_bytes } },
-            Some(held) => Answer {
+            None => PollResponse { head, content: Content::Document { size_bytes } },
+            Some(held) => PollResponse {
                 head: Head {
                     status: StatusCode::NOT_MODIFIED,
                     tag: tag(held),

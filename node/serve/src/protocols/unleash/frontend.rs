@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{metrics, served};
-use crate::http::evaluation::{self, Answer, ContextError, MAX_CONTEXT_BYTES};
+use crate::http::evaluation::{self, ContextError, EvaluationResponse, MAX_CONTEXT_BYTES};
 use crate::http::routes::{Methods, Route, Waits};
 use crate::http::{Call, Refusal};
 use crate::reads::evaluations;
@@ -67,7 +67,7 @@ async fn toggles(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     evaluation::respond(call, &reader, context, engine.is_quick(), move |text, budget| {
         let context = if is_posted { of_body(text).map_err(refuse)? } else { of_query(text) };
         let user = User::new(context).or_address(address);
-        Ok(Answer::new(&Toggles { toggles: engine.enabled(&user, budget) }).tagged())
+        Ok(EvaluationResponse::new(&Toggles { toggles: engine.enabled(&user, budget) }).tagged())
     })
     .await
 }

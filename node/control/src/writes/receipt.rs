@@ -9,10 +9,10 @@ use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
-use super::Look;
+use super::SyncStatus;
 use super::faults::Written;
 
-pub(crate) struct Answer {
+pub(crate) struct Receipt {
     pub(crate) effect: Effect,
     /// For a switch during a rollout, the lowest version that a region serves with it.
     pub(crate) release: Option<Arc<Release>>,
@@ -33,7 +33,7 @@ pub(crate) struct Answer {
     pub(crate) targets: Vec<Reached>,
     pub(crate) git_revert: Option<GitRevert>,
     /// Why a mirror's document is not taken. The other fields then describe the switches that have passed.
-    pub(crate) hold: Option<Look>,
+    pub(crate) hold: Option<SyncStatus>,
     /// What the last step reviews. `None` for a kill switch, whose answer waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct GitRevert {
     pub(crate) abort_suffices: bool,
 }
 
-impl Answer {
+impl Receipt {
     pub(super) fn new(effect: Effect, newest_version: Version) -> Self {
         Self {
             effect,

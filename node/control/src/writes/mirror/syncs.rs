@@ -1,4 +1,4 @@
-//! The last look of each mirror, in the leader's memory. Looks come every few seconds, so the log has none.
+//! The last sync of each mirror, in the leader's memory. Syncs come every few seconds, so the log has none.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 #[derive(Clone)]
-pub(crate) struct Look {
+pub(crate) struct SyncStatus {
     pub(crate) state: State,
     /// Why the environment does not have the source's state.
     pub(crate) problem: String,
@@ -30,7 +30,7 @@ pub(crate) enum State {
     Paused,
 }
 
-/// The longest times for which a mirror has had no good look, and for which one has been paused.
+/// The longest times for which a mirror has had no good sync, and for which one has been paused.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Overdue {
     pub(crate) behind: Duration,
@@ -39,22 +39,22 @@ pub(crate) struct Overdue {
 
 /// Has at most one entry for each mirrored environment.
 #[derive(Default)]
-pub(crate) struct Looks(Mutex<BTreeMap<EnvironmentRef, Entry>>);
+pub(crate) struct Syncs(Mutex<BTreeMap<EnvironmentRef, Entry>>);
 
 struct Entry {
-    /// The last good look, or else the time since which this leader has expected one.
+    /// The last good sync, or else the time since which this leader has expected one.
     good_at: Instant,
     last: Option<Reported>,
 }
 
 struct Reported {
-    look: Look,
+    status: SyncStatus,
     at: Instant,
     /// The first of the reports in a row with this state.
     since: Instant,
 }
 
-impl Look {
+impl SyncStatus {
     pub(crate) fn new(state: State, problem: impl Display) -> Self {
         let mut problem = problem.to_string();
         problem.truncate(problem.floor_char_boundary(MAX_TEXT_BYTES));
@@ -68,29 +68,29 @@ impl Look {
     }
 }
 
-impl Looks {
-    pub(crate) fn report(&self, at: &EnvironmentRef, look: Look) {
+impl Syncs {
+    pub(crate) fn report(&self, at: &EnvironmentRef, status: SyncStatus) {
         let now = Instant::now();
         let mut entries = self.0.lock();
         let entry = entries.entry(at.clone()).or_insert(Entry { good_at: now, last: None });
-        if matches!(look.state, State::Current | State::Waiting) {
+        if matches!(status.state, State::Current | State::Waiting) {
             entry.good_at = now;
         }
         let since =
-            entry.last.take().filter(|last| last.look.state == look.state).map_or(now, |last| last.since);
-        entry.last = Some(Reported { look, at: now, since });
+            entry.last.take().filter(|last| last.status.state == status.state).map_or(now, |last| last.since);
+        entry.last = Some(Reported { status, at: now, since });
     }
 
-    /// The last look with its age.
-    pub(crate) fn last(&self, at: &EnvironmentRef) -> Option<(Look, Duration)> {
-        self.0.lock().get(at)?.last.as_ref().map(|last| (last.look.clone(), last.at.elapsed()))
+    /// The last sync with its age.
+    pub(crate) fn last(&self, at: &EnvironmentRef) -> Option<(SyncStatus, Duration)> {
+        self.0.lock().get(at)?.last.as_ref().map(|last| (last.status.clone(), last.at.elapsed()))
     }
 
     /// How long all reports have had this state.
     pub(super) fn lasted(&self, at: &EnvironmentRef, state: State) -> Duration {
         let entries = self.0.lock();
         let last = entries.get(at).and_then(|entry| entry.last.as_ref());
-        last.filter(|last| last.look.state == state).map_or(Duration::ZERO, |last| last.at - last.since)
+        last.filter(|last| last.status.state == state).map_or(Duration::ZERO, |last| last.at - last.since)
     }
 
     pub(crate) fn overdue(&self, at: &EnvironmentRef, mirror: &Mirror, now_ms: u64) -> Overdue {

@@ -10,13 +10,13 @@ use prost::Message as _;
 const MAX_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
-pub struct Kept {
+pub struct Baselines {
     /// By environment, and then by rollout, node and boot.
     environments: BTreeMap<String, BTreeMap<(Version, u64, u64), KeptCounts>>,
     bytes: usize,
 }
 
-impl Kept {
+impl Baselines {
     /// Keeps the newer report of each run of a node.
     pub fn merge(&mut self, counts: KeptCounts) {
         let place = (counts.rollout, counts.node, counts.boot);

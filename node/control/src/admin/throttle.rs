@@ -29,7 +29,7 @@ const AT_WORK: Duration = Duration::from_secs(10);
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
-pub(super) struct Pace(Arc<Mutex<Loads>>);
+pub(super) struct Throttle(Arc<Mutex<Loads>>);
 
 #[derive(Default)]
 struct Loads {
@@ -59,16 +59,16 @@ pub(super) struct Call {
 
 /// A call that is under way until this is dropped.
 pub(super) struct UnderWay {
-    pace: Pace,
+    throttle: Throttle,
     project: Name,
 }
 
-impl Pace {
+impl Throttle {
     /// Waits until the call may run. `None` if that would take too long.
     pub(super) async fn enter(&self, call: Call, time_left: Duration) -> Option<UnderWay> {
         let Call { project, token, bytes, is_exempt } = call;
         let is_alone = self.0.lock().begin(&project);
-        let under_way = UnderWay { pace: self.clone(), project: project.clone() };
+        let under_way = UnderWay { throttle: self.clone(), project: project.clone() };
         // A client that makes one small call at a time cannot build a queue in front of others.
         if is_alone && bytes <= BYTES_PER_CALL {
             return Some(under_way);
@@ -135,7 +135,7 @@ impl Loads {
 
 impl Drop for UnderWay {
     fn drop(&mut self) {
-        let calls = &mut self.pace.0.lock().calls;
+        let calls = &mut self.throttle.0.lock().calls;
         if let Some((project, before @ 2..)) = calls.remove_entry(&self.project) {
             calls.insert(project, before - 1);
         }
@@ -149,50 +149,50 @@ mod tests {
 
     use super::*;
 
-    async fn enter(pace: &Pace, project: &str, token: u8, bytes: usize) -> Option<UnderWay> {
+    async fn enter(throttle: &Throttle, project: &str, token: u8, bytes: usize) -> Option<UnderWay> {
         let call =
             Call { project: project.parse().unwrap(), token: KeyId([token; 8]), bytes, is_exempt: false };
-        pace.enter(call, Duration::from_secs(10)).await
+        throttle.enter(call, Duration::from_secs(10)).await
     }
 
     /// The milliseconds that these calls of `shop` take, one after the other.
-    async fn time_ms(pace: &Pace, calls: usize, token: u8, bytes: usize) -> u128 {
+    async fn time_ms(throttle: &Throttle, calls: usize, token: u8, bytes: usize) -> u128 {
         let began = Instant::now();
         for _ in 0..calls {
-            enter(pace, "shop", token, bytes).await.unwrap();
+            enter(throttle, "shop", token, bytes).await.unwrap();
         }
         began.elapsed().as_millis()
     }
 
     #[tokio::test(start_paused = true)]
     async fn flood_waits_only_while_another_project_is_at_work() {
-        let pace = Pace::default();
-        let _concurrent = enter(&pace, "shop", 1, 0).await;
-        assert_eq!(time_ms(&pace, 10_000, 1, 0).await, 0);
-        enter(&pace, "blog", 9, 0).await.unwrap();
-        assert_eq!(time_ms(&pace, 100, 1, 0).await, 1_000);
-        assert_eq!(time_ms(&pace, 10, 2, 0).await, 0, "another token of the project");
-        let admitted = join_all((0..500).map(|_| enter(&pace, "shop", 1, 0))).await.into_iter().flatten();
+        let throttle = Throttle::default();
+        let _concurrent = enter(&throttle, "shop", 1, 0).await;
+        assert_eq!(time_ms(&throttle, 10_000, 1, 0).await, 0);
+        enter(&throttle, "blog", 9, 0).await.unwrap();
+        assert_eq!(time_ms(&throttle, 100, 1, 0).await, 1_000);
+        assert_eq!(time_ms(&throttle, 10, 2, 0).await, 0, "another token of the project");
+        let admitted = join_all((0..500).map(|_| enter(&throttle, "shop", 1, 0))).await.into_iter().flatten();
         assert_eq!(admitted.count(), 100, "the others would wait for over a second");
         sleep(AT_WORK).await;
-        assert_eq!(time_ms(&pace, 10_000, 1, 0).await, 0);
+        assert_eq!(time_ms(&throttle, 10_000, 1, 0).await, 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn many_tokens_share_the_pace_of_their_project() {
-        let pace = Pace::default();
-        enter(&pace, "blog", 9, 0).await.unwrap();
-        let calls = (0..1_000).map(|nth: u32| enter(&pace, "shop", nth as u8, 0));
+        let throttle = Throttle::default();
+        enter(&throttle, "blog", 9, 0).await.unwrap();
+        let calls = (0..1_000).map(|nth: u32| enter(&throttle, "shop", nth as u8, 0));
         // The first is alone, 401 fit the burst, and 200 the second of waiting.
         assert_eq!(join_all(calls).await.into_iter().flatten().count(), 602);
     }
 
     #[tokio::test(start_paused = true)]
     async fn single_calls_wait_only_if_they_are_large() {
-        let pace = Pace::default();
-        enter(&pace, "blog", 9, 0).await.unwrap();
-        assert_eq!(time_ms(&pace, 10_000, 1, 1_000).await, 0);
-        assert_eq!(time_ms(&pace, 9, 1, 49 * BYTES_PER_CALL).await, 2_000);
-        assert_eq!(time_ms(&pace, 1, 1, 1_000).await, 0, "a kill switch after the uploads");
+        let throttle = Throttle::default();
+        enter(&throttle, "blog", 9, 0).await.unwrap();
+        assert_eq!(time_ms(&throttle, 10_000, 1, 1_000).await, 0);
+        assert_eq!(time_ms(&throttle, 9, 1, 49 * BYTES_PER_CALL).await, 2_000);
+        assert_eq!(time_ms(&throttle, 1, 1, 1_000).await, 0, "a kill switch after the uploads");
     }
 }

@@ -19,7 +19,7 @@ const MAX_REASON_BYTES: usize = 128;
 
 /// What a client is served.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sight {
+pub struct Delivery {
     pub version: Version,
     /// The running rollout that brings this version, if that changes the client's payload.
     pub rollout: Option<Version>,
@@ -28,7 +28,7 @@ pub struct Sight {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Life {
+pub(super) struct ClientRecord {
     pub(super) began: u64,
     /// The newest version that it was sent, or did not need. 0 before the first message.
     pub(super) sent: Version,
@@ -47,14 +47,14 @@ pub(super) struct Exposure {
     pub(super) was_there: bool,
 }
 
-impl Life {
-    pub(super) fn see(&mut self, sight: Sight, now: u64) {
-        if let Some(rollout) = sight.rollout
+impl ClientRecord {
+    pub(super) fn receive(&mut self, delivery: Delivery, now: u64) {
+        if let Some(rollout) = delivery.rollout
             && self.exposure_to(rollout).is_none()
         {
             self.exposure = Some(Exposure { rollout, at: now, was_there: self.sent > 0 });
         }
-        self.sent = sight.version;
+        self.sent = delivery.version;
     }
 
     pub(super) fn exposure_to(&self, rollout: Version) -> Option<Exposure> {
@@ -65,7 +65,7 @@ impl Life {
 /// A client has a version once it was sent, or, if the node asked for a report, once that report came.
 #[derive(Clone, Default)]
 pub(super) struct Stream {
-    pub(super) life: Life,
+    pub(super) record: ClientRecord,
     /// 0: the node asks it for no reports.
     pub(super) report_within_ms: u32,
     /// The version of its document, if known. Lower than `sent` if its payload has stayed the same.
@@ -77,11 +77,11 @@ pub(super) struct Stream {
     /// Why it cannot confirm the version, such as a full disk.
     pub(super) obstacle: Option<Box<str>>,
     /// It rejects the old version too, so its rejection says nothing about the new one.
-    pub(super) is_sick: bool,
+    pub(super) rejects_old_too: bool,
     /// Its newest document is still on its way.
     pub(super) is_unread: bool,
     /// Whether a rollout brought its document.
-    is_on_trial: bool,
+    is_from_rollout: bool,
 }
 
 /// What a client says about a version.
@@ -93,12 +93,12 @@ pub enum Report<'a> {
 }
 
 impl Stream {
-    pub(super) fn new(life: Life, report_within_ms: u32) -> Self {
-        Self { life, report_within_ms, ..Self::default() }
+    pub(super) fn new(record: ClientRecord, report_within_ms: u32) -> Self {
+        Self { record, report_within_ms, ..Self::default() }
     }
 
     pub(super) fn has(&self) -> Version {
-        if self.asked_at.is_some() || self.rejected.is_some() { self.had } else { self.life.sent }
+        if self.asked_at.is_some() || self.rejected.is_some() { self.had } else { self.record.sent }
     }
 
     /// Like [`Self::has`], without a document that a hung client has not read.
@@ -107,19 +107,20 @@ impl Stream {
     }
 
     /// Records a message, and returns its `report_within_ms`.
-    pub(super) fn send(&mut self, sight: Sight, has_document: bool, now: u64) -> u32 {
-        if sight.rollout.is_none_or(|rollout| self.life.exposure_to(rollout).is_none()) {
+    pub(super) fn send(&mut self, delivery: Delivery, has_document: bool, now: u64) -> u32 {
+        if delivery.rollout.is_none_or(|rollout| self.record.exposure_to(rollout).is_none()) {
             // A document that a rollout brought and took away again is not the old version.
-            self.is_sick = self.rejected.is_some() && (!self.is_on_trial || self.document == sight.from);
+            self.rejects_old_too =
+                self.rejected.is_some() && (!self.is_from_rollout || self.document == delivery.from);
         }
         self.had = self.has();
-        self.life.see(sight, now);
-        self.is_on_trial = sight.rollout.is_some();
-        self.document = if has_document { sight.version } else { 0 };
-        self.asked_at = (self.is_on_trial && self.report_within_ms > 0).then_some(now);
+        self.record.receive(delivery, now);
+        self.is_from_rollout = delivery.rollout.is_some();
+        self.document = if has_document { delivery.version } else { 0 };
+        self.asked_at = (self.is_from_rollout && self.report_within_ms > 0).then_some(now);
         self.rejected = None;
         self.obstacle = None;
-        if self.is_on_trial { self.report_within_ms } else { 0 }
+        if self.is_from_rollout { self.report_within_ms } else { 0 }
     }
 
     pub(super) fn report(&mut self, report: Report<'_>) {
@@ -128,12 +129,12 @@ impl Stream {
             Report::Obstacle(reason) => self.obstacle = self.asked_at.map(|_| shortened(reason)),
             Report::Applied(version) | Report::Rejected { version, .. } if version < self.document => {}
             // A client may bring a newer version from another region.
-            Report::Rejected { version, reason, old_too } if version <= self.life.sent => {
+            Report::Rejected { version, reason, old_too } if version <= self.record.sent => {
                 self.asked_at = None;
                 self.obstacle = None;
                 self.document = version;
                 self.rejected = Some(shortened(reason));
-                self.is_sick |= old_too;
+                self.rejects_old_too |= old_too;
             }
             Report::Applied(_) | Report::Rejected { .. } => {
                 self.asked_at = None;
@@ -149,7 +150,7 @@ impl Stream {
 
     /// A sick client counts only once it has accepted the version.
     pub(super) fn is_left_out(&self) -> bool {
-        self.is_sick && (self.rejected.is_some() || self.asked_at.is_some())
+        self.rejects_old_too && (self.rejected.is_some() || self.asked_at.is_some())
     }
 
     pub(super) fn is_overdue(&self, now: u64) -> bool {
@@ -160,7 +161,7 @@ impl Stream {
 /// Only its polls prove that it lives.
 #[derive(Clone, Copy)]
 pub(super) struct Poller {
-    pub(super) life: Life,
+    pub(super) record: ClientRecord,
     pub(super) heard: u64,
     /// The longest recent time between two polls.
     interval_ms: u32,
@@ -170,7 +171,7 @@ pub(super) struct Poller {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Polling {
     /// An address has polled once, as a single fetch does too.
-    Glimpsed,
+    PolledOnce,
     /// A session has not named a version yet.
     Starting,
     Present,
@@ -180,7 +181,12 @@ pub(super) enum Polling {
 
 impl Poller {
     pub(super) fn new(now: u64, address: Option<IpAddr>, state: Polling) -> Self {
-        Self { life: Life { began: now, address, ..Life::default() }, heard: now, interval_ms: 0, state }
+        Self {
+            record: ClientRecord { began: now, address, ..ClientRecord::default() },
+            heard: now,
+            interval_ms: 0,
+            state,
+        }
     }
 
     /// Records a further poll.
@@ -189,8 +195,12 @@ impl Poller {
         self.interval_ms = gap_ms.max(self.interval_ms / 4 * 3);
         self.heard = now;
         if self.state == Polling::Ended {
-            self.life =
-                Life { began: now, address: self.life.address, is_reconnect: true, ..Life::default() };
+            self.record = ClientRecord {
+                began: now,
+                address: self.record.address,
+                is_reconnect: true,
+                ..ClientRecord::default()
+            };
             self.state = Polling::Starting;
         }
         if names_version {

@@ -93,7 +93,7 @@ impl ObjectChange {
             Self::Stop(_) | Self::Edit(Edit { active: Some(false), .. }) => Intent::Stop,
             Self::Delete => Intent::Delete,
             // The flags page and the HTTP API delete an object in this way.
-            Self::Put(json) | Self::Merge(json) if json.trim_ascii() == b"null" => Intent::Delete,
+            Self::Put(json) | Self::Merge(json) if is_deletion(json) => Intent::Delete,
             Self::Put(_) | Self::Merge(_) | Self::AsInVersion(_) | Self::Edit(_) => Intent::Other,
         }
     }
@@ -135,4 +135,9 @@ impl QueuedChange {
 /// The ticket of a queued request. It follows from the request id, so that a retry gets the same one.
 pub fn ticket(request: RequestId) -> RequestId {
     RequestId(request.0.map(|byte| !byte))
+}
+
+/// Whether the JSON of a put or a merge deletes its object.
+pub fn is_deletion(json: &[u8]) -> bool {
+    json.trim_ascii() == b"null"
 }

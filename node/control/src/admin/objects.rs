@@ -76,7 +76,7 @@ impl Caller {
 
     /// Catches up with the leader if the client names a version that this node does not have yet.
     pub(super) async fn await_version(&self, at: &EnvironmentRef, version: Version) -> Result<(), Status> {
-        if self.view()?.directory.environment(at).map_or(0, |found| found.head) < version {
+        if self.view()?.directory.head(at) < version {
             self.handle().barrier(self.time_left()).await.map_err(|error| status::barrier(&error))?;
         }
         Ok(())

@@ -193,13 +193,7 @@ impl Caller {
         if pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack) {
             return "correct the document, or use --again".to_owned();
         }
-        let head = self
-            .handle()
-            .catalog()
-            .view()
-            .directory
-            .environment(at)
-            .map_or(0, |environment| environment.head);
+        let head = self.handle().catalog().view().directory.head(at);
         format!("keep that change, or undo it with --expect-version {head}")
     }
 }

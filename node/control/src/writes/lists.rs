@@ -33,14 +33,14 @@ pub(super) fn prepare_list(
     };
     let origin = options.source.unwrap_or(Origin::Objects);
     let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
-    let head = directory.environment(at).map_or(0, |environment| environment.head);
+    let head = directory.head(at);
     let mut receipt = Receipt::new(Effect::ListChanged(ListChanged::default()), head);
     let writer = pins.writer(origin);
     let id = Type::List.id(name.as_str());
     let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
     let hit = pin.map(|(number, pin)| writer.hit_of_list((number, pin.clone()), ids));
     if origin.is_source() {
-        pin_check.ruling.hit.extend(hit);
+        pin_check.ruling.hits.extend(hit);
     } else if pin_check.facts.is_some() {
         // A change by hand joins the list's pin instead of ending it, so it only warns.
         let undone = hit.filter(|hit| {

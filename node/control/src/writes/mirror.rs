@@ -100,7 +100,7 @@ pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl It
 
 impl Prepared {
     fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
-        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        let head = directory.head(at);
         Self { mutation: None, facts: None, receipt: Receipt::new(Effect::Unchanged, head) }
     }
 

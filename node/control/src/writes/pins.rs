@@ -102,7 +102,7 @@ impl Pins<'_> {
             Err(WriteError::Read(_) | WriteError::Index(_)) => Vec::new(),
             served => served?,
         };
-        let head = self.directory.environment(&self.write.at).map_or(0, |environment| environment.head);
+        let head = self.directory.head(&self.write.at);
         let mut pins = self.all();
         if planted("stops-skip-source") && writer.origin == Origin::Apply {
             pins.retain(|(_, pin)| pin.stop.is_none());

@@ -206,7 +206,7 @@ impl<'a> Job<'a> {
     async fn dry_run(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
         let Write { at, options, .. } = self.write;
         // The client has seen a version that this node does not have yet.
-        let head = self.log.view().directory.environment(at).map_or(0, |environment| environment.head);
+        let head = self.log.view().directory.head(at);
         if options.based_on.is_some_and(|version| head < version) {
             self.log.handle.barrier(self.sender.time_left()).await?;
         }

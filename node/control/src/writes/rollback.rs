@@ -219,7 +219,7 @@ async fn check_pins(
     let pins = attempt.pins();
     let directory = attempt.directory;
     let at = &attempt.write.at;
-    let head = directory.environment(at).map_or(0, |environment| environment.head);
+    let head = directory.head(at);
     let mut writer = pins.writer(Origin::Rollback);
     let undoes_newest =
         directory.release_before(at, head).is_some_and(|before| before.digest == target.digest);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_model::Shown;
 use meridian_model::document::Format;
+use meridian_model::queue::is_deletion;
 use meridian_proto::documents::ItemKey;
 
 use super::conditions::Conditions;
@@ -57,7 +58,7 @@ impl Change {
     pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
         let resolved = resolve(name, |id| {
             let adds = match self {
-                Self::Put(json) => id == name && json.trim_ascii() != b"null" && Type::split(id).is_some(),
+                Self::Put(json) => id == name && !is_deletion(json) && Type::split(id).is_some(),
                 Self::Reword(Rewording { content: Content::Text(_), .. }) => {
                     id == name && Type::split(id).is_some()
                 }
@@ -196,7 +197,7 @@ fn changed_text(
     let object = index.get(id);
     let old = object.map(|object| Node::of(index.source(object)));
     Ok(match change {
-        Change::Put(json) | Change::Merge(json) if json.trim_ascii() == b"null" => {
+        Change::Put(json) | Change::Merge(json) if is_deletion(json) => {
             old.filter(|old| old.kind() == Kind::Null).map(|old| old.text().to_owned())
         }
         Change::Put(json) => {

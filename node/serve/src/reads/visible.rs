@@ -112,7 +112,7 @@ impl<'a> Visible<'a> {
     }
 
     fn head(&self) -> Version {
-        self.directory().environment(self.at).map_or(0, |environment| environment.head)
+        self.directory().head(self.at)
     }
 
     pub(crate) fn served_as(&self, format: Format) -> Option<&Arc<Served>> {

@@ -131,6 +131,11 @@ impl Directory {
         self.environments.get(at).map(Arc::as_ref)
     }
 
+    /// The newest version. 0 if the environment has none, or does not exist.
+    pub fn head(&self, at: &EnvironmentRef) -> Version {
+        self.environment(at).map_or(0, |environment| environment.head)
+    }
+
     /// Like [`Self::environment`], with a refusal that says what is missing.
     pub fn find_environment(&self, at: &EnvironmentRef) -> Result<&Environment, Refusal> {
         self.require_environment(at).or_else(|missing| self.find_project(&at.project).and(Err(missing)))

@@ -237,6 +237,6 @@ fn environment(
         rollout: row.last.as_deref().map(describe),
         reverted_digests: reverted.map(|reverted| wire::texts(&reverted.digests)).unwrap_or_default(),
         reverted_reason: reverted.map(|reverted| reverted.reason.clone()).unwrap_or_default(),
-        newest_version: directory.environment(at).map_or(0, |environment| environment.head),
+        newest_version: directory.head(at),
     }
 }

@@ -114,7 +114,7 @@ fn one_of<T, const N: usize>(what: &str, given: &str, known: [(&'static str, T);
 /// What the log knows of a rollout. That excludes its clients and its hold.
 pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Rollout) -> admin::Rollout {
     let release = directory.release(at, rollout.version);
-    let head = directory.environment(at).map_or(0, |environment| environment.head);
+    let head = directory.head(at);
     let stage = |number: u32| Stage {
         regions: regions(&rollout.policy, number),
         serves: if rollout.is_running() && number > rollout.stage() { rollout.from } else { head },

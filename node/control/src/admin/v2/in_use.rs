@@ -25,7 +25,7 @@ impl Caller {
         at: &EnvironmentRef,
     ) -> Result<(), Status> {
         let keys = Vec::from_iter(directory.keys_of(at).map(|key| key.hash.id()));
-        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        let head = directory.head(at);
         let edges = async {
             // Edges count only the clients of keys.
             if keys.is_empty() {

@@ -72,7 +72,7 @@ impl Caller {
             }
         }
         let mut response = ReportLookResponse::default();
-        response.newest_version = directory.environment(&at).map_or(0, |environment| environment.head);
+        response.newest_version = directory.head(&at);
         response.stamp = stamp(directory, &at, mirror);
         response.pause = SyncStatus::of_pause(&at, mirror).map(look);
         Ok(response)
@@ -119,8 +119,8 @@ pub(super) fn source(given: Option<pb::MirrorSource>) -> Result<Source, Status> 
     Ok(Source { format: known_format(Format::from_name(&given.format))?, key: Digest(key) })
 }
 
-pub(super) fn look(look: SyncStatus) -> pb::SyncStatus {
-    let mut message = pb::SyncStatus::default();
+pub(super) fn look(look: SyncStatus) -> pb::Look {
+    let mut message = pb::Look::default();
     let named = STATES.into_iter().find(|(state, _)| *state == look.state);
     message.set_state(named.map_or(pb::MirrorState::Unspecified, |(_, named)| named));
     message.problem = look.problem;

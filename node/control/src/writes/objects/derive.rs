@@ -8,7 +8,7 @@ use meridian_flags::objects::{Change, Id, Index, ObjectError, ObjectValue, Rewor
 use meridian_flags::pins::Stops;
 use meridian_model::facts::Origin;
 use meridian_model::pin::Numbered;
-use meridian_model::queue::{Intent, ObjectChange};
+use meridian_model::queue::{Intent, ObjectChange, is_deletion};
 use meridian_model::{Format, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
@@ -234,7 +234,7 @@ fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bo
     let value = |index: &Index| serde_json::from_str::<Value>(&index.text(index.get(id)?)).ok();
     match change {
         _ if !settled.differs(newest, id) => false,
-        Change::Put(json) => json.trim_ascii() != b"null",
+        Change::Put(json) => !is_deletion(json),
         Change::AsIn(_) | Change::Reword(_) => true,
         Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
             (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),

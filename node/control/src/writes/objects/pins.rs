@@ -34,7 +34,7 @@ pub(super) async fn object_facts(
         let edited = draft.documents().filter(|edited| edited.old.differs(&edited.new, id)).last()?;
         Some(ChangedId { id: id.clone(), edit: edit_between(&edited.old, &edited.new, id) })
     });
-    let head = attempt.directory.environment(&attempt.write.at).map_or(0, |environment| environment.head);
+    let head = attempt.directory.head(&attempt.write.at);
     facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
     if origin == Origin::Objects {

@@ -155,6 +155,7 @@ fn only_its_own_modules_name_a_format() {
         "replication/model/src",
         "node/src",
         "node/api/src",
+        "node/evaluation/src",
         "node/flags/src",
         "node/serve/src",
         "node/control/src",
@@ -174,7 +175,8 @@ fn only_its_own_modules_name_a_format() {
             .map(str::to_owned)
             .to_vec();
         for format in Format::ALL.into_iter().filter(|format| *format != Format::Json) {
-            let modules = ["formats", "protocols"].map(|folder| format!("{folder}/{format}"));
+            let modules =
+                ["formats", "protocols", "evaluation/src"].map(|folder| format!("{folder}/{format}"));
             if TABLES.contains(&path) || modules.iter().any(|module| path.contains(module)) {
                 own_files += 1;
                 continue;

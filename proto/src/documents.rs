@@ -6,6 +6,7 @@
 //! 2. Write its `Dialect` in `node/flags/src/formats/NAME.rs`, and list it in `formats.rs`.
 //! 3. If its SDKs speak their own protocol, write its `Protocol` in `node/serve/src/protocols/NAME.rs`. List that, or
 //!    `None`, in `protocols.rs`.
+//! 4. List the engine that evaluates its flags, or `None`, in `node/evaluation/src/engine.rs`.
 //!
 //! No other code names a format, which `node/tests/tidy.rs` checks.
 

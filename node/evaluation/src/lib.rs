@@ -7,6 +7,7 @@
 //! does. No error quotes a context, because a context is personal data.
 
 mod budget;
+mod engine;
 pub mod flagd;
 mod guard;
 mod pattern;

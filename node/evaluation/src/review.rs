@@ -9,6 +9,7 @@ use meridian_flags::formats::path::Path;
 use meridian_flags::objects::{Id, REST};
 use meridian_model::Format;
 
+use crate::engine::Engine;
 use crate::guard::with_stack;
 use crate::{flagd, unleash};
 
@@ -41,16 +42,16 @@ pub(crate) struct Memo<T>(HashMap<u64, T>);
 impl Review {
     /// Whether nodes evaluate the flags of this format.
     pub fn covers(format: Format) -> bool {
-        matches!(format, Format::Flagd | Format::Unleash)
+        matches!(Engine::of(format), Some(Engine::Flagd | Engine::Unleash))
     }
 
     /// `earlier` only saves time, and may be the review of any document. Blocks.
     pub fn new(format: Format, document: &[u8], earlier: &Self) -> Self {
         let mut review = Self::default();
-        let faults = with_stack(COMPILING_OPERATORS, || match format {
-            Format::Flagd => review.flagd.review(document, &earlier.flagd),
-            Format::Unleash => review.unleash.review(document, &earlier.unleash),
-            _ => Ok(Vec::new()),
+        let faults = with_stack(COMPILING_OPERATORS, || match Engine::of(format) {
+            Some(Engine::Flagd) => review.flagd.review(document, &earlier.flagd),
+            Some(Engine::Unleash) => review.unleash.review(document, &earlier.unleash),
+            Some(Engine::Statsig) | None => Ok(Vec::new()),
         });
         review.faults = faults.unwrap_or_else(|error| {
             let message = format!("browsers and phones get no flag, because {error}");
@@ -63,7 +64,7 @@ impl Review {
     /// Why the engine cannot compile what a form adds to one object. `old` and `new` are its JSON. The forms for flagd
     /// write only what its engine reads. Blocks.
     pub fn new_flaw(format: Format, old: Option<&str>, new: &str) -> Option<String> {
-        (format == Format::Unleash).then(|| unleash::new_flaw(old, new))?
+        matches!(Engine::of(format), Some(Engine::Unleash)).then(|| unleash::new_flaw(old, new))?
     }
 
     /// At most one for each flag, sorted by id.

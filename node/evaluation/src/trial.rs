@@ -8,10 +8,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use meridian_flags::objects::Index;
 use meridian_flags::rules::{self, Flag};
-use meridian_model::{Format, Shown};
+use meridian_model::Shown;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::engine::Engine;
 use crate::guard::with_stack;
 use crate::review::COMPILING_OPERATORS;
 use crate::{Budget, Context, Unreadable, flagd, statsig, unleash};
@@ -160,14 +161,13 @@ impl Subject {
         let flag = rules::read(index, id).ok_or_else(has_no_rules)?;
         let mut attributes = Attributes::default();
         let judge = with_stack(COMPILING_OPERATORS, || -> Result<Box<dyn Judge>, TrialError> {
-            Ok(match index.format() {
-                Format::Statsig => Box::new(statsig::Project::new(index, object, &mut attributes)?),
-                Format::Flagd => Box::new(flagd::trial::Chain::new(index, object, &flag, &mut attributes)?),
-                Format::Unleash => match unleash::trial::Family::new(index, object, &mut attributes) {
+            Ok(match Engine::of(index.format()).ok_or_else(has_no_rules)? {
+                Engine::Statsig => Box::new(statsig::Project::new(index, object, &mut attributes)?),
+                Engine::Flagd => Box::new(flagd::trial::Chain::new(index, object, &flag, &mut attributes)?),
+                Engine::Unleash => match unleash::trial::Family::new(index, object, &mut attributes) {
                     Ok(family) => Box::new(family),
                     Err(unknown) => Box::new(unknown),
                 },
-                _ => return Err(has_no_rules()),
             })
         })?;
         Ok(Self { flag, attributes, judge })

@@ -45,7 +45,7 @@ const SCOPE: &str = "meridian";
 
 /// Starts logging. Once per process: a second call changes nothing.
 pub fn start(log: &Log) {
-    let filter = EnvFilter::try_new(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = EnvFilter::try_new(for_all_crates(&log.filter)).unwrap_or_else(|_| EnvFilter::new("info"));
     let lines = fmt::layer().with_writer(io::stderr);
     let lines = match log.format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
@@ -61,6 +61,15 @@ pub fn start(log: &Log) {
     // Only a second call fails, and then the first one's settings stand.
     let _ = registry().with(spans).with(lines.with_filter(filter)).try_init();
     std::panic::set_hook(Box::new(panicked));
+}
+
+/// Lets a directive such as `meridian::rollout=debug` apply in whichever crate of the daemon has that module.
+fn for_all_crates(filter: &str) -> String {
+    let modules = filter.split(',').filter_map(|directive| directive.strip_prefix("meridian::"));
+    modules.fold(filter.to_owned(), |filter, module| {
+        let in_control = module.replace("grpc::admin", "admin").replace("grpc=", "admin=");
+        format!("{filter},meridian_serve::{module},meridian_control::{in_control}")
+    })
 }
 
 /// Looks up the global tracer for each span, because logging starts before the exporter does.
@@ -96,4 +105,22 @@ fn panicked(info: &PanicHookInfo<'_>) {
 pub fn with_causes(error: &dyn Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| (*cause).source());
     causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::enabled;
+
+    use super::*;
+
+    #[test]
+    fn released_log_filter_selects_modules_in_all_crates() {
+        let filter = for_all_crates("warn,meridian::rollout=debug,meridian::auth=off,meridian::grpc=info");
+        tracing::subscriber::with_default(registry().with(EnvFilter::new(filter)), || {
+            assert!(enabled!(target: "meridian_control::rollout::controller", Level::DEBUG));
+            assert!(enabled!(target: "meridian_control::admin::backup", Level::INFO));
+            assert!(!enabled!(target: "meridian_serve::auth::denials", Level::WARN));
+            assert!(!enabled!(target: "meridian_serve::listener", Level::INFO));
+        });
+    }
 }

@@ -3,13 +3,16 @@
 use meridian_proto::admin::{
     ClusterStatusResponse, Diagnosis, Finding, GetServiceLevelsResponse, ListReferencesResponse, LiveEvent,
 };
-use meridian_proto::admin_v2::{CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, TryUserResponse, WriteRequest, WriteResponse, Origin};
+use meridian_proto::admin_v2::{
+    CompareObjectsResponse, DescribeObjectsResponse, HistoryEntry, Origin, TryUserResponse, WriteRequest,
+    WriteResponse,
+};
 use meridian_proto::config;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::rollouts::DescribedRollout;
-use crate::{views, released_texts};
+use crate::{released_texts, views};
 
 /// As `meridian status`.
 pub fn status(answer: ClusterStatusResponse) -> Value {

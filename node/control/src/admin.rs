@@ -39,7 +39,7 @@ pub mod permission;
 mod projects;
 mod quotas;
 mod releases;
-mod rollout;
+pub(crate) mod rollout;
 pub mod service;
 pub(crate) mod sign_in;
 mod targets;
@@ -103,36 +103,24 @@ impl Admin {
 
 /// Implements the service. Each call authorizes its caller, and then runs the handler on its line.
 macro_rules! calls {
-    ($($call:ident($request:ty) -> $response:ty: |$caller:ident, $asked:pat_param| $answer:expr;)*) => {
+    (
+        with_headers { $($write:ident($written:ty) -> $receipt:ty;)* }
+        |$caller:ident, $asked:ident| $($call:ident($request:ty) -> $response:ty: $answer:expr;)*
+    ) => {
         #[tonic::async_trait]
         impl AdminService for Admin {
             type TailEventsStream = BoxStream<'static, Result<TailEventsResponse, Status>>;
             type GetIdListStream = BoxStream<'static, Result<IdListPart, Status>>;
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
-            // These three have options in their metadata.
-            async fn publish(&self, request: Request<PublishRequest>) -> Result<Response<PublishResponse>, Status> {
+            $(async fn $write(&self, request: Request<$written>) -> Result<Response<$receipt>, Status> {
                 let headers = WriteHeaders::parse(request.metadata())?;
                 let (caller, asked) = self.admit(request).await?;
-                caller.publish(asked, headers).await.map(Response::new)
-            }
-
-            async fn rollback(&self, request: Request<RollbackRequest>) -> Result<Response<RollbackResponse>, Status> {
-                let headers = WriteHeaders::parse(request.metadata())?;
-                let (caller, asked) = self.admit(request).await?;
-                caller.rollback(asked, headers).await
-            }
-
-            async fn change_objects(
-                &self,
-                request: Request<ChangeObjectsRequest>,
-            ) -> Result<Response<ChangeObjectsResponse>, Status> {
-                let headers = WriteHeaders::parse(request.metadata())?;
-                let (caller, asked) = self.admit(request).await?;
-                caller.change_objects(asked, headers).await.map(Response::new)
-            }
+                writes::$write(&caller, asked, headers).await.map(Into::into)
+            })*
 
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
+                #[allow(unused_variables, reason = "some requests have no fields")]
                 let ($caller, $asked) = self.admit(request).await?;
                 $answer.map(Response::new)
             })*
@@ -141,76 +129,68 @@ macro_rules! calls {
 }
 
 calls! {
-    create_project(CreateProjectRequest) -> CreateProjectResponse:
-        |caller, asked| caller.create_project(asked).await;
-    list_projects(ListProjectsRequest) -> ListProjectsResponse: |caller, _| caller.list_projects();
+    // These have options in their metadata. Their handlers are in `writes`.
+    with_headers {
+        publish(PublishRequest) -> PublishResponse;
+        rollback(RollbackRequest) -> RollbackResponse;
+        change_objects(ChangeObjectsRequest) -> ChangeObjectsResponse;
+    }
+
+    |caller, asked|
+    create_project(CreateProjectRequest) -> CreateProjectResponse: projects::create_project(&caller, asked).await;
+    list_projects(ListProjectsRequest) -> ListProjectsResponse: projects::list_projects(&caller);
     create_environment(CreateEnvironmentRequest) -> CreateEnvironmentResponse:
-        |caller, asked| caller.create_environment(asked).await;
-    create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked, None, KeyKind::Service).await;
+        projects::create_environment(&caller, asked).await;
+    create_key(CreateKeyRequest) -> CreateKeyResponse: keys::create_key(&caller, asked, None, KeyKind::Service).await;
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
-        |caller, asked| caller.create_bound_key(asked, KeyKind::Service).await;
+        targets::create_bound_key(&caller, asked, KeyKind::Service).await;
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
-        |caller, asked| caller.get_payload(asked).await;
-    list_keys(ListKeysRequest) -> ListKeysResponse: |caller, asked| caller.list_keys(&asked);
-    list_key_targets(ListKeysRequest) -> ListKeyTargetsResponse:
-        |caller, asked| caller.list_key_targets(&asked);
-    revoke_key(RevokeKeyRequest) -> RevokeKeyResponse: |caller, asked| caller.revoke_key(asked).await;
-    rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
-    who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());
+        targets::get_payload(&caller, asked).await;
+    list_keys(ListKeysRequest) -> ListKeysResponse: keys::list_keys(&caller, &asked);
+    list_key_targets(ListKeysRequest) -> ListKeyTargetsResponse: keys::list_key_targets(&caller, &asked);
+    revoke_key(RevokeKeyRequest) -> RevokeKeyResponse: keys::revoke_key(&caller, asked).await;
+    rotate_key(RotateKeyRequest) -> RotateKeyResponse: keys::rotate_key(&caller, asked).await;
+    who_am_i(WhoAmIRequest) -> WhoAmIResponse: Ok(operators::who_am_i(&caller));
     create_operator(CreateOperatorRequest) -> CreateOperatorResponse:
-        |caller, asked| caller.create_operator(asked, operators::Terms::default()).await;
-    list_operators(ListOperatorsRequest) -> ListOperatorsResponse: |caller, _| caller.list_operators();
-    revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse:
-        |caller, asked| caller.revoke_operator(asked).await;
-    rotate_operator(RotateOperatorRequest) -> RotateOperatorResponse:
-        |caller, asked| caller.rotate_operator(asked).await;
-    get_last_use(GetLastUseRequest) -> GetLastUseResponse: |caller, asked| caller.get_last_use(asked).await;
-    list_expired(ListExpiredRequest) -> ListExpiredResponse: |caller, asked| caller.list_expired(&asked);
-    reinstate(ReinstateRequest) -> ReinstateResponse: |caller, asked| caller.reinstate(asked).await;
-    set_limit(SetLimitRequest) -> SetLimitResponse: |caller, asked| caller.set_limit(asked).await;
-    list_limits(ListLimitsRequest) -> ListLimitsResponse: |caller, _| caller.list_limits();
-    list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
-    get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
+        operators::create_operator(&caller, asked, operators::Terms::default()).await;
+    list_operators(ListOperatorsRequest) -> ListOperatorsResponse: operators::list_operators(&caller);
+    revoke_operator(RevokeOperatorRequest) -> RevokeOperatorResponse: operators::revoke_operator(&caller, asked).await;
+    rotate_operator(RotateOperatorRequest) -> RotateOperatorResponse: operators::rotate_operator(&caller, asked).await;
+    get_last_use(GetLastUseRequest) -> GetLastUseResponse: last_use::get_last_use(&caller, asked).await;
+    list_expired(ListExpiredRequest) -> ListExpiredResponse: expired::list_expired(&caller, &asked);
+    reinstate(ReinstateRequest) -> ReinstateResponse: expired::reinstate(&caller, asked).await;
+    set_limit(SetLimitRequest) -> SetLimitResponse: quotas::set_limit(&caller, asked).await;
+    list_limits(ListLimitsRequest) -> ListLimitsResponse: quotas::list_limits(&caller);
+    list_releases(ListReleasesRequest) -> ListReleasesResponse: releases::list_releases(&caller, &asked);
+    get_release(GetReleaseRequest) -> GetReleaseResponse: releases::get_release(&caller, asked).await;
     set_rollout_policy(SetRolloutPolicyRequest) -> SetRolloutPolicyResponse:
-        |caller, asked| caller.set_rollout_policy(asked).await;
+        rollout::policy::set_rollout_policy(&caller, asked).await;
     use_rollout_policy(UseRolloutPolicyRequest) -> UseRolloutPolicyResponse:
-        |caller, asked| caller.use_rollout_policy(asked).await;
+        rollout::policy::use_rollout_policy(&caller, asked).await;
     list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse:
-        |caller, asked| caller.list_rollouts(&asked).await.map(|listed| listed.base.unwrap_or_default());
-    change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse:
-        |caller, asked| caller.change_rollout(asked).await;
-    list_objects(ListObjectsRequest) -> ListObjectsResponse:
-        |caller, asked| caller.list_objects(asked).await;
-    get_objects(GetObjectsRequest) -> GetObjectsResponse:
-        |caller, asked| caller.get_objects(asked).await;
-    list_references(ListReferencesRequest) -> ListReferencesResponse:
-        |caller, asked| caller.list_references(asked).await;
-    change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
-    delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
-    list_id_lists(ListIdListsRequest) -> ListIdListsResponse:
-        |caller, asked| caller.list_id_lists(&asked).await;
+        rollout::list::list_rollouts(&caller, &asked).await.map(|listed| listed.base.unwrap_or_default());
+    change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse: rollout::change_rollout(&caller, asked).await;
+    list_objects(ListObjectsRequest) -> ListObjectsResponse: objects::list_objects(&caller, asked).await;
+    get_objects(GetObjectsRequest) -> GetObjectsResponse: objects::get_objects(&caller, asked).await;
+    list_references(ListReferencesRequest) -> ListReferencesResponse: objects::list_references(&caller, asked).await;
+    change_id_list(ChangeIdListRequest) -> IdListChanged: writes::change_id_list(&caller, asked).await;
+    delete_id_list(DeleteIdListRequest) -> IdListChanged: writes::delete_id_list(&caller, asked).await;
+    list_id_lists(ListIdListsRequest) -> ListIdListsResponse: id_lists::list_id_lists(&caller, &asked).await;
     get_id_list(GetIdListRequest) -> BoxStream<'static, Result<IdListPart, Status>>:
-        |caller, asked| caller.get_id_list(&asked).await;
-    get_outcome(GetOutcomeRequest) -> GetOutcomeResponse: |caller, asked| caller.get_outcome(&asked).await;
-    cluster_status(ClusterStatusRequest) -> ClusterStatusResponse:
-        |caller, _| Ok(caller.cluster_status().await);
-    get_service_levels(GetServiceLevelsRequest) -> GetServiceLevelsResponse:
-        |caller, _| Ok(caller.service_levels().await);
-    change_members(ChangeMembersRequest) -> ChangeMembersResponse:
-        |caller, asked| caller.change_members(asked).await;
-    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse:
-        |caller, asked| caller.transfer_leader(&asked).await;
-    drain(DrainRequest) -> DrainResponse: |caller, asked| caller.drain(asked).await;
-    get_placement(GetPlacementRequest) -> GetPlacementResponse: |caller, _| caller.get_placement();
-    set_placement(SetPlacementRequest) -> SetPlacementResponse:
-        |caller, asked| caller.set_placement(asked).await;
-    list_events(ListEventsRequest) -> ListEventsResponse: |caller, asked| caller.list_events(&asked);
+        id_lists::get_id_list(&caller, &asked).await;
+    get_outcome(GetOutcomeRequest) -> GetOutcomeResponse: outcome::get_outcome(&caller, &asked).await;
+    cluster_status(ClusterStatusRequest) -> ClusterStatusResponse: Ok(cluster::cluster_status(&caller).await);
+    get_service_levels(GetServiceLevelsRequest) -> GetServiceLevelsResponse: Ok(cluster::service_levels(&caller).await);
+    change_members(ChangeMembersRequest) -> ChangeMembersResponse: members::change_members(&caller, asked).await;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: members::transfer_leader(&caller, &asked).await;
+    drain(DrainRequest) -> DrainResponse: fleet::drain(&caller, asked).await;
+    get_placement(GetPlacementRequest) -> GetPlacementResponse: fleet::get_placement(&caller);
+    set_placement(SetPlacementRequest) -> SetPlacementResponse: fleet::set_placement(&caller, asked).await;
+    list_events(ListEventsRequest) -> ListEventsResponse: fleet::list_events(&caller, &asked);
     tail_events(TailEventsRequest) -> BoxStream<'static, Result<TailEventsResponse, Status>>:
-        |caller, asked| caller.tail_events(asked).await;
-    hold_drill(HoldDrillRequest) -> HoldDrillResponse: |caller, asked| caller.hold_drill(asked).await;
-    list_audit(ListAuditRequest) -> ListAuditResponse: |caller, asked| caller.list_audit(&asked);
-    verify_audit(VerifyAuditRequest) -> VerifyAuditResponse:
-        |caller, asked| caller.verify_audit(&asked).await;
-    backup(BackupRequest) -> BoxStream<'static, Result<BackupPart, Status>>:
-        |caller, _| caller.backup().await;
+        events::tail_events(caller, asked).await;
+    hold_drill(HoldDrillRequest) -> HoldDrillResponse: drill::hold_drill(&caller, asked).await;
+    list_audit(ListAuditRequest) -> ListAuditResponse: audit::list_audit(&caller, &asked);
+    verify_audit(VerifyAuditRequest) -> VerifyAuditResponse: audit::verify_audit(&caller, &asked).await;
+    backup(BackupRequest) -> BoxStream<'static, Result<BackupPart, Status>>: backup::backup(caller).await;
 }

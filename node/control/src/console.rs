@@ -27,8 +27,8 @@ use tonic::{Code, Request, Status};
 
 use crate::admin::Admin;
 use crate::admin::caller::Caller;
-use crate::admin::cluster::WholeStatus;
-use crate::admin::events::{Extra, Tail};
+use crate::admin::cluster::{WholeStatus, whole_status};
+use crate::admin::events::{Extra, Tail, known_project};
 
 mod forward;
 mod messages;
@@ -141,7 +141,7 @@ impl Console {
             Some(project) => {
                 let asked = TailEventsRequest { project, after: Vec::new() };
                 let (caller, asked) = admin.admit(request.map(|()| asked)).await?;
-                let project = caller.project(&asked.project)?;
+                let project = known_project(&caller, &asked.project)?;
                 (caller, Some(project))
             }
         };
@@ -193,7 +193,7 @@ impl Console {
         }
         let asked = Instant::now();
         let ask = |_| ActivityRequest { with_refused: true, ..Default::default() };
-        let (status, activity) = tokio::join!(caller.whole_status(), caller.handle().activity(ask));
+        let (status, activity) = tokio::join!(whole_status(caller,), caller.handle().activity(ask));
         let refused = activity.into_iter().flat_map(|(node, answer)| {
             answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
         });
@@ -219,24 +219,25 @@ impl Page {
         let interval = self.until_due().await;
         self.caller.check_token()?;
         if self.project.is_none() {
-            self.project = self.caller.first_project().map(|name| follow(&self.caller, name));
+            self.project = messages::first_project(&self.caller).map(|name| follow(&self.caller, name));
         }
         let in_project = async {
             let (name, tail) = self.project.as_mut()?;
-            Some(tokio::join!(self.caller.environments_json(name), tail.poll(Extra::Served)))
+            Some(tokio::join!(messages::environments_json(&self.caller, name), tail.poll(Extra::Served)))
         };
         // Reuses the result of another page that polled just now.
         let cluster = self.console.poll(&self.caller, interval / 2);
-        let (cluster, overview, in_project) = tokio::join!(cluster, self.caller.overview_json(), in_project);
+        let (cluster, overview, in_project) =
+            tokio::join!(cluster, messages::overview_json(&self.caller,), in_project);
         let mut messages = vec![
-            Message { topic: "cluster", data: self.caller.cluster_json(&cluster) },
-            Message { topic: "projects", data: self.caller.projects_json() },
+            Message { topic: "cluster", data: messages::cluster_json(&self.caller, &cluster) },
+            Message { topic: "projects", data: messages::projects_json(&self.caller) },
             Message { topic: "overview", data: overview },
         ];
         if let (Some((name, _)), Some((environments, poll))) = (&self.project, in_project) {
             messages.push(Message {
                 topic: "project",
-                data: self.caller.project_json(name, environments, poll.served),
+                data: messages::project_json(&self.caller, name, environments, poll.served),
             });
             messages.extend(messages::events(poll.message));
         }

@@ -12,50 +12,48 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::{status, wire};
 
-impl Caller {
-    pub(super) fn list_audit(&self, request: &ListAuditRequest) -> Result<ListAuditResponse, Status> {
-        let project = Some(&request.project).filter(|project| !project.is_empty());
-        let project = project.map(|project| lookup::name("project", project)).transpose()?;
-        let limit = super::page_size(request.limit);
-        let view = self.view()?;
-        // A purged project of the same name may have belonged to another team.
-        let first_sequence = |name: &Name| match view.directory.project(name) {
-            Some(known) if !self.operator.of_whole_cluster() => known.first_audit_sequence,
-            Some(_) | None => 0,
+pub(super) fn list_audit(caller: &Caller, request: &ListAuditRequest) -> Result<ListAuditResponse, Status> {
+    let project = Some(&request.project).filter(|project| !project.is_empty());
+    let project = project.map(|project| lookup::name("project", project)).transpose()?;
+    let limit = super::page_size(request.limit);
+    let view = caller.view()?;
+    // A purged project of the same name may have belonged to another team.
+    let first_sequence = |name: &Name| match view.directory.project(name) {
+        Some(known) if !caller.operator.of_whole_cluster() => known.first_audit_sequence,
+        Some(_) | None => 0,
+    };
+    let is_shown =
+        |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
+            Some(name) => {
+                project.as_ref().is_none_or(|wanted| *wanted == name)
+                    && (caller.sees(&name) || caller.sees_within(&name) && sees_subject(caller, &name, link))
+                    && sequence >= first_sequence(&name)
+            }
+            None => project.is_none() && caller.operator.may(Role::Admin, None),
         };
-        let is_shown =
-            |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
-                Some(name) => {
-                    project.as_ref().is_none_or(|wanted| *wanted == name)
-                        && (self.sees(&name) || self.sees_within(&name) && self.sees_subject(&name, link))
-                        && sequence >= first_sequence(&name)
-                }
-                None => project.is_none() && self.operator.may(Role::Admin, None),
-            };
-        let records = page(&view.directory, request.after_sequence, limit, is_shown);
-        Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
-    }
+    let records = page(&view.directory, request.after_sequence, limit, is_shown);
+    Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
+}
 
-    /// Whether a record is about an environment that the caller may read.
-    fn sees_subject(&self, project: &Name, link: &Link) -> bool {
-        let subject = link.record().map(|record| record.subject).unwrap_or_default();
-        subject.split_once('/').is_some_and(|(_, environment)| self.sees_named(project, environment))
-    }
+/// Whether a record is about an environment that the caller may read.
+fn sees_subject(caller: &Caller, project: &Name, link: &Link) -> bool {
+    let subject = link.record().map(|record| record.subject).unwrap_or_default();
+    subject.split_once('/').is_some_and(|(_, environment)| caller.sees_named(project, environment))
+}
 
-    pub(super) async fn verify_audit(
-        &self,
-        request: &VerifyAuditRequest,
-    ) -> Result<VerifyAuditResponse, Status> {
-        let verified = self.handle().verify_audit(request.at_sequence).await;
-        let verdict = verified.map_err(|error| status::read(&error))?;
-        Ok(VerifyAuditResponse {
-            node: self.handle().node_id(),
-            first_sequence: verdict.first_sequence,
-            last_sequence: verdict.last_sequence,
-            hash: verdict.hash.map(hex::encode).unwrap_or_default(),
-            problem: verdict.problem.map(|problem| problem.to_string()).unwrap_or_default(),
-        })
-    }
+pub(super) async fn verify_audit(
+    caller: &Caller,
+    request: &VerifyAuditRequest,
+) -> Result<VerifyAuditResponse, Status> {
+    let verified = caller.handle().verify_audit(request.at_sequence).await;
+    let verdict = verified.map_err(|error| status::read(&error))?;
+    Ok(VerifyAuditResponse {
+        node: caller.handle().node_id(),
+        first_sequence: verdict.first_sequence,
+        last_sequence: verdict.last_sequence,
+        hash: verdict.hash.map(hex::encode).unwrap_or_default(),
+        problem: verdict.problem.map(|problem| problem.to_string()).unwrap_or_default(),
+    })
 }
 
 /// Returns the visible records after a sequence number, or else the newest ones. Oldest first.

@@ -20,25 +20,23 @@ use crate::status;
 /// Only a few chunks are in memory at once, whatever the backup's size.
 const CHUNK_BYTES: usize = 1 << 20;
 
-impl Caller {
-    pub(super) async fn backup(self) -> Result<BoxStream<'static, Result<BackupPart, Status>>, Status> {
-        let text = "this node is sending too many backups: wait for one, or ask another node";
-        let permit = self.shared.backups.clone().try_acquire_owned();
-        let permit = permit
-            .map_err(|_| status::because(tonic::Code::ResourceExhausted, reason::BACKUP_UNDER_WAY, text))?;
-        self.view()?;
-        let export = self.handle().export().await.map_err(|error| status::read(&error))?;
-        let header = BackupHeader {
-            cluster_id: self.handle().cluster_id().to_owned(),
-            revision: export.revision,
-            fresh_as_of_ms: export.fresh_as_of_ms,
-            size_bytes: export.size_bytes,
-            software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        let header = BackupPart { part: Some(Part::Header(header)) };
-        let chunks = chunks(export.file, export.size_bytes, permit, move || self.check_token());
-        Ok(stream::once(async { Ok(header) }).chain(chunks).boxed())
-    }
+pub(super) async fn backup(caller: Caller) -> Result<BoxStream<'static, Result<BackupPart, Status>>, Status> {
+    let text = "this node is sending too many backups: wait for one, or ask another node";
+    let permit = caller.shared.backups.clone().try_acquire_owned();
+    let permit = permit
+        .map_err(|_| status::because(tonic::Code::ResourceExhausted, reason::BACKUP_UNDER_WAY, text))?;
+    caller.view()?;
+    let export = caller.handle().export().await.map_err(|error| status::read(&error))?;
+    let header = BackupHeader {
+        cluster_id: caller.handle().cluster_id().to_owned(),
+        revision: export.revision,
+        fresh_as_of_ms: export.fresh_as_of_ms,
+        size_bytes: export.size_bytes,
+        software_version: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let header = BackupPart { part: Some(Part::Header(header)) };
+    let chunks = chunks(export.file, export.size_bytes, permit, move || caller.check_token());
+    Ok(stream::once(async { Ok(header) }).chain(chunks).boxed())
 }
 
 /// Reads a file at the caller's pace, while the caller's token is valid.

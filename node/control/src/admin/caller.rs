@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::credential::{Role, Scope};
-use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, RequestId};
+use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, Outcome, RequestId};
 use meridian_proto::config::Freshness;
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
@@ -21,9 +21,10 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
 
+use super::change::{self, Change};
 use super::permission::{AdminRequest, Permission};
 use super::throttle::{Call, UnderWay};
-use super::{Admin, Shared, change};
+use super::{Admin, Shared};
 use crate::status;
 use crate::writes::{Author, Sender};
 
@@ -155,6 +156,22 @@ impl Caller {
         self.shared.access.stamper.look().1.freshness()
     }
 
+    /// Begins a change under this request id, or under a new one if it is empty.
+    pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
+        Ok(Change { id: change::parse_request_id(request_id)?, caller: self })
+    }
+
+    /// Looks up a request's outcome on the leader, after all earlier commits. Also returns the revision.
+    pub(super) async fn outcome(&self, id: RequestId) -> Result<(Option<Outcome>, u64), Status> {
+        self.check_leader()?;
+        self.handle().outcome(id, self.time_left()).await.map_err(|error| status::barrier(&error))
+    }
+
+    /// Waits until this node's view has all earlier commits.
+    pub(super) async fn barrier(&self) -> Result<(), Status> {
+        self.handle().barrier(self.time_left()).await.map(drop).map_err(|error| status::barrier(&error))
+    }
+
     /// Refuses on a follower, whose state may be too old to check a request against.
     pub(super) fn check_leader(&self) -> Result<(), Status> {
         // Only an unknown outcome names the request id.
@@ -234,8 +251,7 @@ impl Caller {
         self.has_somewhere(role)?;
         self.check_leader()?;
         // Boxed, so that this rare path does not enlarge every call's future.
-        let barrier = Box::pin(self.handle().barrier(self.time_left()));
-        barrier.await.map_err(|error| status::barrier(&error))?;
+        Box::pin(self.barrier()).await?;
         match owner(&self.handle().catalog().view()) {
             Some(scopes) => has(&scopes),
             None => Ok(()),

@@ -19,20 +19,7 @@ const VALIDITY_MS: RangeInclusive<u64> = 1_000..=10 * 366 * 24 * 3_600 * 1_000;
 pub(super) struct Change<'a> {
     /// Retries carry the same id.
     pub(super) id: RequestId,
-    caller: &'a Caller,
-}
-
-impl Caller {
-    /// Begins a change under this request id, or under a new one if it is empty.
-    pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
-        Ok(Change { id: parse_request_id(request_id)?, caller: self })
-    }
-
-    /// Looks up a request's outcome on the leader, after all earlier commits. Also returns the revision.
-    pub(super) async fn outcome(&self, id: RequestId) -> Result<(Option<Outcome>, u64), Status> {
-        self.check_leader()?;
-        self.handle().outcome(id, self.time_left()).await.map_err(|error| status::barrier(&error))
-    }
+    pub(super) caller: &'a Caller,
 }
 
 impl Change<'_> {

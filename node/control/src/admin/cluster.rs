@@ -23,52 +23,50 @@ pub(crate) struct WholeStatus {
     holds: Vec<(EnvironmentRef, Diagnosis)>,
 }
 
-impl Caller {
-    /// Works on a node that is not ready too, because operators need it most then.
-    pub(crate) async fn cluster_status(&self) -> ClusterStatusResponse {
-        self.visible_status(self.whole_status().await)
-    }
+/// Works on a node that is not ready too, because operators need it most then.
+pub(crate) async fn cluster_status(caller: &Caller) -> ClusterStatusResponse {
+    visible_status(caller, whole_status(caller).await)
+}
 
-    pub(crate) fn visible_status(&self, whole: WholeStatus) -> ClusterStatusResponse {
-        let mut status = whole.without_holds;
-        // Not among the problems, because one held rollout must not stop a rolling restart.
-        let holds = whole.holds.into_iter().filter(|(at, _)| self.sees_environment(at));
-        status.diagnoses.extend(holds.map(|(_, hold)| hold));
-        sort_by_severity(&mut status.diagnoses);
-        status
-    }
+pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStatusResponse {
+    let mut status = whole.without_holds;
+    // Not among the problems, because one held rollout must not stop a rolling restart.
+    let holds = whole.holds.into_iter().filter(|(at, _)| caller.sees_environment(at));
+    status.diagnoses.extend(holds.map(|(_, hold)| hold));
+    sort_by_severity(&mut status.diagnoses);
+    status
+}
 
-    pub(crate) async fn whole_status(&self) -> WholeStatus {
-        let (reports, holds) = tokio::join!(self.handle().cluster(), rollout::long_holds(self.handle()));
-        let view = self.handle().catalog().view();
-        let fleet = view.directory.fleet();
-        let seen =
-            ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
-        let mut diagnoses = cluster_checks::diagnoses(&seen);
-        let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
-        let problems = findings.map(|it| it.seen.clone()).collect();
-        diagnoses.extend(member_checks::diagnoses(&reports, meridian_serve::now_ms()));
-        let without_holds = ClusterStatusResponse {
-            cluster_id: self.handle().cluster_id().to_owned(),
-            answered_by: self.handle().node_id(),
-            nodes: nodes(&reports),
-            problems,
-            placement: Some(fleet::placement(fleet.placement())),
-            diagnoses,
-        };
-        WholeStatus { without_holds, holds }
-    }
+pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
+    let (reports, holds) = tokio::join!(caller.handle().cluster(), rollout::long_holds(caller.handle()));
+    let view = caller.handle().catalog().view();
+    let fleet = view.directory.fleet();
+    let seen =
+        ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
+    let mut diagnoses = cluster_checks::diagnoses(&seen);
+    let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+    let problems = findings.map(|it| it.seen.clone()).collect();
+    diagnoses.extend(member_checks::diagnoses(&reports, meridian_serve::now_ms()));
+    let without_holds = ClusterStatusResponse {
+        cluster_id: caller.handle().cluster_id().to_owned(),
+        answered_by: caller.handle().node_id(),
+        nodes: nodes(&reports),
+        problems,
+        placement: Some(fleet::placement(fleet.placement())),
+        diagnoses,
+    };
+    WholeStatus { without_holds, holds }
+}
 
-    /// Leaves out the projects that the caller may not read.
-    pub(super) async fn service_levels(&self) -> GetServiceLevelsResponse {
-        let mut told = slo::of_cluster(self.handle()).await;
-        let whole = self.operator.of_whole_cluster();
-        told.levels.retain(|level| {
-            let project = level.project.as_str();
-            whole || project.is_empty() || project.parse().is_ok_and(|project| self.sees(&project))
-        });
-        told
-    }
+/// Leaves out the projects that the caller may not read.
+pub(super) async fn service_levels(caller: &Caller) -> GetServiceLevelsResponse {
+    let mut told = slo::of_cluster(caller.handle()).await;
+    let whole = caller.operator.of_whole_cluster();
+    told.levels.retain(|level| {
+        let project = level.project.as_str();
+        whole || project.is_empty() || project.parse().is_ok_and(|project| caller.sees(&project))
+    });
+    told
 }
 
 /// Picks the newest term, because a partitioned leader still reports that it leads.

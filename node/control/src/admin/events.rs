@@ -51,28 +51,26 @@ pub(crate) struct Polled {
     pub(crate) served: BTreeMap<u64, Vec<ServedVersion>>,
 }
 
-impl Caller {
-    pub(super) async fn tail_events(
-        mut self,
-        request: TailEventsRequest,
-    ) -> Result<BoxStream<'static, Result<TailEventsResponse, Status>>, Status> {
-        let permit = self.open_stream(&self.shared.tails.clone(), reason::EVENTS_WATCHED, "event streams")?;
-        let project = self.project(&request.project)?;
-        let tail = Tail::new(self, project, request.after);
-        let messages = stream::try_unfold((tail, permit), |(mut tail, permit)| async {
-            let message = tail.next().await?;
-            Ok(Some((message, (tail, permit))))
-        });
-        Ok(messages.boxed())
-    }
+pub(super) async fn tail_events(
+    mut caller: Caller,
+    request: TailEventsRequest,
+) -> Result<BoxStream<'static, Result<TailEventsResponse, Status>>, Status> {
+    let permit = caller.open_stream(&caller.shared.tails.clone(), reason::EVENTS_WATCHED, "event streams")?;
+    let project = known_project(&caller, &request.project)?;
+    let tail = Tail::new(caller, project, request.after);
+    let messages = stream::try_unfold((tail, permit), |(mut tail, permit)| async {
+        let message = tail.next().await?;
+        Ok(Some((message, (tail, permit))))
+    });
+    Ok(messages.boxed())
+}
 
-    /// Parses the name of a project, and checks that it exists.
-    pub(crate) fn project(&self, name: &str) -> Result<Name, Status> {
-        let project = meridian_serve::grpc::lookup::name("project", name)?;
-        match self.view()?.directory.project(&project) {
-            Some(_) => Ok(project),
-            None => Err(status::refusal(&meridian_model::Refusal::UnknownProject(project.to_string()))),
-        }
+/// Parses the name of a project, and checks that it exists.
+pub(crate) fn known_project(caller: &Caller, name: &str) -> Result<Name, Status> {
+    let project = meridian_serve::grpc::lookup::name("project", name)?;
+    match caller.view()?.directory.project(&project) {
+        Some(_) => Ok(project),
+        None => Err(status::refusal(&meridian_model::Refusal::UnknownProject(project.to_string()))),
     }
 }
 

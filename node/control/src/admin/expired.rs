@@ -8,48 +8,53 @@ use tonic::Status;
 
 use super::caller::Caller;
 use super::change::validity;
+use super::operators::{must_be_renewable, sees_token};
 use crate::{status, wire};
 
 /// A token with 64 projects takes up to 5 KB, and a response at most 4 MiB.
 const PAGE_SIZE: usize = 500;
 
-impl Caller {
-    pub(super) fn list_expired(&self, request: &ListExpiredRequest) -> Result<ListExpiredResponse, Status> {
-        let after = (!request.after_id.is_empty()).then(|| lookup::id(&request.after_id)).transpose()?;
-        let (view, mut page) = (self.view()?, ListExpiredResponse::default());
-        for expired in view.directory.expired(after) {
-            match expired {
-                ExpiredCredential::Key(key, _) => {
-                    page.keys.extend(self.sees_environment(&key.environment).then(|| wire::sdk_key(key)));
-                }
-                ExpiredCredential::Operator(token) => {
-                    page.operators.extend(self.sees_token(token).then(|| wire::operator(token, false)));
-                }
+pub(super) fn list_expired(
+    caller: &Caller,
+    request: &ListExpiredRequest,
+) -> Result<ListExpiredResponse, Status> {
+    let after = (!request.after_id.is_empty()).then(|| lookup::id(&request.after_id)).transpose()?;
+    let (view, mut page) = (caller.view()?, ListExpiredResponse::default());
+    for expired in view.directory.expired(after) {
+        match expired {
+            ExpiredCredential::Key(key, _) => {
+                page.keys.extend(caller.sees_environment(&key.environment).then(|| wire::sdk_key(key)));
             }
-            if page.keys.len() + page.operators.len() == PAGE_SIZE {
-                page.next_after_id = expired.hash().id().to_string();
-                break;
+            ExpiredCredential::Operator(token) => {
+                page.operators.extend(sees_token(caller, token).then(|| wire::operator(token, false)));
             }
         }
-        Ok(page)
+        if page.keys.len() + page.operators.len() == PAGE_SIZE {
+            page.next_after_id = expired.hash().id().to_string();
+            break;
+        }
     }
+    Ok(page)
+}
 
-    pub(super) async fn reinstate(&self, request: ReinstateRequest) -> Result<ReinstateResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let (id, valid_for_ms) = (lookup::id(&request.id)?, validity(request.valid_for_ms)?);
-        self.check_leader()?;
-        let before = &self.view()?.directory;
-        // Version 1 keeps no expired credentials, and the proposal would raise it in vain.
-        if before.state_version() < 2 {
-            return Err(status::refusal(&Refusal::NotExpired(id.to_string())));
-        }
-        if before.known_key(id).is_none() {
-            self.within_own_validity(valid_for_ms)?;
-            self.must_be_renewable("reinstate a token")?;
-        }
-        change.commit(Mutation::Reinstate { id, valid_for_ms }).await?;
-        let after = &self.handle().catalog().view().directory;
-        let of_key = after.key_by_id(id).and_then(|key| key.expires_at_ms);
-        Ok(ReinstateResponse { expires_at_ms: of_key.or_else(|| after.operator_by_id(id)?.expires_at_ms) })
+pub(super) async fn reinstate(
+    caller: &Caller,
+    request: ReinstateRequest,
+) -> Result<ReinstateResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let (id, valid_for_ms) = (lookup::id(&request.id)?, validity(request.valid_for_ms)?);
+    caller.check_leader()?;
+    let before = &caller.view()?.directory;
+    // Version 1 keeps no expired credentials, and the proposal would raise it in vain.
+    if before.state_version() < 2 {
+        return Err(status::refusal(&Refusal::NotExpired(id.to_string())));
     }
+    if before.known_key(id).is_none() {
+        caller.within_own_validity(valid_for_ms)?;
+        must_be_renewable(caller, "reinstate a token")?;
+    }
+    change.commit(Mutation::Reinstate { id, valid_for_ms }).await?;
+    let after = &caller.handle().catalog().view().directory;
+    let of_key = after.key_by_id(id).and_then(|key| key.expires_at_ms);
+    Ok(ReinstateResponse { expires_at_ms: of_key.or_else(|| after.operator_by_id(id)?.expires_at_ms) })
 }

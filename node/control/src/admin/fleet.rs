@@ -23,78 +23,83 @@ use crate::status;
 /// From five seconds, which a restart may take, to a month.
 const REPAIR_AFTER_MS: RangeInclusive<u64> = 5_000..=2_678_400_000;
 
-impl Caller {
-    pub(super) async fn drain(&self, request: DrainRequest) -> Result<DrainResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        self.check_leader()?;
-        let members = self.handle().members();
-        let nodes = selected(&members, &request)?;
-        if !request.undrain && !request.force {
-            let view = self.handle().catalog().view();
-            let drained: BTreeSet<u64> = view.directory.fleet().drained().collect();
-            must_leave_some(&members, &drained, &nodes)?;
-        }
-        let mutation = Mutation::Drain { nodes: nodes.clone(), undrain: request.undrain };
-        change.commit(mutation).await?;
-        Ok(DrainResponse { nodes })
+pub(super) async fn drain(caller: &Caller, request: DrainRequest) -> Result<DrainResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    caller.check_leader()?;
+    let members = caller.handle().members();
+    let nodes = selected(&members, &request)?;
+    if !request.undrain && !request.force {
+        let view = caller.handle().catalog().view();
+        let drained: BTreeSet<u64> = view.directory.fleet().drained().collect();
+        must_leave_some(&members, &drained, &nodes)?;
     }
+    let mutation = Mutation::Drain { nodes: nodes.clone(), undrain: request.undrain };
+    change.commit(mutation).await?;
+    Ok(DrainResponse { nodes })
+}
 
-    pub(super) fn get_placement(&self) -> Result<GetPlacementResponse, Status> {
-        Ok(GetPlacementResponse { placement: Some(placement(self.view()?.directory.fleet().placement())) })
-    }
+pub(super) fn get_placement(caller: &Caller) -> Result<GetPlacementResponse, Status> {
+    Ok(GetPlacementResponse { placement: Some(placement(caller.view()?.directory.fleet().placement())) })
+}
 
-    pub(super) async fn set_placement(
-        &self,
-        request: SetPlacementRequest,
-    ) -> Result<SetPlacementResponse, Status> {
-        Ok(SetPlacementResponse { placement: Some(self.place(request, false).await?) })
-    }
+pub(super) async fn set_placement(
+    caller: &Caller,
+    request: SetPlacementRequest,
+) -> Result<SetPlacementResponse, Status> {
+    Ok(SetPlacementResponse { placement: Some(place(caller, request, false).await?) })
+}
 
-    pub(super) async fn force_placement(
-        &self,
-        request: ForcePlacementRequest,
-    ) -> Result<ForcePlacementResponse, Status> {
-        let base = request.base.ok_or_else(|| Status::invalid_argument("the request lacks `base`"))?;
-        let mut response = ForcePlacementResponse::default();
-        response.placement = Some(self.place(base, true).await?);
-        Ok(response)
-    }
+pub(super) async fn force_placement(
+    caller: &Caller,
+    request: ForcePlacementRequest,
+) -> Result<ForcePlacementResponse, Status> {
+    let base = request.base.ok_or_else(|| Status::invalid_argument("the request lacks `base`"))?;
+    let mut response = ForcePlacementResponse::default();
+    response.placement = Some(place(caller, base, true).await?);
+    Ok(response)
+}
 
-    async fn place(&self, request: SetPlacementRequest, force: bool) -> Result<admin::Placement, Status> {
-        let change = self.change(&request.request_id)?;
-        let SetPlacementRequest { regions, repair_after_ms, expect_version, .. } = request;
-        let regions = order(&regions)?;
-        if let Some(after_ms) = repair_after_ms.filter(|after_ms| !REPAIR_AFTER_MS.contains(after_ms)) {
-            return Err(Status::invalid_argument(format!(
-                "repair_after_ms is {after_ms}: write {} to {}, or leave it out to turn repairs off",
-                REPAIR_AFTER_MS.start(),
-                REPAIR_AFTER_MS.end()
-            )));
-        }
-        self.check_leader()?;
-        let members = self.handle().members();
-        let before = self.handle().catalog().view().directory.fleet().placement().regions.clone();
-        for region in regions.iter().filter(|region| !force && !before.contains(region)) {
-            must_be_populated(&members, region.as_str())?;
-        }
-        let mutation = Mutation::SetPlacement { regions, repair_after_ms, expect_version };
-        change.commit(mutation).await?;
-        let view = self.handle().catalog().view();
-        Ok(placement(view.directory.fleet().placement()))
+async fn place(
+    caller: &Caller,
+    request: SetPlacementRequest,
+    force: bool,
+) -> Result<admin::Placement, Status> {
+    let change = caller.change(&request.request_id)?;
+    let SetPlacementRequest { regions, repair_after_ms, expect_version, .. } = request;
+    let regions = order(&regions)?;
+    if let Some(after_ms) = repair_after_ms.filter(|after_ms| !REPAIR_AFTER_MS.contains(after_ms)) {
+        return Err(Status::invalid_argument(format!(
+            "repair_after_ms is {after_ms}: write {} to {}, or leave it out to turn repairs off",
+            REPAIR_AFTER_MS.start(),
+            REPAIR_AFTER_MS.end()
+        )));
     }
+    caller.check_leader()?;
+    let members = caller.handle().members();
+    let before = caller.handle().catalog().view().directory.fleet().placement().regions.clone();
+    for region in regions.iter().filter(|region| !force && !before.contains(region)) {
+        must_be_populated(&members, region.as_str())?;
+    }
+    let mutation = Mutation::SetPlacement { regions, repair_after_ms, expect_version };
+    change.commit(mutation).await?;
+    let view = caller.handle().catalog().view();
+    Ok(placement(view.directory.fleet().placement()))
+}
 
-    pub(super) fn list_events(&self, request: &ListEventsRequest) -> Result<ListEventsResponse, Status> {
-        let limit = super::page_size(request.limit);
-        let view = self.view()?;
-        let newest_first = view.directory.fleet().events().rev().take(limit);
-        let events = newest_first.map(|(sequence, event)| admin::Event {
-            sequence,
-            time_ms: event.time_ms,
-            actor: event.actor.clone(),
-            text: event.text.clone(),
-        });
-        Ok(ListEventsResponse { events: events.collect() })
-    }
+pub(super) fn list_events(
+    caller: &Caller,
+    request: &ListEventsRequest,
+) -> Result<ListEventsResponse, Status> {
+    let limit = super::page_size(request.limit);
+    let view = caller.view()?;
+    let newest_first = view.directory.fleet().events().rev().take(limit);
+    let events = newest_first.map(|(sequence, event)| admin::Event {
+        sequence,
+        time_ms: event.time_ms,
+        actor: event.actor.clone(),
+        text: event.text.clone(),
+    });
+    Ok(ListEventsResponse { events: events.collect() })
 }
 
 pub(super) fn placement(placement: &meridian_model::Placement) -> admin::Placement {

@@ -16,130 +16,134 @@ use tonic::Status;
 
 use super::caller::Caller;
 use super::change::{overlap, text, validity};
+use super::operators::new_secret;
+use super::targets::create_bound_key;
 use crate::{status, wire};
 
-impl Caller {
-    pub(super) async fn create_key(
-        &self,
-        request: CreateKeyRequest,
-        targets: Option<Targets>,
-        kind: KeyKind,
-    ) -> Result<CreateKeyResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let environment = lookup::environment_name(&request.project, &request.environment)?;
-        let label = text("label", request.label)?;
-        let valid_for_ms = validity(request.valid_for_ms)?;
-        let (hash, prefix) = self.new_secret(parse_key(&request.secret, kind))?;
-        change
-            .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind })
-            .await?;
-        // The key is missing only for a retry after its revocation.
-        let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
-        Ok(CreateKeyResponse { key: Some(key) })
-    }
+pub(super) async fn create_key(
+    caller: &Caller,
+    request: CreateKeyRequest,
+    targets: Option<Targets>,
+    kind: KeyKind,
+) -> Result<CreateKeyResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let environment = lookup::environment_name(&request.project, &request.environment)?;
+    let label = text("label", request.label)?;
+    let valid_for_ms = validity(request.valid_for_ms)?;
+    let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind))?;
+    change
+        .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind })
+        .await?;
+    // The key is missing only for a retry after its revocation.
+    let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
+    Ok(CreateKeyResponse { key: Some(key) })
+}
 
-    pub(super) async fn issue_key(&self, request: IssueKeyRequest) -> Result<IssueKeyResponse, Status> {
-        let IssueKeyRequest { base, targets, kind, .. } = request;
-        let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
-        let kind =
-            kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job, public or none"))?;
-        let mut response = IssueKeyResponse::default();
-        if targets.is_empty() {
-            response.key = self.create_key(base.unwrap_or_default(), None, kind).await?.key;
-        } else {
-            let created = self.create_bound_key(CreateBoundKeyRequest { key: base, targets }, kind).await?;
-            response.key = created.key;
-            response.warnings = created.warnings;
-        }
-        Ok(response)
+pub(super) async fn issue_key(caller: &Caller, request: IssueKeyRequest) -> Result<IssueKeyResponse, Status> {
+    let IssueKeyRequest { base, targets, kind, .. } = request;
+    let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
+    let kind =
+        kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job, public or none"))?;
+    let mut response = IssueKeyResponse::default();
+    if targets.is_empty() {
+        response.key = create_key(caller, base.unwrap_or_default(), None, kind).await?.key;
+    } else {
+        let created = create_bound_key(caller, CreateBoundKeyRequest { key: base, targets }, kind).await?;
+        response.key = created.key;
+        response.warnings = created.warnings;
     }
+    Ok(response)
+}
 
-    #[allow(clippy::unused_async, reason = "all calls of its service are awaited alike")]
-    pub(super) async fn list_key_kinds(
-        &self,
-        request: ListKeyKindsRequest,
-    ) -> Result<ListKeyKindsResponse, Status> {
-        self.keys(&request.base.unwrap_or_default(), |keys| {
-            let marked = keys.iter().filter(|key| key.kind != KeyKind::Service);
-            let mut response = ListKeyKindsResponse::default();
-            response.kinds =
-                marked.map(|key| (key.hash.id().to_string(), kind_to_proto(key.kind).into())).collect();
-            response
-        })
-    }
+#[allow(clippy::unused_async, reason = "all calls of its service are awaited alike")]
+pub(super) async fn list_key_kinds(
+    caller: &Caller,
+    request: ListKeyKindsRequest,
+) -> Result<ListKeyKindsResponse, Status> {
+    keys(caller, &request.base.unwrap_or_default(), |keys| {
+        let marked = keys.iter().filter(|key| key.kind != KeyKind::Service);
+        let mut response = ListKeyKindsResponse::default();
+        response.kinds =
+            marked.map(|key| (key.hash.id().to_string(), kind_to_proto(key.kind).into())).collect();
+        response
+    })
+}
 
-    pub(super) fn list_keys(&self, request: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
-        self.keys(request, |keys| ListKeysResponse {
-            keys: keys.iter().copied().map(wire::sdk_key).collect(),
-        })
-    }
+pub(super) fn list_keys(caller: &Caller, request: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
+    keys(caller, request, |keys| ListKeysResponse { keys: keys.iter().copied().map(wire::sdk_key).collect() })
+}
 
-    pub(super) fn list_key_targets(
-        &self,
-        request: &ListKeysRequest,
-    ) -> Result<ListKeyTargetsResponse, Status> {
-        let describe =
-            |key: &SdkKey| KeyTargets { key: Some(wire::sdk_key(key)), targets: key.target_names().to_vec() };
-        self.keys(request, |keys| ListKeyTargetsResponse {
-            keys: keys.iter().copied().map(describe).collect(),
-        })
-    }
+pub(super) fn list_key_targets(
+    caller: &Caller,
+    request: &ListKeysRequest,
+) -> Result<ListKeyTargetsResponse, Status> {
+    let describe =
+        |key: &SdkKey| KeyTargets { key: Some(wire::sdk_key(key)), targets: key.target_names().to_vec() };
+    keys(caller, request, |keys| ListKeyTargetsResponse {
+        keys: keys.iter().copied().map(describe).collect(),
+    })
+}
 
-    fn keys<M: Message>(
-        &self,
-        request: &ListKeysRequest,
-        describe: impl FnOnce(&[&SdkKey]) -> M,
-    ) -> Result<M, Status> {
-        let view = self.view()?;
-        let mut keys: Vec<&SdkKey> = if request.project.is_empty() && request.environment.is_empty() {
-            view.directory.keys().filter(|key| self.sees_environment(&key.environment)).collect()
-        } else {
-            let at = lookup::environment_name(&request.project, &request.environment)?;
-            view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-            view.directory.keys_of(&at).collect()
-        };
-        keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));
-        let answer = describe(&keys);
-        if answer.encoded_len() > MAX_RESPONSE_BYTES {
-            return Err(Status::failed_precondition(format!(
-                "{} keys are too many for one answer: name a project and an environment",
-                keys.len()
-            )));
-        }
-        Ok(answer)
+fn keys<M: Message>(
+    caller: &Caller,
+    request: &ListKeysRequest,
+    describe: impl FnOnce(&[&SdkKey]) -> M,
+) -> Result<M, Status> {
+    let view = caller.view()?;
+    let mut keys: Vec<&SdkKey> = if request.project.is_empty() && request.environment.is_empty() {
+        view.directory.keys().filter(|key| caller.sees_environment(&key.environment)).collect()
+    } else {
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+        view.directory.keys_of(&at).collect()
+    };
+    keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));
+    let answer = describe(&keys);
+    if answer.encoded_len() > MAX_RESPONSE_BYTES {
+        return Err(Status::failed_precondition(format!(
+            "{} keys are too many for one answer: name a project and an environment",
+            keys.len()
+        )));
     }
+    Ok(answer)
+}
 
-    pub(super) async fn revoke_key(&self, request: RevokeKeyRequest) -> Result<RevokeKeyResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let id = lookup::id(&request.id)?;
-        // Looked up before the revocation. A retry gets only the id.
-        let key = self.sdk_key_by_id(id);
-        change.commit(Mutation::RevokeKey { id }).await?;
-        Ok(RevokeKeyResponse { key: Some(key) })
-    }
+pub(super) async fn revoke_key(
+    caller: &Caller,
+    request: RevokeKeyRequest,
+) -> Result<RevokeKeyResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let id = lookup::id(&request.id)?;
+    // Looked up before the revocation. A retry gets only the id.
+    let key = sdk_key_by_id(caller, id);
+    change.commit(Mutation::RevokeKey { id }).await?;
+    Ok(RevokeKeyResponse { key: Some(key) })
+}
 
-    pub(super) async fn rotate_key(&self, request: RotateKeyRequest) -> Result<RotateKeyResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let id = lookup::id(&request.id)?;
-        let (overlap_ms, valid_for_ms) = (overlap(request.overlap_ms)?, validity(request.valid_for_ms)?);
-        let kind = self.handle().catalog().view().directory.key_by_id(id).map(|old| old.kind);
-        let (hash, prefix) = self.new_secret(parse_key(&request.secret, kind.unwrap_or_default()))?;
-        let old = self.sdk_key_by_id(id);
-        change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
-        let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
-        // Without an overlap, the old key is gone already.
-        let old = self.handle().catalog().view().directory.key_by_id(id).map_or(old, wire::sdk_key);
-        Ok(RotateKeyResponse { key: Some(key), old: Some(old) })
-    }
+pub(super) async fn rotate_key(
+    caller: &Caller,
+    request: RotateKeyRequest,
+) -> Result<RotateKeyResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let id = lookup::id(&request.id)?;
+    let (overlap_ms, valid_for_ms) = (overlap(request.overlap_ms)?, validity(request.valid_for_ms)?);
+    let kind = caller.handle().catalog().view().directory.key_by_id(id).map(|old| old.kind);
+    let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind.unwrap_or_default()))?;
+    let old = sdk_key_by_id(caller, id);
+    change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
+    let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
+    // Without an overlap, the old key is gone already.
+    let old = caller.handle().catalog().view().directory.key_by_id(id).map_or(old, wire::sdk_key);
+    Ok(RotateKeyResponse { key: Some(key), old: Some(old) })
+}
 
-    fn sdk_key(&self, hash: &KeyHash) -> Option<admin::SdkKey> {
-        self.handle().catalog().view().directory.key(hash).map(wire::sdk_key)
-    }
+fn sdk_key(caller: &Caller, hash: &KeyHash) -> Option<admin::SdkKey> {
+    caller.handle().catalog().view().directory.key(hash).map(wire::sdk_key)
+}
 
-    fn sdk_key_by_id(&self, id: KeyId) -> admin::SdkKey {
-        let view = self.handle().catalog().view();
-        view.directory.rows_with(id).known_key(id).map_or_else(|| only_id(id), wire::sdk_key)
-    }
+fn sdk_key_by_id(caller: &Caller, id: KeyId) -> admin::SdkKey {
+    let view = caller.handle().catalog().view();
+    view.directory.rows_with(id).known_key(id).map_or_else(|| only_id(id), wire::sdk_key)
 }
 
 fn kind_to_proto(kind: KeyKind) -> admin_v2::KeyKind {

@@ -13,36 +13,33 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::status;
 
-impl Caller {
-    pub(super) async fn change_members(
-        &self,
-        request: ChangeMembersRequest,
-    ) -> Result<ChangeMembersResponse, Status> {
-        let ChangeMembersRequest { change, force, validate_only } = request;
-        let change = parse(change)?;
-        let (actor, origin) = (self.operator.to_string(), self.origin());
-        let changed =
-            self.handle().change_members(change, force, validate_only, actor, origin, self.time_left()).await;
-        let changed = changed.map_err(|error| status::members(&error))?;
-        let members = changed.members.iter().map(node).collect();
-        Ok(ChangeMembersResponse { members, overridden: changed.overridden })
-    }
+pub(super) async fn change_members(
+    caller: &Caller,
+    request: ChangeMembersRequest,
+) -> Result<ChangeMembersResponse, Status> {
+    let ChangeMembersRequest { change, force, validate_only } = request;
+    let change = parse(change)?;
+    let (actor, origin) = (caller.operator.to_string(), caller.origin());
+    let changed =
+        caller.handle().change_members(change, force, validate_only, actor, origin, caller.time_left()).await;
+    let changed = changed.map_err(|error| status::members(&error))?;
+    let members = changed.members.iter().map(node).collect();
+    Ok(ChangeMembersResponse { members, overridden: changed.overridden })
+}
 
-    pub(super) async fn transfer_leader(
-        &self,
-        request: &TransferLeaderRequest,
-    ) -> Result<TransferLeaderResponse, Status> {
-        let to = Some(request.to).filter(|to| *to > 0);
-        self.check_leader()?;
-        // Recorded before the transfer, while this node can still write to the log.
-        let whom =
-            to.map_or_else(|| "a voter in a preferred region".to_owned(), |node| format!("node {node}"));
-        let text = format!("leadership: {whom} was asked to take over");
-        self.change("")?.commit(Mutation::Note { text }).await?;
-        let transferred = self.handle().transfer_leader(to, self.time_left()).await;
-        let leader = transferred.map_err(|error| status::transfer(&error))?;
-        Ok(TransferLeaderResponse { leader })
-    }
+pub(super) async fn transfer_leader(
+    caller: &Caller,
+    request: &TransferLeaderRequest,
+) -> Result<TransferLeaderResponse, Status> {
+    let to = Some(request.to).filter(|to| *to > 0);
+    caller.check_leader()?;
+    // Recorded before the transfer, while this node can still write to the log.
+    let whom = to.map_or_else(|| "a voter in a preferred region".to_owned(), |node| format!("node {node}"));
+    let text = format!("leadership: {whom} was asked to take over");
+    caller.change("")?.commit(Mutation::Note { text }).await?;
+    let transferred = caller.handle().transfer_leader(to, caller.time_left()).await;
+    let leader = transferred.map_err(|error| status::transfer(&error))?;
+    Ok(TransferLeaderResponse { leader })
 }
 
 fn parse(request: Option<Asked>) -> Result<MembershipChange, Status> {

@@ -8,26 +8,22 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::status;
 
-impl Caller {
-    pub(super) async fn get_outcome(
-        &self,
-        request: &GetOutcomeRequest,
-    ) -> Result<GetOutcomeResponse, Status> {
-        if request.request_id.is_empty() {
-            return Err(Status::invalid_argument(
-                "request_id is empty: name the request that is asked about",
-            ));
-        }
-        let change = self.change(&request.request_id)?;
-        if request.settle {
-            // The log decides: the change or this entry, whichever commits first.
-            let settled = change.decide(Mutation::Settle).await?;
-            return Ok(to_proto(Some(&settled.outcome), settled.revision));
-        }
-        let known = self.handle().outcome(change.id, self.time_left()).await;
-        let (outcome, revision) = known.map_err(|error| status::barrier(&error))?;
-        Ok(to_proto(outcome.as_ref(), revision))
+pub(super) async fn get_outcome(
+    caller: &Caller,
+    request: &GetOutcomeRequest,
+) -> Result<GetOutcomeResponse, Status> {
+    if request.request_id.is_empty() {
+        return Err(Status::invalid_argument("request_id is empty: name the request that is asked about"));
     }
+    let change = caller.change(&request.request_id)?;
+    if request.settle {
+        // The log decides: the change or this entry, whichever commits first.
+        let settled = change.decide(Mutation::Settle).await?;
+        return Ok(to_proto(Some(&settled.outcome), settled.revision));
+    }
+    let known = caller.handle().outcome(change.id, caller.time_left()).await;
+    let (outcome, revision) = known.map_err(|error| status::barrier(&error))?;
+    Ok(to_proto(outcome.as_ref(), revision))
 }
 
 fn to_proto(outcome: Option<&Outcome>, revision: u64) -> GetOutcomeResponse {

@@ -17,41 +17,39 @@ use super::caller::Caller;
 /// Asks each member for its version. With the commit it stays below the time of a client's attempt.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Caller {
-    pub(super) async fn create_project(
-        &self,
-        request: CreateProjectRequest,
-    ) -> Result<CreateProjectResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let project = lookup::name("project", &request.project)?;
-        change.commit(Mutation::CreateProject { project: project.clone() }).await?;
-        let view = self.handle().catalog().view();
-        // A cluster with its first project has no earlier release to go back to. An older member keeps it as it is.
-        // The planted bug exists only in state version 1.
-        if view.directory.project_count() == 1 && !planted("expire-on-jump") {
-            let _ = self.handle().raise_state_version(self.time_left().min(RAISE_TIMEOUT)).await;
-        }
-        let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
-        let created = Project { name: project.to_string(), created_at_ms, environments: Vec::new() };
-        Ok(CreateProjectResponse { project: Some(created) })
+pub(super) async fn create_project(
+    caller: &Caller,
+    request: CreateProjectRequest,
+) -> Result<CreateProjectResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let project = lookup::name("project", &request.project)?;
+    change.commit(Mutation::CreateProject { project: project.clone() }).await?;
+    let view = caller.handle().catalog().view();
+    // A cluster with its first project has no earlier release to go back to. An older member keeps it as it is.
+    // The planted bug exists only in state version 1.
+    if view.directory.project_count() == 1 && !planted("expire-on-jump") {
+        let _ = caller.handle().raise_state_version(caller.time_left().min(RAISE_TIMEOUT)).await;
     }
+    let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
+    let created = Project { name: project.to_string(), created_at_ms, environments: Vec::new() };
+    Ok(CreateProjectResponse { project: Some(created) })
+}
 
-    pub(super) async fn create_environment(
-        &self,
-        request: CreateEnvironmentRequest,
-    ) -> Result<CreateEnvironmentResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        change.commit(Mutation::CreateEnvironment { environment: at.clone() }).await?;
-        let created = environment(&self.handle().catalog().view().directory, &at);
-        Ok(CreateEnvironmentResponse { environment: Some(created) })
-    }
+pub(super) async fn create_environment(
+    caller: &Caller,
+    request: CreateEnvironmentRequest,
+) -> Result<CreateEnvironmentResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    change.commit(Mutation::CreateEnvironment { environment: at.clone() }).await?;
+    let created = environment(&caller.handle().catalog().view().directory, &at);
+    Ok(CreateEnvironmentResponse { environment: Some(created) })
+}
 
-    pub(super) fn list_projects(&self) -> Result<ListProjectsResponse, Status> {
-        let directory = &self.view()?.directory;
-        let projects = projects(directory, |name| self.sees_within(name), |at| self.sees_environment(at));
-        Ok(ListProjectsResponse { projects })
-    }
+pub(super) fn list_projects(caller: &Caller) -> Result<ListProjectsResponse, Status> {
+    let directory = &caller.view()?.directory;
+    let projects = projects(directory, |name| caller.sees_within(name), |at| caller.sees_environment(at));
+    Ok(ListProjectsResponse { projects })
 }
 
 /// Lists the visible projects with their environments, sorted by name.

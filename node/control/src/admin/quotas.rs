@@ -12,36 +12,34 @@ use tonic::Status;
 
 use super::caller::Caller;
 
-impl Caller {
-    pub(super) async fn set_limit(&self, request: SetLimitRequest) -> Result<SetLimitResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let target = match &request.target {
-            Some(set_limit_request::Target::Project(name)) => {
-                QuotaTarget::Project(lookup::name("project", name)?)
-            }
-            Some(set_limit_request::Target::Key(id)) => QuotaTarget::Key(lookup::id(id)?),
-            None => return Err(Status::invalid_argument("no target is named: name a project or a key")),
-        };
-        let quota = request.quota.map(parse).transpose()?;
-        change.commit(Mutation::SetQuota { target: target.clone(), quota }).await?;
-        let view = self.handle().catalog().view();
-        Ok(SetLimitResponse { limit: Some(to_proto(&view.directory, &target, quota)) })
-    }
+pub(super) async fn set_limit(caller: &Caller, request: SetLimitRequest) -> Result<SetLimitResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let target = match &request.target {
+        Some(set_limit_request::Target::Project(name)) => {
+            QuotaTarget::Project(lookup::name("project", name)?)
+        }
+        Some(set_limit_request::Target::Key(id)) => QuotaTarget::Key(lookup::id(id)?),
+        None => return Err(Status::invalid_argument("no target is named: name a project or a key")),
+    };
+    let quota = request.quota.map(parse).transpose()?;
+    change.commit(Mutation::SetQuota { target: target.clone(), quota }).await?;
+    let view = caller.handle().catalog().view();
+    Ok(SetLimitResponse { limit: Some(to_proto(&view.directory, &target, quota)) })
+}
 
-    pub(super) fn list_limits(&self) -> Result<ListLimitsResponse, Status> {
-        let view = self.view()?;
-        let limits = view.directory.quotas().filter(|(target, _)| match target {
-            QuotaTarget::Project(name) => self.sees(name),
-            QuotaTarget::Key(id) => {
-                view.directory.key_by_id(*id).is_some_and(|key| self.sees_environment(&key.environment))
-            }
-        });
-        let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();
-        let common = self.shared.access.admission.config();
-        let [total, peer, project, key] =
-            [common.total, common.peer, common.project, common.key].map(|quota| quota.map(common_quota));
-        Ok(ListLimitsResponse { limits, total, peer, project, key })
-    }
+pub(super) fn list_limits(caller: &Caller) -> Result<ListLimitsResponse, Status> {
+    let view = caller.view()?;
+    let limits = view.directory.quotas().filter(|(target, _)| match target {
+        QuotaTarget::Project(name) => caller.sees(name),
+        QuotaTarget::Key(id) => {
+            view.directory.key_by_id(*id).is_some_and(|key| caller.sees_environment(&key.environment))
+        }
+    });
+    let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();
+    let common = caller.shared.access.admission.config();
+    let [total, peer, project, key] =
+        [common.total, common.peer, common.project, common.key].map(|quota| quota.map(common_quota));
+    Ok(ListLimitsResponse { limits, total, peer, project, key })
 }
 
 /// Validates a quota for the limiter, and converts it to the state's thousandths.

@@ -14,43 +14,45 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::{status, wire};
 
-impl Caller {
-    pub(super) fn list_releases(
-        &self,
-        request: &ListReleasesRequest,
-    ) -> Result<ListReleasesResponse, Status> {
-        let view = self.view()?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-        let (page, next_before_version) = page(&view.directory, &at, request.before_version, request.limit);
-        let releases = page.iter().map(|release| wire::release(release)).collect();
-        Ok(ListReleasesResponse { releases, next_before_version })
-    }
+pub(super) fn list_releases(
+    caller: &Caller,
+    request: &ListReleasesRequest,
+) -> Result<ListReleasesResponse, Status> {
+    let view = caller.view()?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+    let (page, next_before_version) = page(&view.directory, &at, request.before_version, request.limit);
+    let releases = page.iter().map(|release| wire::release(release)).collect();
+    Ok(ListReleasesResponse { releases, next_before_version })
+}
 
-    pub(super) async fn get_release(&self, request: GetReleaseRequest) -> Result<GetReleaseResponse, Status> {
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let release = self.find_release(&at, request.version)?;
-        let kept = self.handle().document(&release).await.map_err(|error| status::read(&error))?;
-        let document = kept.ok_or_else(|| {
-            status::refusal(&Refusal::UnknownVersion {
-                environment: at.to_string(),
-                version: release.version,
-            })
-        })?;
-        let document = cache::open(document).await?;
-        Ok(GetReleaseResponse { release: Some(wire::release(&release)), document })
-    }
+pub(super) async fn get_release(
+    caller: &Caller,
+    request: GetReleaseRequest,
+) -> Result<GetReleaseResponse, Status> {
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let release = find_release(caller, &at, request.version)?;
+    let kept = caller.handle().document(&release).await.map_err(|error| status::read(&error))?;
+    let document = kept.ok_or_else(|| {
+        status::refusal(&Refusal::UnknownVersion { environment: at.to_string(), version: release.version })
+    })?;
+    let document = cache::open(document).await?;
+    Ok(GetReleaseResponse { release: Some(wire::release(&release)), document })
+}
 
-    pub(super) fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Status> {
-        let view = self.view()?;
-        let environment = view.directory.find_environment(at).map_err(|unknown| status::refusal(&unknown))?;
-        let version = match (version, environment.head) {
-            (0, 0) => return Err(status::nothing_published(at)),
-            (0, newest) => newest,
-            (version, _) => version,
-        };
-        view.directory.find_release(at, version).map_err(|unknown| status::refusal(&unknown))
-    }
+pub(super) fn find_release(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    version: Version,
+) -> Result<Arc<Release>, Status> {
+    let view = caller.view()?;
+    let environment = view.directory.find_environment(at).map_err(|unknown| status::refusal(&unknown))?;
+    let version = match (version, environment.head) {
+        (0, 0) => return Err(status::nothing_published(at)),
+        (0, newest) => newest,
+        (version, _) => version,
+    };
+    view.directory.find_release(at, version).map_err(|unknown| status::refusal(&unknown))
 }
 
 /// Releases below a version, newest first, and where the next page begins. 0 stands for the default,

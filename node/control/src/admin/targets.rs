@@ -11,59 +11,62 @@ use meridian_serve::reads::payloads::{Audience, PayloadError};
 use tonic::{Code, Status};
 
 use super::caller::Caller;
+use super::keys::create_key;
+use super::objects::index;
 use crate::{status, wire};
 
-impl Caller {
-    pub(super) async fn create_bound_key(
-        &self,
-        request: CreateBoundKeyRequest,
-        kind: KeyKind,
-    ) -> Result<CreateBoundKeyResponse, Status> {
-        let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
-        let at = lookup::environment_name(&key.project, &key.environment)?;
-        // Without the barrier, a new leader may not know the environment. A proposal that the log refuses would
-        // raise the state version in vain.
-        self.outcome(self.change(&key.request_id)?.id).await?;
-        let directory = &self.view()?.directory;
-        let head = directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?.head;
-        let mut warnings = Vec::new();
-        // During a rollout the key needs a payload of both releases. The warnings are those of the newest.
-        for release in [directory.settled(&at), directory.release(&at, head)].into_iter().flatten() {
-            let index = self.index(release).await?;
-            warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
-        }
-        let key = self.create_key(key, Some(targets), kind).await?.key;
-        Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
+pub(super) async fn create_bound_key(
+    caller: &Caller,
+    request: CreateBoundKeyRequest,
+    kind: KeyKind,
+) -> Result<CreateBoundKeyResponse, Status> {
+    let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
+    let at = lookup::environment_name(&key.project, &key.environment)?;
+    // Without the barrier, a new leader may not know the environment. A proposal that the log refuses would
+    // raise the state version in vain.
+    caller.outcome(caller.change(&key.request_id)?.id).await?;
+    let directory = &caller.view()?.directory;
+    let head = directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?.head;
+    let mut warnings = Vec::new();
+    // During a rollout the key needs a payload of both releases. The warnings are those of the newest.
+    for release in [directory.settled(&at), directory.release(&at, head)].into_iter().flatten() {
+        let index = index(caller, release).await?;
+        warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
     }
+    let key = create_key(caller, key, Some(targets), kind).await?.key;
+    Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
+}
 
-    pub(super) async fn get_payload(&self, request: GetPayloadRequest) -> Result<GetConfigResponse, Status> {
-        let access = &self.shared.access;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let audience = Audience { environment: at.clone(), targets: parse(request.targets)? };
-        let consistency = Consistency::from_message(request.demand.as_ref(), &Default::default())?;
-        access.ready()?;
-        access.checker.check(&consistency, &at).await.map_err(|error| status::inconsistent(&error))?;
-        let (view, stamp) = access.stamper.look();
-        view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-        let payload = match request.version {
-            0 => {
-                let served = view.served(&at).ok_or_else(|| status::nothing_published(&at))?;
-                access.payloads.of_served(&audience, served).await.map_err(no_payload)?
-            }
-            version => {
-                let unknown =
-                    || status::refusal(&Refusal::UnknownVersion { environment: at.to_string(), version });
-                let release = view.directory.release(&at, version).ok_or_else(unknown)?;
-                access.payloads.of_kept(&audience, release).await.map_err(no_payload)?.ok_or_else(unknown)?
-            }
-        };
-        Ok(GetConfigResponse {
-            release: Some(wire::release(&payload.served.release)),
-            freshness: Some(stamp.freshness()),
-            document: access.renderings.plain(&payload.served).await?,
-            ..GetConfigResponse::default()
-        })
-    }
+pub(super) async fn get_payload(
+    caller: &Caller,
+    request: GetPayloadRequest,
+) -> Result<GetConfigResponse, Status> {
+    let access = &caller.shared.access;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let audience = Audience { environment: at.clone(), targets: parse(request.targets)? };
+    let consistency = Consistency::from_message(request.demand.as_ref(), &Default::default())?;
+    access.ready()?;
+    access.checker.check(&consistency, &at).await.map_err(|error| status::inconsistent(&error))?;
+    let (view, stamp) = access.stamper.look();
+    view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+    let payload = match request.version {
+        0 => {
+            let served = view.served(&at).ok_or_else(|| status::nothing_published(&at))?;
+            access.payloads.of_served(&audience, served).await.map_err(no_payload)?
+        }
+        version => {
+            let unknown =
+                || status::refusal(&Refusal::UnknownVersion { environment: at.to_string(), version });
+            let release = view.directory.release(&at, version).ok_or_else(unknown)?;
+            access.payloads.of_kept(&audience, release).await.map_err(no_payload)?.ok_or_else(unknown)?
+        }
+    };
+    Ok(GetConfigResponse {
+        release: Some(wire::release(&payload.served.release)),
+        freshness: Some(stamp.freshness()),
+        document: access.renderings.plain(&payload.served).await?,
+        ..GetConfigResponse::default()
+    })
 }
 
 fn parse(names: Vec<String>) -> Result<Targets, Status> {

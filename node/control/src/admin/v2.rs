@@ -4,8 +4,8 @@ use meridian_proto::admin_v2::admin_service_server::AdminService;
 use meridian_proto::admin_v2::*;
 use tonic::{Request, Response, Status};
 
-use super::Admin;
 use super::caller::Caller;
+use super::{Admin, fleet, keys, rollout};
 use crate::status;
 
 mod cluster;
@@ -25,47 +25,47 @@ mod write;
 
 /// Implements the service as the released one is. Each call first refuses a request that needs a newer node.
 macro_rules! calls {
-    ($($call:ident($request:ty) -> $response:ty;)*) => {
+    ($($call:ident($request:ty) -> $response:ty: $handler:path;)*) => {
         #[tonic::async_trait]
         impl AdminService for Admin {
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 check_revision(request.get_ref().needs)?;
                 let (caller, asked) = self.admit(request).await?;
-                caller.$call(asked).await.map(Response::new)
+                $handler(&caller, asked).await.map(Response::new)
             })*
         }
     };
 }
 
 calls! {
-    write(WriteRequest) -> WriteResponse;
-    history(HistoryRequest) -> HistoryResponse;
-    describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse;
-    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse;
-    try_user(TryUserRequest) -> TryUserResponse;
-    get_projects(GetProjectsRequest) -> GetProjectsResponse;
-    list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
-    amend(AmendRequest) -> AmendResponse;
-    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
-    report_look(ReportLookRequest) -> ReportLookResponse;
-    finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
-    describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
-    force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
-    set_policy(SetPolicyRequest) -> SetPolicyResponse;
-    describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
-    pass_check(PassCheckRequest) -> PassCheckResponse;
-    issue_key(IssueKeyRequest) -> IssueKeyResponse;
-    list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
-    issue_token(IssueTokenRequest) -> IssueTokenResponse;
-    describe_operators(DescribeOperatorsRequest) -> DescribeOperatorsResponse;
-    delete(DeleteRequest) -> DeleteResponse;
-    undelete(UndeleteRequest) -> UndeleteResponse;
-    purge(PurgeRequest) -> PurgeResponse;
-    list_deleted(ListDeletedRequest) -> ListDeletedResponse;
-    set_issuer(SetIssuerRequest) -> SetIssuerResponse;
-    set_issuer_rule(SetIssuerRuleRequest) -> SetIssuerRuleResponse;
-    list_issuers(ListIssuersRequest) -> ListIssuersResponse;
-    sign_out(SignOutRequest) -> SignOutResponse;
+    write(WriteRequest) -> WriteResponse: write::write;
+    history(HistoryRequest) -> HistoryResponse: history::history;
+    describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse: objects::describe_objects;
+    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse: objects::compare_objects;
+    try_user(TryUserRequest) -> TryUserResponse: trial::try_user;
+    get_projects(GetProjectsRequest) -> GetProjectsResponse: projects::get_projects;
+    list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse: environments::list_environments;
+    amend(AmendRequest) -> AmendResponse: environments::amend;
+    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse: mirrors::list_mirrors;
+    report_look(ReportLookRequest) -> ReportLookResponse: mirrors::report_look;
+    finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse: finish_upgrade;
+    describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse: cluster::describe_cluster;
+    force_placement(ForcePlacementRequest) -> ForcePlacementResponse: fleet::force_placement;
+    set_policy(SetPolicyRequest) -> SetPolicyResponse: rollout::policy::set_policy;
+    describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse: rollout::list::describe_rollouts;
+    pass_check(PassCheckRequest) -> PassCheckResponse: rollout::pass_check;
+    issue_key(IssueKeyRequest) -> IssueKeyResponse: keys::issue_key;
+    list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse: keys::list_key_kinds;
+    issue_token(IssueTokenRequest) -> IssueTokenResponse: tokens::issue_token;
+    describe_operators(DescribeOperatorsRequest) -> DescribeOperatorsResponse: tokens::describe_operators;
+    delete(DeleteRequest) -> DeleteResponse: deletions::delete;
+    undelete(UndeleteRequest) -> UndeleteResponse: deletions::undelete;
+    purge(PurgeRequest) -> PurgeResponse: deletions::purge;
+    list_deleted(ListDeletedRequest) -> ListDeletedResponse: deletions::list_deleted;
+    set_issuer(SetIssuerRequest) -> SetIssuerResponse: issuers::set_issuer;
+    set_issuer_rule(SetIssuerRuleRequest) -> SetIssuerRuleResponse: issuers::set_issuer_rule;
+    list_issuers(ListIssuersRequest) -> ListIssuersResponse: issuers::list_issuers;
+    sign_out(SignOutRequest) -> SignOutResponse: issuers::sign_out;
 }
 
 pub(super) fn check_revision(needs: u32) -> Result<(), Status> {
@@ -77,17 +77,15 @@ pub(super) fn check_revision(needs: u32) -> Result<(), Status> {
     )))
 }
 
-impl Caller {
-    async fn finish_upgrade(&self, _: FinishUpgradeRequest) -> Result<FinishUpgradeResponse, Status> {
-        self.check_leader()?;
-        self.handle().barrier(self.time_left()).await.map_err(|error| status::barrier(&error))?;
-        let state_version = || self.handle().catalog().view().directory.state_version();
-        let mut response = FinishUpgradeResponse::default();
-        response.state_version_before = state_version();
-        let raised = self.handle().raise_state_version(self.time_left()).await;
-        // Only an unknown outcome names the request id, and a raise has none.
-        raised.map_err(|error| status::propose(&error, meridian_model::RequestId([0; 16])))?;
-        response.state_version = state_version();
-        Ok(response)
-    }
+async fn finish_upgrade(caller: &Caller, _: FinishUpgradeRequest) -> Result<FinishUpgradeResponse, Status> {
+    caller.check_leader()?;
+    caller.barrier().await?;
+    let state_version = || caller.handle().catalog().view().directory.state_version();
+    let mut response = FinishUpgradeResponse::default();
+    response.state_version_before = state_version();
+    let raised = caller.handle().raise_state_version(caller.time_left()).await;
+    // Only an unknown outcome names the request id, and a raise has none.
+    raised.map_err(|error| status::propose(&error, meridian_model::RequestId([0; 16])))?;
+    response.state_version = state_version();
+    Ok(response)
 }

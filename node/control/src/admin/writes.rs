@@ -30,172 +30,173 @@ const MAX_WARNING_BYTES: usize = 4 << 10;
 const NO_POLICY: &str =
     "all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
 
-impl Caller {
-    pub(super) async fn submit(&self, write: Write) -> Result<Receipt, Status> {
-        Ok(self.submit_if_ready(&write).await??)
-    }
+pub(super) async fn submit(caller: &Caller, write: Write) -> Result<Receipt, Status> {
+    Ok(submit_if_ready(caller, &write).await??)
+}
 
-    /// A node that is catching up would answer a dry run from an old view.
-    async fn submit_if_ready(&self, write: &Write) -> Result<Result<Receipt, WriteError>, Status> {
-        if write.options.mode != Mode::Commit {
-            self.shared.access.ready()?;
+/// A node that is catching up would answer a dry run from an old view.
+async fn submit_if_ready(caller: &Caller, write: &Write) -> Result<Result<Receipt, WriteError>, Status> {
+    if write.options.mode != Mode::Commit {
+        caller.shared.access.ready()?;
+    }
+    Ok(caller.shared.writes.submit(&caller.sender(), write).await)
+}
+
+pub(super) async fn publish(
+    caller: &Caller,
+    request: PublishRequest,
+    headers: WriteHeaders,
+) -> Result<PublishResponse, Status> {
+    let id = parse_request_id(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let what = What::Document {
+        format: known_format(Format::from_proto(request.format))?,
+        content: request.document,
+    };
+    let options = Options {
+        message: request.message,
+        expect_version: request.expect_version,
+        mode: mode(request.validate_only),
+        ..headers.options
+    };
+    let answer = submit_released(caller, Write { at, id, what, options }).await?;
+    let mut warnings = warnings(&answer);
+    let schedule = answer.schedule.map(|schedule| (rule::ROLLOUT_SCHEDULE, schedule.text));
+    let hint =
+        (headers.hint && answer.has_no_policy).then(|| (rule::ROLLOUT_NO_POLICY, NO_POLICY.to_owned()));
+    warnings.extend(
+        schedule.or(hint).map(|(rule, text)| wire::finding(&Finding::at_root(Severity::Warning, rule, text))),
+    );
+    Ok(PublishResponse {
+        release: answer.release.as_deref().map(wire::release),
+        warnings,
+        revision: answer.revision,
+    })
+}
+
+pub(super) async fn rollback(
+    caller: &Caller,
+    request: RollbackRequest,
+    headers: WriteHeaders,
+) -> Result<Response<RollbackResponse>, Status> {
+    let id = parse_request_id(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let options = Options {
+        message: request.message,
+        expect_version: request.expect_version,
+        pace: Pace::Policy,
+        when_busy: WhenBusy::Refuse,
+        ..headers.options
+    };
+    let answer =
+        submit_released(caller, Write { at, id, what: rollback_to(request.to_version), options }).await?;
+    let release = answer.release.as_deref().map(wire::release);
+    let mut response = Response::new(RollbackResponse { release, revision: answer.revision });
+    let mut bytes = 0;
+    for warning in warnings(&answer) {
+        bytes += warning.encoded_len();
+        if bytes > MAX_WARNING_BYTES {
+            break;
         }
-        Ok(self.shared.writes.submit(&self.sender(), write).await)
+        response.metadata_mut().append_bin(WARNING, MetadataValue::from_bytes(&warning.encode_to_vec()));
     }
+    Ok(response)
+}
 
-    pub(super) async fn publish(
-        &self,
-        request: PublishRequest,
-        headers: WriteHeaders,
-    ) -> Result<PublishResponse, Status> {
-        let id = parse_request_id(&request.request_id)?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let what = What::Document {
-            format: known_format(Format::from_proto(request.format))?,
-            content: request.document,
-        };
-        let options = Options {
-            message: request.message,
-            expect_version: request.expect_version,
-            mode: mode(request.validate_only),
-            ..headers.options
-        };
-        let answer = self.submit_released(Write { at, id, what, options }).await?;
-        let mut warnings = warnings(&answer);
-        let schedule = answer.schedule.map(|schedule| (rule::ROLLOUT_SCHEDULE, schedule.text));
-        let hint =
-            (headers.hint && answer.has_no_policy).then(|| (rule::ROLLOUT_NO_POLICY, NO_POLICY.to_owned()));
-        warnings.extend(
-            schedule
-                .or(hint)
-                .map(|(rule, text)| wire::finding(&Finding::at_root(Severity::Warning, rule, text))),
-        );
-        Ok(PublishResponse {
-            release: answer.release.as_deref().map(wire::release),
-            warnings,
-            revision: answer.revision,
-        })
+pub(super) async fn change_objects(
+    caller: &Caller,
+    request: ChangeObjectsRequest,
+    headers: WriteHeaders,
+) -> Result<ChangeObjectsResponse, Status> {
+    let changes = named_changes(request.changes)?;
+    let is_now = !request.now_reason.is_empty();
+    if is_now && request.now_reason.trim().is_empty() {
+        return Err(Status::invalid_argument(
+            "now_reason is blank: say why all regions get the change at once",
+        ));
     }
+    // Only the names of rules reach the log.
+    let given = Accepted([headers.options.accepted.0, request.accept].concat());
+    let accepted = rule::ALL.iter().filter(|rule| given.has(rule)).filter_map(|rule| rule.rsplit('/').next());
+    let options = Options {
+        message: request.message,
+        reason: if is_now { request.now_reason } else { request.reason },
+        based_on: Some(request.based_on_version).filter(|version| *version > 0),
+        pace: if is_now { Pace::Now } else { Pace::Policy },
+        accepted: Accepted(accepted.map(str::to_owned).collect()),
+        again: request.again,
+        mode: mode(request.validate_only),
+        ..Options::default()
+    };
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let what = What::Objects { changes, format: Format::from_proto(request.format) };
+    let answer =
+        submit(caller, Write { at, id: parse_request_id(&request.request_id)?, what, options }).await?;
+    let mut response = ChangeObjectsResponse {
+        release: answer.release.as_deref().map(wire::release),
+        changed: answer.changed,
+        warnings: answer.warnings.iter().map(wire::finding).collect(),
+        diff: answer.diff,
+        revision: answer.revision,
+        targets: answer.targets,
+        newest_version: answer.newest_version,
+        ..Default::default()
+    };
+    if let Some(schedule) = answer.schedule {
+        response.everywhere_in_ms = schedule.everywhere_in_s * 1_000;
+        response.blocks_for_ms = schedule.blocks_for_s * 1_000;
+        response.rollout = schedule.text;
+    }
+    Ok(response)
+}
 
-    pub(super) async fn rollback(
-        &self,
-        request: RollbackRequest,
-        headers: WriteHeaders,
-    ) -> Result<Response<RollbackResponse>, Status> {
-        let id = parse_request_id(&request.request_id)?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let options = Options {
-            message: request.message,
-            expect_version: request.expect_version,
-            pace: Pace::Policy,
-            when_busy: WhenBusy::Refuse,
-            ..headers.options
-        };
-        let answer =
-            self.submit_released(Write { at, id, what: rollback_to(request.to_version), options }).await?;
-        let release = answer.release.as_deref().map(wire::release);
-        let mut response = Response::new(RollbackResponse { release, revision: answer.revision });
-        let mut bytes = 0;
-        for warning in warnings(&answer) {
-            bytes += warning.encoded_len();
-            if bytes > MAX_WARNING_BYTES {
-                break;
-            }
-            response.metadata_mut().append_bin(WARNING, MetadataValue::from_bytes(&warning.encode_to_vec()));
+pub(super) async fn change_id_list(
+    caller: &Caller,
+    request: ChangeIdListRequest,
+) -> Result<IdListChanged, Status> {
+    let id = parse_request_id(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let change = ListChange::Ids {
+        added: IdHashes::parse(request.added).map_err(invalid_list)?,
+        removed: IdHashes::parse(request.removed).map_err(invalid_list)?,
+        replace: request.replace,
+        expect_checksum: request.expect_checksum,
+    };
+    let what = What::List(request.name.parse().map_err(invalid_list)?, change);
+    let options = Options { message: request.message, ..accepting_removal(request.accept_removal) };
+    Ok(list_changed(&submit(caller, Write { at, id, what, options }).await?).unwrap_or_default())
+}
+
+pub(super) async fn delete_id_list(
+    caller: &Caller,
+    request: DeleteIdListRequest,
+) -> Result<IdListChanged, Status> {
+    let id = parse_request_id(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let what = What::List(request.name.parse().map_err(invalid_list)?, ListChange::Delete);
+    let options = accepting_removal(request.accept_removal);
+    Ok(list_changed(&submit(caller, Write { at, id, what, options }).await?).unwrap_or_default())
+}
+
+/// Tells a client that cannot name a pin how to pass it.
+async fn submit_released(caller: &Caller, write: Write) -> Result<Receipt, Status> {
+    submit_if_ready(caller, &write).await?.map_err(|error| match &error {
+        WriteError::Pinned { at, pins } => {
+            status::pinned(format!("{error}; {}", way_past_pins(caller, at, pins)), pins)
         }
-        Ok(response)
-    }
+        _ => error.into(),
+    })
+}
 
-    pub(super) async fn change_objects(
-        &self,
-        request: ChangeObjectsRequest,
-        headers: WriteHeaders,
-    ) -> Result<ChangeObjectsResponse, Status> {
-        let changes = named_changes(request.changes)?;
-        let is_now = !request.now_reason.is_empty();
-        if is_now && request.now_reason.trim().is_empty() {
-            return Err(Status::invalid_argument(
-                "now_reason is blank: say why all regions get the change at once",
-            ));
-        }
-        // Only the names of rules reach the log.
-        let given = Accepted([headers.options.accepted.0, request.accept].concat());
-        let accepted =
-            rule::ALL.iter().filter(|rule| given.has(rule)).filter_map(|rule| rule.rsplit('/').next());
-        let options = Options {
-            message: request.message,
-            reason: if is_now { request.now_reason } else { request.reason },
-            based_on: Some(request.based_on_version).filter(|version| *version > 0),
-            pace: if is_now { Pace::Now } else { Pace::Policy },
-            accepted: Accepted(accepted.map(str::to_owned).collect()),
-            again: request.again,
-            mode: mode(request.validate_only),
-            ..Options::default()
-        };
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let what = What::Objects { changes, format: Format::from_proto(request.format) };
-        let answer =
-            self.submit(Write { at, id: parse_request_id(&request.request_id)?, what, options }).await?;
-        let mut response = ChangeObjectsResponse {
-            release: answer.release.as_deref().map(wire::release),
-            changed: answer.changed,
-            warnings: answer.warnings.iter().map(wire::finding).collect(),
-            diff: answer.diff,
-            revision: answer.revision,
-            targets: answer.targets,
-            newest_version: answer.newest_version,
-            ..Default::default()
-        };
-        if let Some(schedule) = answer.schedule {
-            response.everywhere_in_ms = schedule.everywhere_in_s * 1_000;
-            response.blocks_for_ms = schedule.blocks_for_s * 1_000;
-            response.rollout = schedule.text;
-        }
-        Ok(response)
+fn way_past_pins(caller: &Caller, at: &EnvironmentRef, pins: &[PinHit]) -> String {
+    if caller.operator.is_policy_only() {
+        return "keep that change, because a policy-only token cannot undo it".to_owned();
     }
-
-    pub(super) async fn change_id_list(&self, request: ChangeIdListRequest) -> Result<IdListChanged, Status> {
-        let id = parse_request_id(&request.request_id)?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let change = ListChange::Ids {
-            added: IdHashes::parse(request.added).map_err(invalid_list)?,
-            removed: IdHashes::parse(request.removed).map_err(invalid_list)?,
-            replace: request.replace,
-            expect_checksum: request.expect_checksum,
-        };
-        let what = What::List(request.name.parse().map_err(invalid_list)?, change);
-        let options = Options { message: request.message, ..accepting_removal(request.accept_removal) };
-        Ok(list_changed(&self.submit(Write { at, id, what, options }).await?).unwrap_or_default())
+    if pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack) {
+        return "correct the document, or use --again".to_owned();
     }
-
-    pub(super) async fn delete_id_list(&self, request: DeleteIdListRequest) -> Result<IdListChanged, Status> {
-        let id = parse_request_id(&request.request_id)?;
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let what = What::List(request.name.parse().map_err(invalid_list)?, ListChange::Delete);
-        let options = accepting_removal(request.accept_removal);
-        Ok(list_changed(&self.submit(Write { at, id, what, options }).await?).unwrap_or_default())
-    }
-
-    /// Tells a client that cannot name a pin how to pass it.
-    async fn submit_released(&self, write: Write) -> Result<Receipt, Status> {
-        self.submit_if_ready(&write).await?.map_err(|error| match &error {
-            WriteError::Pinned { at, pins } => {
-                status::pinned(format!("{error}; {}", self.way_past_pins(at, pins)), pins)
-            }
-            _ => error.into(),
-        })
-    }
-
-    fn way_past_pins(&self, at: &EnvironmentRef, pins: &[PinHit]) -> String {
-        if self.operator.is_policy_only() {
-            return "keep that change, because a policy-only token cannot undo it".to_owned();
-        }
-        if pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack) {
-            return "correct the document, or use --again".to_owned();
-        }
-        let head = self.handle().catalog().view().directory.head(at);
-        format!("keep that change, or undo it with --expect-version {head}")
-    }
+    let head = caller.handle().catalog().view().directory.head(at);
+    format!("keep that change, or undo it with --expect-version {head}")
 }
 
 pub(super) fn rollback_to(version: u64) -> What {

@@ -17,6 +17,8 @@ use meridian_serve::now_ms;
 use serde_json::{Value, json};
 
 use super::{Caller, Cluster, Message};
+use crate::admin::cluster::visible_status;
+use crate::admin::rollout::list::{rollouts, running_rollouts};
 
 /// Further projects are not listed, but open by name.
 const MAX_LISTED_PROJECTS: usize = 500;
@@ -24,150 +26,148 @@ const MAX_LISTED_PROJECTS: usize = 500;
 /// What changed last, as far as an operator reads it at a glance.
 const MAX_SHOWN_RELEASES: usize = 10;
 
-impl Caller {
-    /// The first project by name that the caller may read.
-    pub(super) fn first_project(&self) -> Option<Name> {
-        let view = self.view().ok()?;
-        view.directory.projects().map(|(name, _)| name).find(|name| self.sees_within(name)).cloned()
-    }
+/// The first project by name that the caller may read.
+pub(super) fn first_project(caller: &Caller) -> Option<Name> {
+    let view = caller.view().ok()?;
+    view.directory.projects().map(|(name, _)| name).find(|name| caller.sees_within(name)).cloned()
+}
 
-    pub(super) fn projects_json(&self) -> Value {
-        let view = self.handle().catalog().view();
-        let seen = view.directory.projects().map(|(name, _)| name).filter(|name| self.sees_within(name));
-        let names: Vec<&str> = seen.take(MAX_LISTED_PROJECTS + 1).map(Name::as_str).collect();
-        json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
-    }
+pub(super) fn projects_json(caller: &Caller) -> Value {
+    let view = caller.handle().catalog().view();
+    let seen = view.directory.projects().map(|(name, _)| name).filter(|name| caller.sees_within(name));
+    let names: Vec<&str> = seen.take(MAX_LISTED_PROJECTS + 1).map(Name::as_str).collect();
+    json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
+}
 
-    /// Environments with their newest releases, and the rollouts that led to those.
-    pub(super) async fn environments_json(&self, project: &Name) -> Vec<Value> {
-        // Precedes the rollouts, because a new release without its rollout would show regions as lagging.
-        let view = self.handle().catalog().view();
-        let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
-        let described = self.rollouts(&asked).await.unwrap_or_default();
-        let mut rollouts: BTreeMap<_, _> =
-            DescribedRollout::all(&described).map(|it| (it.base.environment.clone(), it)).collect();
-        let environments = view
-            .directory
-            .environments_of(project)
-            .filter(|(at, _)| self.sees_environment(at))
-            .take(MAX_ENVIRONMENTS)
-            .map(|(at, head)| {
-                let (name, version) = (at.environment.as_str(), head.head);
-                let newest = view.directory.release(at, version).map(|release| {
-                json!({ "author": release.author, "message": release.message, "time_ms": release.time_ms })
+/// Environments with their newest releases, and the rollouts that led to those.
+pub(super) async fn environments_json(caller: &Caller, project: &Name) -> Vec<Value> {
+    // Precedes the rollouts, because a new release without its rollout would show regions as lagging.
+    let view = caller.handle().catalog().view();
+    let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
+    let described = rollouts(caller, &asked).await.unwrap_or_default();
+    let mut rollouts: BTreeMap<_, _> =
+        DescribedRollout::all(&described).map(|it| (it.base.environment.clone(), it)).collect();
+    let environments = view
+        .directory
+        .environments_of(project)
+        .filter(|(at, _)| caller.sees_environment(at))
+        .take(MAX_ENVIRONMENTS)
+        .map(|(at, head)| {
+            let (name, version) = (at.environment.as_str(), head.head);
+            let newest = view.directory.release(at, version).map(|release| {
+            json!({ "author": release.author, "message": release.message, "time_ms": release.time_ms })
 });
-                // A rollout that ends early makes one more version.
-                let is_current =
-                    |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
-                let rollout = rollouts.remove(name).filter(|it| is_current(&it.base)).map(json::rollout);
-                json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
-            });
-        environments.collect()
-    }
-
-    /// The running rollouts and the newest releases of all environments that the caller may read.
-    pub(super) async fn overview_json(&self) -> Value {
-        let directory = &self.handle().catalog().view().directory;
-        let running = directory.running_rollouts().map(|(at, _)| at).filter(|at| self.sees_environment(at));
-        let described = self.running_rollouts(directory, running.cloned().collect()).await;
-        let rollouts = DescribedRollout::all(&described).filter_map(|rollout| {
-            let at = EnvironmentRef::parse(&rollout.base.project, &rollout.base.environment).ok()?;
-            Some(json!({
-                "project": at.project.as_str(), "environment": at.environment.as_str(),
-                "may_publish": self.operator.token().may_in(Role::Publisher, &at),
-                "rollout": json::rollout(rollout),
-            }))
+            // A rollout that ends early makes one more version.
+            let is_current =
+                |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
+            let rollout = rollouts.remove(name).filter(|it| is_current(&it.base)).map(json::rollout);
+            json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
         });
-        let seen = directory.environments().filter(|(at, _)| self.sees_environment(at));
-        let mut newest =
-            Vec::from_iter(seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))));
-        newest.sort_by_key(|(_, release)| Reverse(release.time_ms));
-        let releases = newest.iter().take(MAX_SHOWN_RELEASES).map(|(at, release)| {
-            json!({
-                "project": at.project.as_str(), "environment": at.environment.as_str(), "version": release.version,
-                "author": release.author, "message": release.message, "time_ms": release.time_ms,
-            })
-        });
-        json!({ "rollouts": Value::from_iter(rollouts), "releases": Value::from_iter(releases) })
-    }
+    environments.collect()
+}
 
-    /// Adds the version of each environment that a node serves.
-    pub(super) fn project_json(
-        &self,
-        project: &Name,
-        environments: Vec<Value>,
-        served: BTreeMap<u64, Vec<ServedVersion>>,
-    ) -> Value {
-        let by_environment = |served: Vec<ServedVersion>| {
-            served.into_iter().map(|served| (served.environment, served.version)).collect()
-        };
-        let served: BTreeMap<u64, BTreeMap<String, u64>> =
-            served.into_iter().map(|(node, served)| (node, by_environment(served))).collect();
+/// The running rollouts and the newest releases of all environments that the caller may read.
+pub(super) async fn overview_json(caller: &Caller) -> Value {
+    let directory = &caller.handle().catalog().view().directory;
+    let running = directory.running_rollouts().map(|(at, _)| at).filter(|at| caller.sees_environment(at));
+    let described = running_rollouts(caller, directory, running.cloned().collect()).await;
+    let rollouts = DescribedRollout::all(&described).filter_map(|rollout| {
+        let at = EnvironmentRef::parse(&rollout.base.project, &rollout.base.environment).ok()?;
+        Some(json!({
+            "project": at.project.as_str(), "environment": at.environment.as_str(),
+            "may_publish": caller.operator.token().may_in(Role::Publisher, &at),
+            "rollout": json::rollout(rollout),
+        }))
+    });
+    let seen = directory.environments().filter(|(at, _)| caller.sees_environment(at));
+    let mut newest =
+        Vec::from_iter(seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))));
+    newest.sort_by_key(|(_, release)| Reverse(release.time_ms));
+    let releases = newest.iter().take(MAX_SHOWN_RELEASES).map(|(at, release)| {
         json!({
-            "name": project.as_str(), "environments": environments, "served": served,
-            "may_publish": self.operator.token().may_within(Role::Publisher, project),
+            "project": at.project.as_str(), "environment": at.environment.as_str(), "version": release.version,
+            "author": release.author, "message": release.message, "time_ms": release.time_ms,
         })
-    }
+    });
+    json!({ "rollouts": Value::from_iter(rollouts), "releases": Value::from_iter(releases) })
+}
 
-    pub(super) fn cluster_json(&self, cluster: &Cluster) -> Value {
-        let status = self.visible_status(cluster.status.clone());
-        let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
-        json!({
-            "now_ms": now_ms(),
-            "freshness": json::freshness(self.freshness()),
-            "status": json::status(status.clone()),
-            "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
-            "refused": self.rejections_json(&cluster.refused),
-        })
-    }
+/// Adds the version of each environment that a node serves.
+pub(super) fn project_json(
+    caller: &Caller,
+    project: &Name,
+    environments: Vec<Value>,
+    served: BTreeMap<u64, Vec<ServedVersion>>,
+) -> Value {
+    let by_environment = |served: Vec<ServedVersion>| {
+        served.into_iter().map(|served| (served.environment, served.version)).collect()
+    };
+    let served: BTreeMap<u64, BTreeMap<String, u64>> =
+        served.into_iter().map(|(node, served)| (node, by_environment(served))).collect();
+    json!({
+        "name": project.as_str(), "environments": environments, "served": served,
+        "may_publish": caller.operator.token().may_within(Role::Publisher, project),
+    })
+}
 
-    /// The most rejected clients, summed over all nodes.
-    fn rejections_json(&self, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
-        let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
-        for (node, refused) in refused {
-            let Some(who) = &refused.who else { continue };
-            match together.iter_mut().find(|(known, ..)| *known == who) {
-                Some((_, per_second, nodes)) => {
-                    *per_second += refused.per_second;
-                    nodes.insert(*node);
-                }
-                None => together.push((who, refused.per_second, BTreeSet::from([*node]))),
+pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
+    let status = visible_status(caller, cluster.status.clone());
+    let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+    json!({
+        "now_ms": now_ms(),
+        "freshness": json::freshness(caller.freshness()),
+        "status": json::status(status.clone()),
+        "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
+        "refused": rejections_json(caller, &cluster.refused),
+    })
+}
+
+/// The most rejected clients, summed over all nodes.
+fn rejections_json(caller: &Caller, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
+    let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
+    for (node, refused) in refused {
+        let Some(who) = &refused.who else { continue };
+        match together.iter_mut().find(|(known, ..)| *known == who) {
+            Some((_, per_second, nodes)) => {
+                *per_second += refused.per_second;
+                nodes.insert(*node);
             }
+            None => together.push((who, refused.per_second, BTreeSet::from([*node]))),
         }
-        together.sort_by(|(_, a, _), (_, b, _)| b.total_cmp(a));
-        let data = together.into_iter().filter_map(|(who, per_second, nodes)| {
-            let (kind, name, allowed) = self.limited(who)?;
-            Some(json!({
-                "kind": kind, "name": name, "nodes": nodes,
-                "refused_per_second": per_second, "allowed_per_second": allowed,
-            }))
-        });
-        data.collect()
     }
+    together.sort_by(|(_, a, _), (_, b, _)| b.total_cmp(a));
+    let data = together.into_iter().filter_map(|(who, per_second, nodes)| {
+        let (kind, name, allowed) = limited(caller, who)?;
+        Some(json!({
+            "kind": kind, "name": name, "nodes": nodes,
+            "refused_per_second": per_second, "allowed_per_second": allowed,
+        }))
+    });
+    data.collect()
+}
 
-    /// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
-    fn limited(&self, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
-        let common = self.shared.access.admission.config();
-        let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
-        let view = self.handle().catalog().view();
-        let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
-        match who {
-            Who::Peer(address) => {
-                let data = ("address", address.clone(), rate(common.peer));
-                self.operator.of_whole_cluster().then_some(data)
-            }
-            Who::Project(name) => {
-                let project: Name = name.parse().ok()?;
-                let is_seen = self.sees(&project);
-                let allowed = own(QuotaTarget::Project(project)).or(rate(common.project));
-                is_seen.then(|| ("project", name.clone(), allowed))
-            }
-            Who::Key(id) => {
-                let id = id.parse().ok()?;
-                let at = &view.directory.key_by_id(id)?.environment;
-                let allowed = own(QuotaTarget::Key(id)).or(rate(common.key));
-                self.sees_environment(at).then(|| ("key", format!("{id} of {at}"), allowed))
-            }
+/// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
+fn limited(caller: &Caller, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
+    let common = caller.shared.access.admission.config();
+    let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
+    let view = caller.handle().catalog().view();
+    let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
+    match who {
+        Who::Peer(address) => {
+            let data = ("address", address.clone(), rate(common.peer));
+            caller.operator.of_whole_cluster().then_some(data)
+        }
+        Who::Project(name) => {
+            let project: Name = name.parse().ok()?;
+            let is_seen = caller.sees(&project);
+            let allowed = own(QuotaTarget::Project(project)).or(rate(common.project));
+            is_seen.then(|| ("project", name.clone(), allowed))
+        }
+        Who::Key(id) => {
+            let id = id.parse().ok()?;
+            let at = &view.directory.key_by_id(id)?.environment;
+            let allowed = own(QuotaTarget::Key(id)).or(rate(common.key));
+            caller.sees_environment(at).then(|| ("key", format!("{id} of {at}"), allowed))
         }
     }
 }

@@ -24,6 +24,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::gateway::{self, Call, Query, Source, in_environment};
+use crate::admin::rollout::{additions_to, undone_by_abort};
 
 /// Fits a group of about a thousand alerts.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -69,12 +70,12 @@ async fn change(call: Call) -> Result<Response, Status> {
     let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
     match session.change_rollout(asked.clone()).await {
         Ok(rollout) => {
-            let additions = session.caller.additions_to(&rollout);
+            let additions = additions_to(&session.caller, &rollout);
             let described = DescribedRollout::new(rollout.clone(), additions);
             let mut body = json!({ "rollout": json::rollout(described) });
             if asked.action() == Action::Abort && !is_webhook {
                 // Null if this node cannot tell, because it lags.
-                let undone = session.caller.undone_by_abort(&rollout).await;
+                let undone = undone_by_abort(&session.caller, &rollout).await;
                 body["warnings"] = undone.map_or(Value::Null, |all| all.into_iter().map(pin_ended).collect());
             }
             gateway::respond(move || body).await

@@ -13,7 +13,8 @@ use meridian_proto::admin_v2::{DescribeRolloutsRequest, DescribeRolloutsResponse
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
-use super::{policy, wire};
+use super::policy::{self, policy_users};
+use super::wire;
 use crate::admin::caller::Caller;
 use crate::rollout::Survey;
 use crate::status;
@@ -21,153 +22,144 @@ use crate::status;
 /// Several round trips to a far leader. With the survey it stays below the timeout of a client's attempt.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(800);
 
-impl Caller {
-    pub(in crate::admin) async fn describe_rollouts(
-        &self,
-        request: DescribeRolloutsRequest,
-    ) -> Result<DescribeRolloutsResponse, Status> {
-        self.list_rollouts(&request.base.unwrap_or_default()).await
-    }
+pub(in crate::admin) async fn describe_rollouts(
+    caller: &Caller,
+    request: DescribeRolloutsRequest,
+) -> Result<DescribeRolloutsResponse, Status> {
+    list_rollouts(caller, &request.base.unwrap_or_default()).await
+}
 
-    /// Answers without a leader too, except for the progress of a version, on which pipelines rely.
-    pub(in crate::admin) async fn list_rollouts(
-        &self,
-        request: &ListRolloutsRequest,
-    ) -> Result<DescribeRolloutsResponse, Status> {
-        match self.handle().barrier(self.time_left().min(BARRIER_TIMEOUT)).await {
-            Err(error) if request.version > 0 => Err(status::barrier(&error)),
-            barrier => {
-                let mut response = self.rollouts(request).await?;
-                response.base.get_or_insert_default().may_be_stale = barrier.is_err();
-                Ok(response)
-            }
+/// Answers without a leader too, except for the progress of a version, on which pipelines rely.
+pub(in crate::admin) async fn list_rollouts(
+    caller: &Caller,
+    request: &ListRolloutsRequest,
+) -> Result<DescribeRolloutsResponse, Status> {
+    match caller.handle().barrier(caller.time_left().min(BARRIER_TIMEOUT)).await {
+        Err(error) if request.version > 0 => Err(status::barrier(&error)),
+        barrier => {
+            let mut response = rollouts(caller, request).await?;
+            response.base.get_or_insert_default().may_be_stale = barrier.is_err();
+            Ok(response)
         }
     }
+}
 
-    /// Like [`Caller::list_rollouts`], without a read barrier.
-    pub(crate) async fn rollouts(
-        &self,
-        request: &ListRolloutsRequest,
-    ) -> Result<DescribeRolloutsResponse, Status> {
-        let directory = &self.view()?.directory;
-        let rows = self.select(directory, request)?;
-        let with_reach = request.project.is_empty() && directory.policies().next().is_some();
-        Ok(self.describe_rows(directory, rows, request, with_reach).await)
+/// Like [`Caller::list_rollouts`], without a read barrier.
+pub(crate) async fn rollouts(
+    caller: &Caller,
+    request: &ListRolloutsRequest,
+) -> Result<DescribeRolloutsResponse, Status> {
+    let directory = &caller.view()?.directory;
+    let rows = select(caller, directory, request)?;
+    let with_reach = request.project.is_empty() && directory.policies().next().is_some();
+    Ok(describe_rows(caller, directory, rows, request, with_reach).await)
+}
+
+/// The policies, without their reach, and the rollouts of these projects.
+pub(in crate::admin) async fn rollouts_of(
+    caller: &Caller,
+    directory: &Directory,
+    projects: &[Name],
+) -> DescribeRolloutsResponse {
+    let rows = projects.iter().flat_map(|project| rows_of(caller, directory, project)).collect();
+    describe_rows(caller, directory, rows, &ListRolloutsRequest::default(), false).await
+}
+
+/// The rollouts of these environments. It asks no member if there is none.
+pub(crate) async fn running_rollouts(
+    caller: &Caller,
+    directory: &Directory,
+    environments: Vec<EnvironmentRef>,
+) -> DescribeRolloutsResponse {
+    let rows =
+        environments.into_iter().filter_map(|at| Some((at.clone(), directory.rollouts_at(&at)?.clone())));
+    describe_rows(caller, directory, rows.collect(), &ListRolloutsRequest::default(), false).await
+}
+
+async fn describe_rows(
+    caller: &Caller,
+    directory: &Directory,
+    mut rows: Vec<(EnvironmentRef, Rollouts)>,
+    request: &ListRolloutsRequest,
+    with_reach: bool,
+) -> DescribeRolloutsResponse {
+    let awaited = rows.first().filter(|_| request.version > 0).cloned();
+    rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
+
+    let running = rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
+    let mut asked = Vec::from_iter(running);
+    asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
+    asked.dedup();
+    let survey =
+        if with_reach || !asked.is_empty() { Some(Survey::take(caller.handle(), asked).await) } else { None };
+    let survey = survey.as_ref();
+
+    let (regions, users) = match survey.filter(|_| with_reach) {
+        Some(survey) => (survey.regions(), policy_users(caller, directory)),
+        None => (BTreeMap::new(), BTreeMap::new()),
+    };
+    let mut response = DescribeRolloutsResponse::default();
+    for (name, policy) in directory.policies().filter(|(_, policy)| policy.has_additions()) {
+        response.policies.insert(name.to_string(), wire::policy_additions(policy));
     }
-
-    /// The policies, without their reach, and the rollouts of these projects.
-    pub(in crate::admin) async fn rollouts_of(
-        &self,
-        directory: &Directory,
-        projects: &[Name],
-    ) -> DescribeRolloutsResponse {
-        let rows = projects.iter().flat_map(|project| self.rows_of(directory, project)).collect();
-        self.describe_rows(directory, rows, &ListRolloutsRequest::default(), false).await
+    let known = survey.map(Survey::regions).unwrap_or_default();
+    for (at, row) in &rows {
+        let additions = row.last.as_ref().and_then(|last| wire::rollout_additions(directory, last, &known));
+        response.rollouts.extend(additions.map(|additions| (at.to_string(), additions)));
     }
-
-    /// The rollouts of these environments. It asks no member if there is none.
-    pub(crate) async fn running_rollouts(
-        &self,
-        directory: &Directory,
-        environments: Vec<EnvironmentRef>,
-    ) -> DescribeRolloutsResponse {
-        let rows =
-            environments.into_iter().filter_map(|at| Some((at.clone(), directory.rollouts_at(&at)?.clone())));
-        self.describe_rows(directory, rows.collect(), &ListRolloutsRequest::default(), false).await
+    if let Some(rollout) = awaited.as_ref().and_then(|(at, _)| own_rollout(directory, at, request.version)) {
+        let results = rollout.stages.iter().map(|stage| stage.result.clone());
+        response.results = results.take_while(|result| !result.is_empty()).collect();
+        response.verdicts = response.results.iter().map(|result| stage_verdict(result).into()).collect();
     }
+    response.is_rollout_rejected = awaited.as_ref().zip(survey).is_some_and(|((at, _), survey)| {
+        directory.running_rollout(at).is_some()
+            && survey.is_rejected(at, successor(directory, at, request.version))
+    });
+    let progress = awaited
+        .zip(survey)
+        .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));
+    response.base = Some(ListRolloutsResponse {
+        policies: directory
+            .policies()
+            .map(|(name, it)| policy::describe(name, it, &regions, &users))
+            .collect(),
+        environments: rows.iter().map(|(at, row)| environment(directory, at, row, survey)).collect(),
+        progress,
+        may_be_stale: false,
+    });
+    response
+}
 
-    async fn describe_rows(
-        &self,
-        directory: &Directory,
-        mut rows: Vec<(EnvironmentRef, Rollouts)>,
-        request: &ListRolloutsRequest,
-        with_reach: bool,
-    ) -> DescribeRolloutsResponse {
-        let awaited = rows.first().filter(|_| request.version > 0).cloned();
-        rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
-
-        let running =
-            rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
-        let mut asked = Vec::from_iter(running);
-        asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
-        asked.dedup();
-        let survey = if with_reach || !asked.is_empty() {
-            Some(Survey::take(self.handle(), asked).await)
-        } else {
-            None
-        };
-        let survey = survey.as_ref();
-
-        let (regions, users) = match survey.filter(|_| with_reach) {
-            Some(survey) => (survey.regions(), self.policy_users(directory)),
-            None => (BTreeMap::new(), BTreeMap::new()),
-        };
-        let mut response = DescribeRolloutsResponse::default();
-        for (name, policy) in directory.policies().filter(|(_, policy)| policy.has_additions()) {
-            response.policies.insert(name.to_string(), wire::policy_additions(policy));
+/// The rows that the request names and the caller may read.
+fn select(
+    caller: &Caller,
+    directory: &Directory,
+    request: &ListRolloutsRequest,
+) -> Result<Vec<(EnvironmentRef, Rollouts)>, Status> {
+    let ListRolloutsRequest { project, environment, version, .. } = request;
+    if environment.is_empty() && *version == 0 {
+        if !project.is_empty() {
+            return Ok(project
+                .parse()
+                .map(|project| rows_of(caller, directory, &project))
+                .unwrap_or_default());
         }
-        let known = survey.map(Survey::regions).unwrap_or_default();
-        for (at, row) in &rows {
-            let additions =
-                row.last.as_ref().and_then(|last| wire::rollout_additions(directory, last, &known));
-            response.rollouts.extend(additions.map(|additions| (at.to_string(), additions)));
-        }
-        if let Some(rollout) =
-            awaited.as_ref().and_then(|(at, _)| own_rollout(directory, at, request.version))
-        {
-            let results = rollout.stages.iter().map(|stage| stage.result.clone());
-            response.results = results.take_while(|result| !result.is_empty()).collect();
-            response.verdicts = response.results.iter().map(|result| stage_verdict(result).into()).collect();
-        }
-        response.is_rollout_rejected = awaited.as_ref().zip(survey).is_some_and(|((at, _), survey)| {
-            directory.running_rollout(at).is_some()
-                && survey.is_rejected(at, successor(directory, at, request.version))
-        });
-        let progress = awaited
-            .zip(survey)
-            .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));
-        response.base = Some(ListRolloutsResponse {
-            policies: directory
-                .policies()
-                .map(|(name, it)| policy::describe(name, it, &regions, &users))
-                .collect(),
-            environments: rows.iter().map(|(at, row)| environment(directory, at, row, survey)).collect(),
-            progress,
-            may_be_stale: false,
-        });
-        response
+        let rows = directory.rollouts().filter(|(at, _)| caller.sees_environment(at));
+        return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
     }
+    let at = lookup::environment_name(project, environment)?;
+    directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+    if *version > 0 && directory.rollout_of(&at, *version).is_none() {
+        directory.find_release(&at, *version).map_err(|unknown| status::refusal(&unknown))?;
+    }
+    let row = directory.rollouts_at(&at).cloned();
+    Ok(vec![(at, row.unwrap_or_default())])
+}
 
-    /// The rows that the request names and the caller may read.
-    fn select(
-        &self,
-        directory: &Directory,
-        request: &ListRolloutsRequest,
-    ) -> Result<Vec<(EnvironmentRef, Rollouts)>, Status> {
-        let ListRolloutsRequest { project, environment, version, .. } = request;
-        if environment.is_empty() && *version == 0 {
-            if !project.is_empty() {
-                return Ok(project
-                    .parse()
-                    .map(|project| self.rows_of(directory, &project))
-                    .unwrap_or_default());
-            }
-            let rows = directory.rollouts().filter(|(at, _)| self.sees_environment(at));
-            return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
-        }
-        let at = lookup::environment_name(project, environment)?;
-        directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-        if *version > 0 && directory.rollout_of(&at, *version).is_none() {
-            directory.find_release(&at, *version).map_err(|unknown| status::refusal(&unknown))?;
-        }
-        let row = directory.rollouts_at(&at).cloned();
-        Ok(vec![(at, row.unwrap_or_default())])
-    }
-
-    fn rows_of(&self, directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
-        let rows = directory.rollouts_of(project).filter(|(at, _)| self.sees_environment(at));
-        rows.map(|(at, row)| (at.clone(), row.clone())).collect()
-    }
+fn rows_of(caller: &Caller, directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
+    let rows = directory.rollouts_of(project).filter(|(at, _)| caller.sees_environment(at));
+    rows.map(|(at, row)| (at.clone(), row.clone())).collect()
 }
 
 /// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions

@@ -16,6 +16,9 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::admin::caller::Caller;
+use crate::admin::last_use::get_last_use;
+use crate::admin::objects::stored_document;
+use crate::admin::operators::sees_token;
 use crate::rollout::Survey;
 
 /// Keeps a response below 200 KB.
@@ -34,98 +37,96 @@ const REVIEWING_TIME: Duration = Duration::from_millis(500);
 /// A token that lives no longer is made for one job or one sitting, so its end is intended.
 const MAX_SHORT_LIFE: Duration = Duration::from_secs(86_400);
 
-impl Caller {
-    /// Works on a node that is not ready too, as the cluster's status does.
-    pub(super) async fn describe_cluster(
-        &self,
-        _: DescribeClusterRequest,
-    ) -> Result<DescribeClusterResponse, Status> {
-        let mut expiring = self.expiring(now_ms());
-        let mut response = DescribeClusterResponse::default();
-        response.expiring_count = expiring.len() as u32;
-        expiring.sort_by_key(|credential| credential.expires_at_ms);
-        expiring.truncate(MAX_ASKED);
-        let (survey, (), ()) = tokio::join!(
-            Survey::take(self.handle(), []),
-            self.add_last_use(&mut expiring),
-            self.add_faults(&mut response)
-        );
-        expiring.sort_by_key(|credential| credential.last_used_at_ms.is_none());
-        expiring.truncate(MAX_EXPIRING);
-        response.expiring = expiring;
+/// Works on a node that is not ready too, as the cluster's status does.
+pub(super) async fn describe_cluster(
+    caller: &Caller,
+    _: DescribeClusterRequest,
+) -> Result<DescribeClusterResponse, Status> {
+    let mut expiring = expiring(caller, now_ms());
+    let mut response = DescribeClusterResponse::default();
+    response.expiring_count = expiring.len() as u32;
+    expiring.sort_by_key(|credential| credential.expires_at_ms);
+    expiring.truncate(MAX_ASKED);
+    let (survey, (), ()) = tokio::join!(
+        Survey::take(caller.handle(), []),
+        add_last_use(caller, &mut expiring),
+        add_faults(caller, &mut response)
+    );
+    expiring.sort_by_key(|credential| credential.last_used_at_ms.is_none());
+    expiring.truncate(MAX_EXPIRING);
+    response.expiring = expiring;
 
-        response.edges = survey.edges(|project| project.parse().is_ok_and(|name: Name| self.sees(&name)));
-        response.edge_count = response.edges.len() as u32;
-        response.edges.sort_by_cached_key(|it| (Reverse(it.silent_ms), it.region.clone(), it.name.clone()));
-        response.edges.truncate(MAX_EDGES);
-        Ok(response)
-    }
+    response.edges = survey.edges(|project| project.parse().is_ok_and(|name: Name| caller.sees(&name)));
+    response.edge_count = response.edges.len() as u32;
+    response.edges.sort_by_cached_key(|it| (Reverse(it.silent_ms), it.region.clone(), it.name.clone()));
+    response.edges.truncate(MAX_EDGES);
+    Ok(response)
+}
 
-    async fn add_faults(&self, response: &mut DescribeClusterResponse) {
-        let deadline = Instant::now() + REVIEWING_TIME;
-        let reviews = &self.shared.access.reviews;
-        let view = self.handle().catalog().view();
-        let directory = &view.directory;
-        let mut unchecked_count = 0;
-        for (at, environment) in
-            Vec::from_iter(directory.environments().filter(|(at, _)| self.sees_environment(at)))
-        {
-            // During a rollout, the regions that it has not reached serve the earlier release.
-            let versions = [environment.head].into_iter().chain(environment.staged.map(|staged| staged.from));
-            let releases = versions.filter_map(|version| directory.release(at, version));
-            let mut found = Ok(None);
-            for release in Vec::from_iter(releases.filter(|release| Review::covers(release.format))) {
-                let patience = deadline.saturating_duration_since(Instant::now());
-                let load = async { self.stored_document(release).await.ok() };
-                if matches!(found, Ok(None)) {
-                    found = reviews.summary(at, (release.format, release.digest), patience, load).await;
-                }
-            }
-            match found {
-                Err(Pending) => unchecked_count += 1,
-                Ok(summary) => response.faults.extend(summary.map(|summary| faults(at, &summary))),
+async fn add_faults(caller: &Caller, response: &mut DescribeClusterResponse) {
+    let deadline = Instant::now() + REVIEWING_TIME;
+    let reviews = &caller.shared.access.reviews;
+    let view = caller.handle().catalog().view();
+    let directory = &view.directory;
+    let mut unchecked_count = 0;
+    for (at, environment) in
+        Vec::from_iter(directory.environments().filter(|(at, _)| caller.sees_environment(at)))
+    {
+        // During a rollout, the regions that it has not reached serve the earlier release.
+        let versions = [environment.head].into_iter().chain(environment.staged.map(|staged| staged.from));
+        let releases = versions.filter_map(|version| directory.release(at, version));
+        let mut found = Ok(None);
+        for release in Vec::from_iter(releases.filter(|release| Review::covers(release.format))) {
+            let patience = deadline.saturating_duration_since(Instant::now());
+            let load = async { stored_document(caller, release).await.ok() };
+            if matches!(found, Ok(None)) {
+                found = reviews.summary(at, (release.format, release.digest), patience, load).await;
             }
         }
-        response.unchecked_environment_count = Some(unchecked_count);
-        response.faulty_environment_count = response.faults.len() as u32;
-        response.faults.truncate(MAX_FAULTY);
+        match found {
+            Err(Pending) => unchecked_count += 1,
+            Ok(summary) => response.faults.extend(summary.map(|summary| faults(at, &summary))),
+        }
     }
+    response.unchecked_environment_count = Some(unchecked_count);
+    response.faulty_environment_count = response.faults.len() as u32;
+    response.faults.truncate(MAX_FAULTY);
+}
 
-    /// A key counts whatever its life, because an application does not renew its key.
-    fn expiring(&self, now_ms: u64) -> Vec<ExpiringCredential> {
-        let view = self.handle().catalog().view();
-        let keys = view.directory.keys().filter_map(|key| {
-            let expires_at_ms = key.expires_at_ms.filter(|at_ms| between(now_ms, *at_ms) < SOON)?;
-            self.sees_environment(&key.environment).then(|| {
-                let mut credential = ExpiringCredential::default();
-                credential.id = key.hash.id().to_string();
-                credential.environment = key.environment.to_string();
-                credential.name.clone_from(&key.label);
-                credential.expires_at_ms = expires_at_ms;
-                credential
-            })
-        });
-        let tokens =
-            view.directory.operators().filter(|token| ends_soon(token, now_ms) && self.sees_token(token));
-        let tokens = tokens.map(|token| {
+/// A key counts whatever its life, because an application does not renew its key.
+fn expiring(caller: &Caller, now_ms: u64) -> Vec<ExpiringCredential> {
+    let view = caller.handle().catalog().view();
+    let keys = view.directory.keys().filter_map(|key| {
+        let expires_at_ms = key.expires_at_ms.filter(|at_ms| between(now_ms, *at_ms) < SOON)?;
+        caller.sees_environment(&key.environment).then(|| {
             let mut credential = ExpiringCredential::default();
-            credential.id = token.hash.id().to_string();
-            credential.name.clone_from(&token.name);
-            credential.expires_at_ms = token.expires_at_ms.unwrap_or_default();
+            credential.id = key.hash.id().to_string();
+            credential.environment = key.environment.to_string();
+            credential.name.clone_from(&key.label);
+            credential.expires_at_ms = expires_at_ms;
             credential
-        });
-        keys.chain(tokens).collect()
-    }
+        })
+    });
+    let tokens =
+        view.directory.operators().filter(|token| ends_soon(token, now_ms) && sees_token(caller, token));
+    let tokens = tokens.map(|token| {
+        let mut credential = ExpiringCredential::default();
+        credential.id = token.hash.id().to_string();
+        credential.name.clone_from(&token.name);
+        credential.expires_at_ms = token.expires_at_ms.unwrap_or_default();
+        credential
+    });
+    keys.chain(tokens).collect()
+}
 
-    async fn add_last_use(&self, credentials: &mut [ExpiringCredential]) {
-        if credentials.is_empty() {
-            return;
-        }
-        let ids = credentials.iter().map(|credential| credential.id.clone()).collect();
-        let uses = self.get_last_use(GetLastUseRequest { ids }).await.unwrap_or_default();
-        for credential in credentials {
-            credential.last_used_at_ms = uses.last_used_at_ms.get(&credential.id).copied();
-        }
+async fn add_last_use(caller: &Caller, credentials: &mut [ExpiringCredential]) {
+    if credentials.is_empty() {
+        return;
+    }
+    let ids = credentials.iter().map(|credential| credential.id.clone()).collect();
+    let uses = get_last_use(caller, GetLastUseRequest { ids }).await.unwrap_or_default();
+    for credential in credentials {
+        credential.last_used_at_ms = uses.last_used_at_ms.get(&credential.id).copied();
     }
 }
 

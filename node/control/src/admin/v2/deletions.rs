@@ -11,6 +11,7 @@ use meridian_serve::grpc::lookup;
 use tonic::Status;
 
 use super::environments::CATCH_UP_TIMEOUT;
+use super::in_use::must_be_unused;
 use crate::admin::caller::Caller;
 use crate::admin::change::{self, Change};
 use crate::status;
@@ -18,88 +19,88 @@ use crate::status;
 /// Keeps a response below 1 MiB.
 const PAGE_SIZE: usize = 1_000;
 
-impl Caller {
-    pub(super) async fn delete(&self, request: DeleteRequest) -> Result<DeleteResponse, Status> {
-        let DeleteRequest {
-            project, environment, request_id, reason, force, expect_version, dry_run, ..
-        } = request;
-        let change = self.change(&request_id)?;
-        let owner = owner(&project, &environment)?;
-        let reason = if force { change::reason(reason)? } else { change::text("reason", reason)? };
-        let (first, _) = self.outcome(change.id).await?;
-        let before = self.view()?.directory.clone();
-        // A retry gets its first outcome from the log. Other refusals come here, so that they raise no state version.
-        if first.is_none() || dry_run {
-            before.may_delete(&owner, expect_version).map_err(|refusal| status::refusal(&refusal))?;
-            if let Some(at) = owner.at().filter(|_| !force) {
-                self.must_be_unused(&before, &at).await?;
-            }
+pub(super) async fn delete(caller: &Caller, request: DeleteRequest) -> Result<DeleteResponse, Status> {
+    let DeleteRequest { project, environment, request_id, reason, force, expect_version, dry_run, .. } =
+        request;
+    let change = caller.change(&request_id)?;
+    let owner = owner(&project, &environment)?;
+    let reason = if force { change::reason(reason)? } else { change::text("reason", reason)? };
+    let (first, _) = caller.outcome(change.id).await?;
+    let before = caller.view()?.directory.clone();
+    // A retry gets its first outcome from the log. Other refusals come here, so that they raise no state version.
+    if first.is_none() || dry_run {
+        before.may_delete(&owner, expect_version).map_err(|refusal| status::refusal(&refusal))?;
+        if let Some(at) = owner.at().filter(|_| !force) {
+            must_be_unused(caller, &before, &at).await?;
         }
-        let mut response = DeleteResponse::default();
-        if dry_run {
-            response.contents = Some(contents(&before, &before, &owner));
-            return Ok(response);
-        }
-        change
-            .commit(Mutation::Delete { owner: owner.clone(), expect_version, is_forced: force, reason })
-            .await?;
-        let after = &self.handle().catalog().view().directory;
-        if let Some(deleted) = after.deleted(&owner) {
-            response.contents = Some(contents(after, &deleted.rows, &owner));
-            response.kept_until_ms = deleted.deletion.kept_until_ms;
-        }
-        Ok(response)
     }
-
-    pub(super) async fn undelete(&self, request: UndeleteRequest) -> Result<UndeleteResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let owner = owner(&request.project, &request.environment)?;
-        self.look_for_deleted(change, &owner).await?;
-        change.commit(Mutation::Undelete { owner: owner.clone() }).await?;
-        let after = &self.handle().catalog().view().directory;
-        let mut response = UndeleteResponse::default();
-        response.contents = Some(contents(after, after, &owner));
-        Ok(response)
+    let mut response = DeleteResponse::default();
+    if dry_run {
+        response.contents = Some(contents(&before, &before, &owner));
+        return Ok(response);
     }
-
-    pub(super) async fn purge(&self, request: PurgeRequest) -> Result<PurgeResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let owner = owner(&request.project, &request.environment)?;
-        let mut response = PurgeResponse::default();
-        response.contents = self.look_for_deleted(change, &owner).await?;
-        change.commit(Mutation::Purge { owner }).await?;
-        Ok(response)
+    change
+        .commit(Mutation::Delete { owner: owner.clone(), expect_version, is_forced: force, reason })
+        .await?;
+    let after = &caller.handle().catalog().view().directory;
+    if let Some(deleted) = after.deleted(&owner) {
+        response.contents = Some(contents(after, &deleted.rows, &owner));
+        response.kept_until_ms = deleted.deletion.kept_until_ms;
     }
+    Ok(response)
+}
 
-    /// A node without a leader responds from its own state.
-    pub(super) async fn list_deleted(
-        &self,
-        request: ListDeletedRequest,
-    ) -> Result<ListDeletedResponse, Status> {
-        let ListDeletedRequest { after_project, after_environment, .. } = request;
-        let after =
-            (!after_project.is_empty()).then(|| owner(&after_project, &after_environment)).transpose()?;
-        let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
-        let directory = &self.view()?.directory;
-        let mut visible = directory
-            .all_deleted(after)
-            .filter(|(owner, _)| self.sees_named(&owner.project, owner.environment_name()));
-        let mut response = ListDeletedResponse::default();
-        let page = visible.by_ref().take(PAGE_SIZE);
-        response.deleted = page.map(|(owner, deleted)| entry(directory, owner, deleted)).collect();
-        response.has_more = visible.next().is_some();
-        Ok(response)
-    }
+pub(super) async fn undelete(caller: &Caller, request: UndeleteRequest) -> Result<UndeleteResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let owner = owner(&request.project, &request.environment)?;
+    look_for_deleted(caller, change, &owner).await?;
+    change.commit(Mutation::Undelete { owner: owner.clone() }).await?;
+    let after = &caller.handle().catalog().view().directory;
+    let mut response = UndeleteResponse::default();
+    response.contents = Some(contents(after, after, &owner));
+    Ok(response)
+}
 
-    /// Refuses before the log, because a refusal is not worth raising the state version. A retry passes.
-    async fn look_for_deleted(&self, change: Change<'_>, owner: &Owner) -> Result<Option<Contents>, Status> {
-        let (first, _) = self.outcome(change.id).await?;
-        let directory = &self.view()?.directory;
-        match directory.find_deleted(owner) {
-            Ok(deleted) => Ok(Some(contents(directory, &deleted.rows, owner))),
-            Err(_) if first.is_some() => Ok(None),
-            Err(refusal) => Err(status::refusal(&refusal)),
-        }
+pub(super) async fn purge(caller: &Caller, request: PurgeRequest) -> Result<PurgeResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let owner = owner(&request.project, &request.environment)?;
+    let mut response = PurgeResponse::default();
+    response.contents = look_for_deleted(caller, change, &owner).await?;
+    change.commit(Mutation::Purge { owner }).await?;
+    Ok(response)
+}
+
+/// A node without a leader responds from its own state.
+pub(super) async fn list_deleted(
+    caller: &Caller,
+    request: ListDeletedRequest,
+) -> Result<ListDeletedResponse, Status> {
+    let ListDeletedRequest { after_project, after_environment, .. } = request;
+    let after = (!after_project.is_empty()).then(|| owner(&after_project, &after_environment)).transpose()?;
+    let _ = caller.handle().barrier(CATCH_UP_TIMEOUT.min(caller.time_left())).await;
+    let directory = &caller.view()?.directory;
+    let mut visible = directory
+        .all_deleted(after)
+        .filter(|(owner, _)| caller.sees_named(&owner.project, owner.environment_name()));
+    let mut response = ListDeletedResponse::default();
+    let page = visible.by_ref().take(PAGE_SIZE);
+    response.deleted = page.map(|(owner, deleted)| entry(directory, owner, deleted)).collect();
+    response.has_more = visible.next().is_some();
+    Ok(response)
+}
+
+/// Refuses before the log, because a refusal is not worth raising the state version. A retry passes.
+async fn look_for_deleted(
+    caller: &Caller,
+    change: Change<'_>,
+    owner: &Owner,
+) -> Result<Option<Contents>, Status> {
+    let (first, _) = caller.outcome(change.id).await?;
+    let directory = &caller.view()?.directory;
+    match directory.find_deleted(owner) {
+        Ok(deleted) => Ok(Some(contents(directory, &deleted.rows, owner))),
+        Err(_) if first.is_some() => Ok(None),
+        Err(refusal) => Err(status::refusal(&refusal)),
     }
 }
 

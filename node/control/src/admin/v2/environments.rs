@@ -24,87 +24,85 @@ use crate::status;
 /// Several round trips to the leader, and half of a client's attempt.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Caller {
-    /// A node without a leader responds from its own state.
-    pub(super) async fn list_environments(
-        &self,
-        request: ListEnvironmentsRequest,
-    ) -> Result<ListEnvironmentsResponse, Status> {
-        let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
-        let directory = &self.view()?.directory;
-        if !request.environment.is_empty() {
-            let mut response = with_news(directory, std::iter::empty());
-            let at = lookup::environment_name(&request.project, &request.environment)?;
-            directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-            response.environments.push(with_details(directory, &at));
-            return Ok(response);
-        }
-        let is_visible = |at: &&EnvironmentRef| self.sees_environment(at);
-        if !request.project.is_empty() {
-            let project = request.project.parse().ok();
-            let environments = project.iter().flat_map(|project| directory.environments_of(project));
-            return Ok(with_news(directory, environments.map(|(at, _)| at).filter(is_visible)));
-        }
-        // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
-        let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
-        Ok(with_news(directory, pinned.map(|(at, _)| at).filter(is_visible)))
-    }
-
-    pub(super) async fn amend(&self, request: AmendRequest) -> Result<AmendResponse, Status> {
-        use amend_request::Amendment as Given;
-        let change = self.change(&request.request_id)?;
+/// A node without a leader responds from its own state.
+pub(super) async fn list_environments(
+    caller: &Caller,
+    request: ListEnvironmentsRequest,
+) -> Result<ListEnvironmentsResponse, Status> {
+    let _ = caller.handle().barrier(CATCH_UP_TIMEOUT.min(caller.time_left())).await;
+    let directory = &caller.view()?.directory;
+    if !request.environment.is_empty() {
+        let mut response = with_news(directory, std::iter::empty());
         let at = lookup::environment_name(&request.project, &request.environment)?;
-        let reason = match request.amendment {
-            Some(Given::RemovePins(_) | Given::PauseMirror(_)) => change::reason(request.reason)?,
-            _ => change::text("reason", request.reason)?,
-        };
-        let amendment = match request.amendment {
-            Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
-            Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
-            Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
-            Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
-            Some(Given::AddMirror(source)) => {
-                Amendment::Mirror(MirrorChange::Add(mirrors::source(Some(source))?))
-            }
-            Some(Given::RemoveMirror(true)) => Amendment::Mirror(MirrorChange::Remove),
-            Some(Given::PauseMirror(true)) => Amendment::Mirror(MirrorChange::Pause),
-            Some(Given::ResumeMirror(resume)) => {
-                Amendment::Mirror(MirrorChange::Resume { accepted: write::accepted(resume.accept)?.0 })
-            }
-            Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
-                Ok(pb::PinMode::Unspecified) => PinMode::Default,
-                Ok(pb::PinMode::Strict) => PinMode::Strict,
-                Ok(pb::PinMode::Warn) => PinMode::Warn,
-                _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
-            }),
-            Some(_) | None => {
-                let text = "the amendment is empty: set one of its fields, such as remove_pins";
-                return Err(Status::invalid_argument(text));
-            }
-        };
-        let (decided, mut revision) = self.outcome(change.id).await?;
-        let directory = self.view()?.directory.clone();
-        let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
-        if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
-            mirrors::must_exist(&directory, &at)?;
-        }
-        let is_setting =
-            adds_mirror || matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
-        let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
-        // Below version 4 there is nothing to remove or resume. The leader refuses here, because a proposal would
-        // raise the state version, which prevents a downgrade.
-        let is_below = directory.state_version() < PINS_STATE_VERSION;
-        if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
-            return Err(status::refusal(&refusal));
-        }
-        if !is_below || is_setting {
-            revision = change.commit(mutation).await?.revision;
-        }
-        let mut response = AmendResponse::default();
-        response.environment = Some(with_details(&self.view()?.directory, &at));
-        response.revision = revision;
-        Ok(response)
+        directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+        response.environments.push(with_details(directory, &at));
+        return Ok(response);
     }
+    let is_visible = |at: &&EnvironmentRef| caller.sees_environment(at);
+    if !request.project.is_empty() {
+        let project = request.project.parse().ok();
+        let environments = project.iter().flat_map(|project| directory.environments_of(project));
+        return Ok(with_news(directory, environments.map(|(at, _)| at).filter(is_visible)));
+    }
+    // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
+    let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
+    Ok(with_news(directory, pinned.map(|(at, _)| at).filter(is_visible)))
+}
+
+pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<AmendResponse, Status> {
+    use amend_request::Amendment as Given;
+    let change = caller.change(&request.request_id)?;
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let reason = match request.amendment {
+        Some(Given::RemovePins(_) | Given::PauseMirror(_)) => change::reason(request.reason)?,
+        _ => change::text("reason", request.reason)?,
+    };
+    let amendment = match request.amendment {
+        Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
+        Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
+        Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
+        Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
+        Some(Given::AddMirror(source)) => {
+            Amendment::Mirror(MirrorChange::Add(mirrors::source(Some(source))?))
+        }
+        Some(Given::RemoveMirror(true)) => Amendment::Mirror(MirrorChange::Remove),
+        Some(Given::PauseMirror(true)) => Amendment::Mirror(MirrorChange::Pause),
+        Some(Given::ResumeMirror(resume)) => {
+            Amendment::Mirror(MirrorChange::Resume { accepted: write::accepted(resume.accept)?.0 })
+        }
+        Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
+            Ok(pb::PinMode::Unspecified) => PinMode::Default,
+            Ok(pb::PinMode::Strict) => PinMode::Strict,
+            Ok(pb::PinMode::Warn) => PinMode::Warn,
+            _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
+        }),
+        Some(_) | None => {
+            let text = "the amendment is empty: set one of its fields, such as remove_pins";
+            return Err(Status::invalid_argument(text));
+        }
+    };
+    let (decided, mut revision) = caller.outcome(change.id).await?;
+    let directory = caller.view()?.directory.clone();
+    let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
+    if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
+        mirrors::must_exist(&directory, &at)?;
+    }
+    let is_setting =
+        adds_mirror || matches!(amendment, Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true));
+    let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
+    // Below version 4 there is nothing to remove or resume. The leader refuses here, because a proposal would
+    // raise the state version, which prevents a downgrade.
+    let is_below = directory.state_version() < PINS_STATE_VERSION;
+    if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
+        return Err(status::refusal(&refusal));
+    }
+    if !is_below || is_setting {
+        revision = change.commit(mutation).await?.revision;
+    }
+    let mut response = AmendResponse::default();
+    response.environment = Some(with_details(&caller.view()?.directory, &at));
+    response.revision = revision;
+    Ok(response)
 }
 
 /// Lists those of the environments that have a source, a pin mode, pins, a queue or large documents.

@@ -29,86 +29,90 @@ const MAX_TEXT_BYTES: usize = 256;
 /// Bounds the scopes and the consoles of an issuer, and the conditions of a rule.
 const MAX_ITEMS: usize = 16;
 
-impl Caller {
-    pub(super) async fn set_issuer(&self, request: SetIssuerRequest) -> Result<SetIssuerResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let asked = request.issuer.unwrap_or_default();
-        let name = lookup::name("issuer", &asked.name)?;
-        let mut response = SetIssuerResponse::default();
-        if request.remove {
-            // A refusal by the log would raise the state version in vain.
-            self.check_leader()?;
-            if self.view()?.directory.state_version() < 4 {
-                self.issuer_url(&name).await?;
-            }
-            change.commit(Mutation::SetIssuer { name, issuer: None }).await?;
-            return Ok(response);
+pub(super) async fn set_issuer(
+    caller: &Caller,
+    request: SetIssuerRequest,
+) -> Result<SetIssuerResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let asked = request.issuer.unwrap_or_default();
+    let name = lookup::name("issuer", &asked.name)?;
+    let mut response = SetIssuerResponse::default();
+    if request.remove {
+        // A refusal by the log would raise the state version in vain.
+        caller.check_leader()?;
+        if caller.view()?.directory.state_version() < 4 {
+            issuer_url(caller, &name).await?;
         }
-        let issuer = issuer_from_proto(asked)?;
-        response.issuer = Some(issuer_to_proto(&name, &issuer));
-        change.commit(Mutation::SetIssuer { name, issuer: Some(Box::new(issuer.clone())) }).await?;
-        response.warnings.extend(self.obstacle(&issuer).await);
-        Ok(response)
+        change.commit(Mutation::SetIssuer { name, issuer: None }).await?;
+        return Ok(response);
     }
+    let issuer = issuer_from_proto(asked)?;
+    response.issuer = Some(issuer_to_proto(&name, &issuer));
+    change.commit(Mutation::SetIssuer { name, issuer: Some(Box::new(issuer.clone())) }).await?;
+    response.warnings.extend(obstacle(caller, &issuer).await);
+    Ok(response)
+}
 
-    /// What will keep sign-ins from working, as far as the leader can tell.
-    async fn obstacle(&self, issuer: &Issuer) -> Option<String> {
-        match self.shared.issuers.published(&issuer.url).await {
-            Ok(published) => (issuer.people.is_some()
-                && published.metadata.device_authorization_endpoint.is_none())
-            .then(|| "the issuer offers no device flow, so `meridian login` cannot use it".to_owned()),
-            Err(IdentityError::Provider(error)) => Some(format!("sign-ins will fail, because {error}")),
-            Err(IdentityError::Pending | IdentityError::Refused(_)) => {
-                Some("the issuer has not answered the leader yet: try a sign-in".to_owned())
-            }
+/// What will keep sign-ins from working, as far as the leader can tell.
+async fn obstacle(caller: &Caller, issuer: &Issuer) -> Option<String> {
+    match caller.shared.issuers.published(&issuer.url).await {
+        Ok(published) => (issuer.people.is_some()
+            && published.metadata.device_authorization_endpoint.is_none())
+        .then(|| "the issuer offers no device flow, so `meridian login` cannot use it".to_owned()),
+        Err(IdentityError::Provider(error)) => Some(format!("sign-ins will fail, because {error}")),
+        Err(IdentityError::Pending | IdentityError::Refused(_)) => {
+            Some("the issuer has not answered the leader yet: try a sign-in".to_owned())
         }
     }
+}
 
-    pub(super) async fn set_issuer_rule(
-        &self,
-        request: SetIssuerRuleRequest,
-    ) -> Result<SetIssuerRuleResponse, Status> {
-        let change = self.change(&request.request_id)?;
-        let asked = request.rule.unwrap_or_default();
-        let issuer = lookup::name("issuer", &asked.issuer)?;
-        let name = lookup::name("rule", &asked.name)?;
-        let rule = (!request.remove).then(|| rule_from_proto(asked)).transpose()?;
-        let url = self.issuer_url(&issuer).await?;
-        if let Some(rule) = &rule {
-            rules::check_breadth(&url, &rule.conditions).map_err(Status::invalid_argument)?;
-        }
-        change.commit(Mutation::SetIssuerRule { issuer, name, rule }).await?;
-        Ok(SetIssuerRuleResponse::default())
+pub(super) async fn set_issuer_rule(
+    caller: &Caller,
+    request: SetIssuerRuleRequest,
+) -> Result<SetIssuerRuleResponse, Status> {
+    let change = caller.change(&request.request_id)?;
+    let asked = request.rule.unwrap_or_default();
+    let issuer = lookup::name("issuer", &asked.issuer)?;
+    let name = lookup::name("rule", &asked.name)?;
+    let rule = (!request.remove).then(|| rule_from_proto(asked)).transpose()?;
+    let url = issuer_url(caller, &issuer).await?;
+    if let Some(rule) = &rule {
+        rules::check_breadth(&url, &rule.conditions).map_err(Status::invalid_argument)?;
     }
+    change.commit(Mutation::SetIssuerRule { issuer, name, rule }).await?;
+    Ok(SetIssuerRuleResponse::default())
+}
 
-    /// Waits for earlier commits, because a new leader may not have applied the issuer yet.
-    async fn issuer_url(&self, name: &Name) -> Result<String, Status> {
-        self.check_leader()?;
-        self.handle().barrier(self.time_left()).await.map_err(|error| status::barrier(&error))?;
-        let view = self.view()?;
-        Ok(view.directory.find_issuer(name).map_err(|missing| status::refusal(&missing))?.url.clone())
-    }
+/// Waits for earlier commits, because a new leader may not have applied the issuer yet.
+async fn issuer_url(caller: &Caller, name: &Name) -> Result<String, Status> {
+    caller.check_leader()?;
+    caller.barrier().await?;
+    let view = caller.view()?;
+    Ok(view.directory.find_issuer(name).map_err(|missing| status::refusal(&missing))?.url.clone())
+}
 
-    pub(super) async fn list_issuers(&self, _: ListIssuersRequest) -> Result<ListIssuersResponse, Status> {
-        let directory = &self.view()?.directory;
-        let mut response = ListIssuersResponse::default();
-        response.issuers = directory.issuers().map(|(name, issuer)| issuer_to_proto(name, issuer)).collect();
-        response.rules =
-            directory.issuer_rules().map(|((of, name), rule)| rule_to_proto(of, name, rule)).collect();
-        Ok(response)
-    }
+pub(super) async fn list_issuers(
+    caller: &Caller,
+    _: ListIssuersRequest,
+) -> Result<ListIssuersResponse, Status> {
+    let directory = &caller.view()?.directory;
+    let mut response = ListIssuersResponse::default();
+    response.issuers = directory.issuers().map(|(name, issuer)| issuer_to_proto(name, issuer)).collect();
+    response.rules =
+        directory.issuer_rules().map(|((of, name), rule)| rule_to_proto(of, name, rule)).collect();
+    Ok(response)
+}
 
-    pub(super) async fn sign_out(&self, request: SignOutRequest) -> Result<SignOutResponse, Status> {
-        let id = self.operator.id();
-        if self.operator.token().signed_in.is_none() {
-            return Err(Status::invalid_argument(format!(
-                "the token of {} is not from a sign-in, so there is no session to end",
-                self.operator
-            )));
-        }
-        self.change(&request.request_id)?.commit(Mutation::SignOut { id }).await?;
-        Ok(SignOutResponse::default())
+pub(super) async fn sign_out(caller: &Caller, request: SignOutRequest) -> Result<SignOutResponse, Status> {
+    let id = caller.operator.id();
+    if caller.operator.token().signed_in.is_none() {
+        return Err(Status::invalid_argument(format!(
+            "the token of {} is not from a sign-in, so there is no session to end",
+            caller.operator
+        )));
     }
+    caller.change(&request.request_id)?.commit(Mutation::SignOut { id }).await?;
+    Ok(SignOutResponse::default())
 }
 
 pub(in crate::admin) fn issuer_to_proto(name: &Name, issuer: &Issuer) -> pb::Issuer {

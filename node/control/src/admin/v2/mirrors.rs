@@ -17,7 +17,6 @@ use tonic::Status;
 
 use crate::admin::caller::Caller;
 use crate::admin::writes::known_format;
-use crate::status;
 use crate::writes::{Conflict, MirrorOptions, MirrorState, SyncStatus, WriteError, must_mirror};
 
 /// The thresholds of the alert `MeridianMirrorBehind`.
@@ -34,73 +33,79 @@ const STATES: [(MirrorState, pb::MirrorState); 7] = [
     (MirrorState::Paused, pb::MirrorState::Paused),
 ];
 
-impl Caller {
-    pub(super) async fn list_mirrors(
-        &self,
-        request: ListMirrorsRequest,
-    ) -> Result<ListMirrorsResponse, Status> {
-        self.catch_up_as_leader().await?;
-        let directory = &self.view()?.directory;
-        let ListMirrorsRequest { project, environment, .. } = &request;
-        if !environment.is_empty() {
-            must_exist(directory, &lookup::environment_name(project, environment)?)?;
+pub(super) async fn list_mirrors(
+    caller: &Caller,
+    request: ListMirrorsRequest,
+) -> Result<ListMirrorsResponse, Status> {
+    catch_up_as_leader(caller).await?;
+    let directory = &caller.view()?.directory;
+    let ListMirrorsRequest { project, environment, .. } = &request;
+    if !environment.is_empty() {
+        must_exist(directory, &lookup::environment_name(project, environment)?)?;
+    }
+    let is_asked = |at: &EnvironmentRef| {
+        (project.is_empty() || at.project.as_str() == project)
+            && (environment.is_empty() || at.environment.as_str() == environment)
+    };
+    let mirrors = directory.mirrors().filter(|(at, _)| is_asked(at) && caller.sees_environment(at));
+    let mut response = ListMirrorsResponse::default();
+    response.mirrors = mirrors.map(|(at, mirror)| describe_mirror(caller, directory, at, mirror)).collect();
+    Ok(response)
+}
+
+pub(super) async fn report_look(
+    caller: &Caller,
+    request: ReportLookRequest,
+) -> Result<ReportLookResponse, Status> {
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let source = source(request.source)?;
+    catch_up_as_leader(caller).await?;
+    let directory = &caller.view()?.directory;
+    let mirror = must_mirror(directory, &at, source)?;
+    if let Some(look) = request.look {
+        let known = STATES.into_iter().find(|(_, named)| *named == look.state());
+        let (state, _) = known.ok_or_else(|| Status::invalid_argument("the look has no known state"))?;
+        caller.shared.writes.syncs().report(&at, SyncStatus::new(state, look.problem));
+        if state == MirrorState::Current && !mirror.accepted.is_empty() {
+            let amendment = Amendment::Mirror(MirrorChange::EndAcceptance);
+            let end = Mutation::Amend { environment: at.clone(), amendment, reason: String::new() };
+            caller.change("")?.commit(end).await?;
         }
-        let is_asked = |at: &EnvironmentRef| {
-            (project.is_empty() || at.project.as_str() == project)
-                && (environment.is_empty() || at.environment.as_str() == environment)
-        };
-        let mirrors = directory.mirrors().filter(|(at, _)| is_asked(at) && self.sees_environment(at));
-        let mut response = ListMirrorsResponse::default();
-        response.mirrors = mirrors.map(|(at, mirror)| self.describe_mirror(directory, at, mirror)).collect();
-        Ok(response)
     }
+    let mut response = ReportLookResponse::default();
+    response.newest_version = directory.head(&at);
+    response.stamp = stamp(directory, &at, mirror);
+    response.pause = SyncStatus::of_pause(&at, mirror).map(look);
+    Ok(response)
+}
 
-    pub(super) async fn report_look(&self, request: ReportLookRequest) -> Result<ReportLookResponse, Status> {
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let source = source(request.source)?;
-        self.catch_up_as_leader().await?;
-        let directory = &self.view()?.directory;
-        let mirror = must_mirror(directory, &at, source)?;
-        if let Some(look) = request.look {
-            let known = STATES.into_iter().find(|(_, named)| *named == look.state());
-            let (state, _) = known.ok_or_else(|| Status::invalid_argument("the look has no known state"))?;
-            self.shared.writes.syncs().report(&at, SyncStatus::new(state, look.problem));
-            if state == MirrorState::Current && !mirror.accepted.is_empty() {
-                let amendment = Amendment::Mirror(MirrorChange::EndAcceptance);
-                let end = Mutation::Amend { environment: at.clone(), amendment, reason: String::new() };
-                self.change("")?.commit(end).await?;
-            }
-        }
-        let mut response = ReportLookResponse::default();
-        response.newest_version = directory.head(&at);
-        response.stamp = stamp(directory, &at, mirror);
-        response.pause = SyncStatus::of_pause(&at, mirror).map(look);
-        Ok(response)
-    }
+async fn catch_up_as_leader(caller: &Caller) -> Result<(), Status> {
+    caller.check_leader()?;
+    caller.barrier().await
+}
 
-    async fn catch_up_as_leader(&self) -> Result<(), Status> {
-        self.check_leader()?;
-        self.handle().barrier(self.time_left()).await.map(drop).map_err(|error| status::barrier(&error))
-    }
-
-    fn describe_mirror(&self, directory: &Directory, at: &EnvironmentRef, mirror: &Mirror) -> pb::Mirror {
-        let syncs = self.shared.writes.syncs();
-        let overdue = syncs.overdue(at, mirror, self.handle().now_ms());
-        let last =
-            SyncStatus::of_pause(at, mirror).map(|pause| (pause, overdue.paused)).or_else(|| syncs.last(at));
-        let mut releases = directory.releases(at, 0..u64::MAX);
-        let changed = releases.rfind(|release| release.provenance.origin == Some(Origin::Mirror));
-        let mut message = pb::Mirror::default();
-        message.project = at.project.to_string();
-        message.environment = at.environment.to_string();
-        message.format = mirror.source.format.to_string();
-        message.look_age_ms = last.as_ref().map(|(_, age)| age.as_millis() as u64);
-        message.look = last.map(|(last, _)| look(last));
-        message.is_overdue = overdue.behind >= LONG_BEHIND || overdue.paused >= LONG_PAUSE;
-        message.changed_at_ms = changed.map_or(0, |release| release.time_ms);
-        message.pin_count = directory.listed_pins(at).count() as u32;
-        message
-    }
+fn describe_mirror(
+    caller: &Caller,
+    directory: &Directory,
+    at: &EnvironmentRef,
+    mirror: &Mirror,
+) -> pb::Mirror {
+    let syncs = caller.shared.writes.syncs();
+    let overdue = syncs.overdue(at, mirror, caller.handle().now_ms());
+    let last =
+        SyncStatus::of_pause(at, mirror).map(|pause| (pause, overdue.paused)).or_else(|| syncs.last(at));
+    let mut releases = directory.releases(at, 0..u64::MAX);
+    let changed = releases.rfind(|release| release.provenance.origin == Some(Origin::Mirror));
+    let mut message = pb::Mirror::default();
+    message.project = at.project.to_string();
+    message.environment = at.environment.to_string();
+    message.format = mirror.source.format.to_string();
+    message.look_age_ms = last.as_ref().map(|(_, age)| age.as_millis() as u64);
+    message.look = last.map(|(last, _)| look(last));
+    message.is_overdue = overdue.behind >= LONG_BEHIND || overdue.paused >= LONG_PAUSE;
+    message.changed_at_ms = changed.map_or(0, |release| release.time_ms);
+    message.pin_count = directory.listed_pins(at).count() as u32;
+    message
 }
 
 pub(super) fn must_exist(directory: &Directory, at: &EnvironmentRef) -> Result<(), WriteError> {

@@ -16,8 +16,11 @@ use meridian_serve::objects::{Query, QuestionError, Source, words};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{environments, history};
+use super::environments;
+use super::history::{self, indexes};
 use crate::admin::caller::Caller;
+use crate::admin::objects::{await_version, index, mark_elsewhere, stored_document};
+use crate::admin::releases::find_release;
 use crate::admin::v2::compare;
 use crate::{status, wire};
 
@@ -36,151 +39,146 @@ struct LastChanges {
     is_pending: bool,
 }
 
-impl Caller {
-    pub(super) async fn describe_objects(
-        &self,
-        request: DescribeObjectsRequest,
-    ) -> Result<DescribeObjectsResponse, Status> {
-        let base = request.base.clone().unwrap_or_default();
-        let at = lookup::environment_name(&base.project, &base.environment)?;
-        self.await_version(&at, base.version).await?;
-        let freshness = self.freshness();
-        let directory = &self.view()?.directory;
-        let mut response = if request.allow_empty && base.version == 0 && self.newest(&at)?.is_none() {
-            DescribeObjectsResponse::default()
-        } else {
-            Box::pin(self.describe_release(directory, &at, self.find_release(&at, base.version)?, request))
-                .await?
-        };
-        response.freshness = Some(freshness);
-        response.environment = Some(environments::with_details(directory, &at));
-        response.rollout = directory.running_rollout(&at).map_or(0, |running| running.version);
-        Ok(response)
-    }
+pub(super) async fn describe_objects(
+    caller: &Caller,
+    request: DescribeObjectsRequest,
+) -> Result<DescribeObjectsResponse, Status> {
+    let base = request.base.clone().unwrap_or_default();
+    let at = lookup::environment_name(&base.project, &base.environment)?;
+    await_version(caller, &at, base.version).await?;
+    let freshness = caller.freshness();
+    let directory = &caller.view()?.directory;
+    let mut response = if request.allow_empty && base.version == 0 && newest(caller, &at)?.is_none() {
+        DescribeObjectsResponse::default()
+    } else {
+        Box::pin(describe_release(caller, directory, &at, find_release(caller, &at, base.version)?, request))
+            .await?
+    };
+    response.freshness = Some(freshness);
+    response.environment = Some(environments::with_details(directory, &at));
+    response.rollout = directory.running_rollout(&at).map_or(0, |running| running.version);
+    Ok(response)
+}
 
-    pub(super) async fn compare_objects(
-        &self,
-        request: CompareObjectsRequest,
-    ) -> Result<CompareObjectsResponse, Status> {
-        self.has_in(Role::Reader, &request.to_project, &request.to_environment)?;
-        let from_at = lookup::environment_name(&request.project, &request.environment)?;
-        let to_at = lookup::environment_name(&request.to_project, &request.to_environment)?;
-        // A copy must not take the flag from before the operator's last change. A node without a leader says its age.
-        let _ = self.handle().barrier(environments::CATCH_UP_TIMEOUT.min(self.time_left())).await;
-        let freshness = self.freshness();
-        let source = self.find_release(&from_at, 0)?;
-        let destination = self.newest(&to_at)?;
-        let to = match &destination {
-            None => Arc::new(Index::empty(source.format)),
-            Some(release) if release.format == source.format => self.index(release).await?,
-            Some(release) => {
-                return Err(Status::invalid_argument(format!(
-                    "{from_at} has the format {}, and {to_at} has {}: compare environments of one format",
-                    source.format, release.format
-                )));
-            }
-        };
-        let from = self.index(&source).await?;
-        let compare = move || compare::compare(&from, &to, &request.ids, request.active);
-        let mut response = self.shared.access.objects.work(compare).await??;
-        response.source_version = source.version;
-        response.destination_version = destination.map_or(0, |release| release.version);
-        response.format = source.format.to_string();
-        response.freshness = Some(freshness);
-        Ok(response)
-    }
-
-    /// `None` before the first release of an environment.
-    pub(super) fn newest(&self, at: &EnvironmentRef) -> Result<Option<Arc<Release>>, Status> {
-        let directory = &self.view()?.directory;
-        let head = directory.find_environment(at).map_err(|unknown| status::refusal(&unknown))?.head;
-        Ok(directory.release(at, head).cloned())
-    }
-
-    async fn describe_release(
-        &self,
-        directory: &Directory,
-        at: &EnvironmentRef,
-        release: Arc<Release>,
-        request: DescribeObjectsRequest,
-    ) -> Result<DescribeObjectsResponse, Status> {
-        let objects = &self.shared.access.objects;
-        let index = self.index(&release).await?;
-        let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
-        let (mut response, last) = if request.id.is_empty() {
-            objects.count(Query::List, Source::Made);
-            let rows = objects.rows(&release, index.clone()).await?;
-            let has = |id: &str| id != REST && index.get(id).is_some();
-            let last = self.last_changes(directory, at, &release, has, index.objects().len(), time).await?;
-            let page = move || listing::page(&request, &index, &rows, &last.by_id).map(|page| (page, last));
-            objects.work(page).await??
-        } else {
-            objects.count(Query::Get, Source::Made);
-            let id =
-                objects::resolve(&request.id, |id| index.get(id).is_some()).map_err(QuestionError::from)?;
-            let last = self.last_changes(directory, at, &release, |other| *other == *id, 1, time).await?;
-            (objects.work(move || listing::one(&index, &id)).await??, last)
-        };
-        let load = async { self.stored_document(&release).await.ok() };
-        let key = (release.format, release.digest);
-        let review = self.shared.access.reviews.review(at, key, REVIEW_PATIENCE, load).await.ok();
-        response.faults_pending = review.is_none();
-        let listed = response.base.get_or_insert_default();
-        listed.release = Some(wire::release(&release));
-        listed.regions = self.mark_elsewhere(at, &release, &mut listed.objects).await?;
-        for (object, additions) in listed.objects.iter().zip(&mut response.additions) {
-            let fault = review.as_ref().and_then(|review| review.fault(&object.id));
-            additions.fault = fault.map(|fault| fault.message.clone()).unwrap_or_default();
-            additions.last_change = last.by_id.get(&*object.id).map(|LastChange { release, edit }| {
-                let mut entry = history::entry(release);
-                edit.as_str().clone_into(&mut entry.change);
-                entry
-            });
+pub(super) async fn compare_objects(
+    caller: &Caller,
+    request: CompareObjectsRequest,
+) -> Result<CompareObjectsResponse, Status> {
+    caller.has_in(Role::Reader, &request.to_project, &request.to_environment)?;
+    let from_at = lookup::environment_name(&request.project, &request.environment)?;
+    let to_at = lookup::environment_name(&request.to_project, &request.to_environment)?;
+    // A copy must not take the flag from before the operator's last change. A node without a leader says its age.
+    let _ = caller.handle().barrier(environments::CATCH_UP_TIMEOUT.min(caller.time_left())).await;
+    let freshness = caller.freshness();
+    let source = find_release(caller, &from_at, 0)?;
+    let destination = newest(caller, &to_at)?;
+    let to = match &destination {
+        None => Arc::new(Index::empty(source.format)),
+        Some(release) if release.format == source.format => index(caller, release).await?,
+        Some(release) => {
+            return Err(Status::invalid_argument(format!(
+                "{from_at} has the format {}, and {to_at} has {}: compare environments of one format",
+                source.format, release.format
+            )));
         }
-        response.last_changes_pending = last.is_pending;
-        response.form = words::form(release.format);
-        Ok(response)
-    }
+    };
+    let from = index(caller, &source).await?;
+    let compare = move || compare::compare(&from, &to, &request.ids, request.active);
+    let mut response = caller.shared.access.objects.work(compare).await??;
+    response.source_version = source.version;
+    response.destination_version = destination.map_or(0, |release| release.version);
+    response.format = source.format.to_string();
+    response.freshness = Some(freshness);
+    Ok(response)
+}
 
-    /// Follows the releases back from `newest` until it has found a change of all `count` wanted objects.
-    async fn last_changes(
-        &self,
-        directory: &Directory,
-        at: &EnvironmentRef,
-        newest: &Arc<Release>,
-        is_wanted: impl Fn(&str) -> bool,
-        count: usize,
-        time: Duration,
-    ) -> Result<LastChanges, Status> {
-        let objects = &self.shared.access.objects;
-        let mut last = LastChanges::default();
-        let mut deadline = None;
-        let mut next = Some(newest);
-        while let Some(release) = next.filter(|_| last.by_id.len() < count) {
-            next = directory.replaced_by(at, release);
-            let old = next.map(Arc::as_ref);
-            let recorded = release.provenance.changed.clone().filter(|changed| changed.is_complete());
-            let changed = match recorded.or_else(|| objects.cached_changes(old, release)) {
-                Some(changed) => changed,
-                None if *deadline.get_or_insert_with(|| Instant::now() + time) < Instant::now() => {
-                    last.is_pending = true;
-                    break;
-                }
-                // An old release that cannot be read must not hide the newest flags.
-                None => match self.indexes(directory, at, release).await {
-                    Ok(Some(indexes)) => objects.changes(old, release, indexes).await?,
-                    Ok(None) | Err(_) => break,
-                },
-            };
-            for changed in &changed.first {
-                if !last.by_id.contains_key(&changed.id) && is_wanted(&changed.id) {
-                    last.by_id.insert(
-                        changed.id.clone(),
-                        LastChange { release: release.clone(), edit: changed.edit },
-                    );
-                }
+/// `None` before the first release of an environment.
+pub(super) fn newest(caller: &Caller, at: &EnvironmentRef) -> Result<Option<Arc<Release>>, Status> {
+    let directory = &caller.view()?.directory;
+    let head = directory.find_environment(at).map_err(|unknown| status::refusal(&unknown))?.head;
+    Ok(directory.release(at, head).cloned())
+}
+
+async fn describe_release(
+    caller: &Caller,
+    directory: &Directory,
+    at: &EnvironmentRef,
+    release: Arc<Release>,
+    request: DescribeObjectsRequest,
+) -> Result<DescribeObjectsResponse, Status> {
+    let objects = &caller.shared.access.objects;
+    let index = index(caller, &release).await?;
+    let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
+    let (mut response, last) = if request.id.is_empty() {
+        objects.count(Query::List, Source::Made);
+        let rows = objects.rows(&release, index.clone()).await?;
+        let has = |id: &str| id != REST && index.get(id).is_some();
+        let last = last_changes(caller, directory, at, &release, has, index.objects().len(), time).await?;
+        let page = move || listing::page(&request, &index, &rows, &last.by_id).map(|page| (page, last));
+        objects.work(page).await??
+    } else {
+        objects.count(Query::Get, Source::Made);
+        let id = objects::resolve(&request.id, |id| index.get(id).is_some()).map_err(QuestionError::from)?;
+        let last = last_changes(caller, directory, at, &release, |other| *other == *id, 1, time).await?;
+        (objects.work(move || listing::one(&index, &id)).await??, last)
+    };
+    let load = async { stored_document(caller, &release).await.ok() };
+    let key = (release.format, release.digest);
+    let review = caller.shared.access.reviews.review(at, key, REVIEW_PATIENCE, load).await.ok();
+    response.faults_pending = review.is_none();
+    let listed = response.base.get_or_insert_default();
+    listed.release = Some(wire::release(&release));
+    listed.regions = mark_elsewhere(caller, at, &release, &mut listed.objects).await?;
+    for (object, additions) in listed.objects.iter().zip(&mut response.additions) {
+        let fault = review.as_ref().and_then(|review| review.fault(&object.id));
+        additions.fault = fault.map(|fault| fault.message.clone()).unwrap_or_default();
+        additions.last_change = last.by_id.get(&*object.id).map(|LastChange { release, edit }| {
+            let mut entry = history::entry(release);
+            edit.as_str().clone_into(&mut entry.change);
+            entry
+        });
+    }
+    response.last_changes_pending = last.is_pending;
+    response.form = words::form(release.format);
+    Ok(response)
+}
+
+/// Follows the releases back from `newest` until it has found a change of all `count` wanted objects.
+async fn last_changes(
+    caller: &Caller,
+    directory: &Directory,
+    at: &EnvironmentRef,
+    newest: &Arc<Release>,
+    is_wanted: impl Fn(&str) -> bool,
+    count: usize,
+    time: Duration,
+) -> Result<LastChanges, Status> {
+    let objects = &caller.shared.access.objects;
+    let mut last = LastChanges::default();
+    let mut deadline = None;
+    let mut next = Some(newest);
+    while let Some(release) = next.filter(|_| last.by_id.len() < count) {
+        next = directory.replaced_by(at, release);
+        let old = next.map(Arc::as_ref);
+        let recorded = release.provenance.changed.clone().filter(|changed| changed.is_complete());
+        let changed = match recorded.or_else(|| objects.cached_changes(old, release)) {
+            Some(changed) => changed,
+            None if *deadline.get_or_insert_with(|| Instant::now() + time) < Instant::now() => {
+                last.is_pending = true;
+                break;
+            }
+            // An old release that cannot be read must not hide the newest flags.
+            None => match indexes(caller, directory, at, release).await {
+                Ok(Some(indexes)) => objects.changes(old, release, indexes).await?,
+                Ok(None) | Err(_) => break,
+            },
+        };
+        for changed in &changed.first {
+            if !last.by_id.contains_key(&changed.id) && is_wanted(&changed.id) {
+                last.by_id
+                    .insert(changed.id.clone(), LastChange { release: release.clone(), edit: changed.edit });
             }
         }
-        Ok(last)
     }
+    Ok(last)
 }

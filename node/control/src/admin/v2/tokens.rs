@@ -11,45 +11,47 @@ use meridian_proto::admin_v2::{
 use tonic::Status;
 
 use crate::admin::caller::Caller;
-use crate::admin::operators::Terms;
+use crate::admin::events::known_project;
+use crate::admin::operators::{Terms, create_operator, each_operator, sees_token};
 use crate::wire;
 
-impl Caller {
-    pub(super) async fn issue_token(&self, request: IssueTokenRequest) -> Result<IssueTokenResponse, Status> {
-        let mut operator = DescribedOperator::default();
-        let terms = Terms { is_policy_only: request.policy_only, keeps_end: request.not_renewable };
-        operator.base = self.create_operator(request.base.unwrap_or_default(), terms).await?.operator;
-        operator.not_renewable = terms.keeps_end || self.operator.token().keeps_end;
-        operator.policy_only = request.policy_only;
-        let mut response = IssueTokenResponse::default();
-        response.operator = Some(operator);
-        Ok(response)
-    }
+pub(super) async fn issue_token(
+    caller: &Caller,
+    request: IssueTokenRequest,
+) -> Result<IssueTokenResponse, Status> {
+    let mut operator = DescribedOperator::default();
+    let terms = Terms { is_policy_only: request.policy_only, keeps_end: request.not_renewable };
+    operator.base = create_operator(caller, request.base.unwrap_or_default(), terms).await?.operator;
+    operator.not_renewable = terms.keeps_end || caller.operator.token().keeps_end;
+    operator.policy_only = request.policy_only;
+    let mut response = IssueTokenResponse::default();
+    response.operator = Some(operator);
+    Ok(response)
+}
 
-    #[allow(clippy::unused_async)] // the shape of a call
-    pub(super) async fn describe_operators(
-        &self,
-        request: DescribeOperatorsRequest,
-    ) -> Result<DescribeOperatorsResponse, Status> {
-        let mut response = DescribeOperatorsResponse::default();
-        response.operators = match request.selection {
-            Some(Selection::Own(true)) => vec![describe(self.operator.token(), self.operator.configured())],
-            Some(Selection::Project(project)) => {
-                let project = self.project(&project)?;
-                self.each_operator(|token, configured| {
-                    let describe = || match self.sees_token(token) {
-                        true => describe(token, configured),
-                        false => describe_in_part(token, configured, &project),
-                    };
-                    token.may_within(token.role, &project).then(describe)
-                })?
-            }
-            Some(_) | None => self.each_operator(|token, configured| {
-                self.sees_token(token).then(|| describe(token, configured))
-            })?,
-        };
-        Ok(response)
-    }
+#[allow(clippy::unused_async)] // the shape of a call
+pub(super) async fn describe_operators(
+    caller: &Caller,
+    request: DescribeOperatorsRequest,
+) -> Result<DescribeOperatorsResponse, Status> {
+    let mut response = DescribeOperatorsResponse::default();
+    response.operators = match request.selection {
+        Some(Selection::Own(true)) => vec![describe(caller.operator.token(), caller.operator.configured())],
+        Some(Selection::Project(project)) => {
+            let project = known_project(caller, &project)?;
+            each_operator(caller, |token, configured| {
+                let describe = || match sees_token(caller, token) {
+                    true => describe(token, configured),
+                    false => describe_in_part(token, configured, &project),
+                };
+                token.may_within(token.role, &project).then(describe)
+            })?
+        }
+        Some(_) | None => each_operator(caller, |token, configured| {
+            sees_token(caller, token).then(|| describe(token, configured))
+        })?,
+    };
+    Ok(response)
 }
 
 pub(in crate::admin) fn describe(token: &Operator, configured: bool) -> DescribedOperator {

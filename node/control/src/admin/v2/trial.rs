@@ -15,63 +15,63 @@ use meridian_serve::objects::QuestionError;
 use serde_json::{Map, Value};
 use tonic::Status;
 
+use super::objects::newest;
 use super::write;
 use crate::admin::caller::Caller;
+use crate::admin::objects::index;
+use crate::admin::releases::find_release;
 use crate::status;
 use crate::writes::{check_objects, old_versions, resolve_changes};
 
-impl Caller {
-    pub(super) async fn try_user(&self, request: TryUserRequest) -> Result<TryUserResponse, Status> {
-        let at = lookup::environment_name(&request.project, &request.environment)?;
-        let user: Map<String, Value> = match &*request.context {
-            b"" => Map::new(),
-            json => serde_json::from_slice(json).map_err(|_| {
-                Status::invalid_argument("context is not a JSON object with the user's attributes")
-            })?,
-        };
-        let unpublished = request.changes.unwrap_or_default();
-        let mut response = TryUserResponse::default();
-        response.freshness = Some(self.freshness());
-        let published = match (self.newest(&at)?, write::first_format(&unpublished)?) {
-            (Some(release), _) => {
-                response.version = release.version;
-                self.index(&release).await?
-            }
-            (None, Some(format)) => Arc::new(Index::empty(format)),
-            (None, None) => return Err(status::nothing_published(&at)),
-        };
-        let changes = write::changes(unpublished)?;
-        if !changes.is_empty() {
-            check_objects(&changes, "")?;
+pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result<TryUserResponse, Status> {
+    let at = lookup::environment_name(&request.project, &request.environment)?;
+    let user: Map<String, Value> = match &*request.context {
+        b"" => Map::new(),
+        json => serde_json::from_slice(json).map_err(|_| {
+            Status::invalid_argument("context is not a JSON object with the user's attributes")
+        })?,
+    };
+    let unpublished = request.changes.unwrap_or_default();
+    let mut response = TryUserResponse::default();
+    response.freshness = Some(caller.freshness());
+    let published = match (newest(caller, &at)?, write::first_format(&unpublished)?) {
+        (Some(release), _) => {
+            response.version = release.version;
+            index(caller, &release).await?
         }
-        let mut old = BTreeMap::new();
-        for version in old_versions(&changes) {
-            old.insert(version, self.index(&*self.find_release(&at, version)?).await?);
-        }
-        let view = self.view()?;
-        let work = move || -> Result<_, QuestionError> {
-            let changed = if changes.is_empty() {
-                None
-            } else {
-                let document = objects::edit(&published, &resolve_changes(changes, &[&published], &old)?)?;
-                Some(Index::new(published.format(), document).map_err(objects::ObjectError::from)?)
-            };
-            let documents = [Some(&*published), changed.as_ref()];
-            let id = objects::resolve(&request.id, |id| {
-                documents.iter().flatten().any(|it| it.get(id).is_some())
-            })?;
-            let id_list = |name: &str, entry: &str| is_listed(&view.directory, &at, name, entry);
-            let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };
-            let [published, changed] = documents.map(|index| {
-                let index = index.filter(|index| index.get(&id).is_some());
-                let tried = index.map(|index| trial::try_user(index, &id, &user, &surroundings).map(message));
-                tried.transpose().map_err(|error| QuestionError::Invalid(error.to_string()))
-            });
-            Ok([published?, changed?])
-        };
-        [response.published, response.changed] = self.shared.access.objects.work(work).await??;
-        Ok(response)
+        (None, Some(format)) => Arc::new(Index::empty(format)),
+        (None, None) => return Err(status::nothing_published(&at)),
+    };
+    let changes = write::changes(unpublished)?;
+    if !changes.is_empty() {
+        check_objects(&changes, "")?;
     }
+    let mut old = BTreeMap::new();
+    for version in old_versions(&changes) {
+        old.insert(version, index(caller, &*find_release(caller, &at, version)?).await?);
+    }
+    let view = caller.view()?;
+    let work = move || -> Result<_, QuestionError> {
+        let changed = if changes.is_empty() {
+            None
+        } else {
+            let document = objects::edit(&published, &resolve_changes(changes, &[&published], &old)?)?;
+            Some(Index::new(published.format(), document).map_err(objects::ObjectError::from)?)
+        };
+        let documents = [Some(&*published), changed.as_ref()];
+        let id =
+            objects::resolve(&request.id, |id| documents.iter().flatten().any(|it| it.get(id).is_some()))?;
+        let id_list = |name: &str, entry: &str| is_listed(&view.directory, &at, name, entry);
+        let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };
+        let [published, changed] = documents.map(|index| {
+            let index = index.filter(|index| index.get(&id).is_some());
+            let tried = index.map(|index| trial::try_user(index, &id, &user, &surroundings).map(message));
+            tried.transpose().map_err(|error| QuestionError::Invalid(error.to_string()))
+        });
+        Ok([published?, changed?])
+    };
+    [response.published, response.changed] = caller.shared.access.objects.work(work).await??;
+    Ok(response)
 }
 
 fn message(tried: trial::Trial) -> Trial {

@@ -14,24 +14,22 @@ use tonic::Status;
 use super::{mirrors, wire};
 use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
-use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to};
+use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to, submit};
 use crate::writes::{
     Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, To, What, WhenBusy, Write,
 };
 
-impl Caller {
-    pub(super) async fn write(&self, request: WriteRequest) -> Result<WriteResponse, Status> {
-        let write = Write {
-            at: lookup::environment_name(&request.project, &request.environment)?,
-            id: parse_request_id(&request.request_id)?,
-            what: what(request.what)?,
-            options: options(request.options.unwrap_or_default())?,
-        };
-        let freshness = (write.options.mode != Mode::Commit).then(|| self.freshness());
-        let mut response = response(self.submit(write).await?);
-        response.freshness = freshness;
-        Ok(response)
-    }
+pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<WriteResponse, Status> {
+    let write = Write {
+        at: lookup::environment_name(&request.project, &request.environment)?,
+        id: parse_request_id(&request.request_id)?,
+        what: what(request.what)?,
+        options: options(request.options.unwrap_or_default())?,
+    };
+    let freshness = (write.options.mode != Mode::Commit).then(|| caller.freshness());
+    let mut response = response(submit(caller, write).await?);
+    response.freshness = freshness;
+    Ok(response)
 }
 
 fn what(given: Option<write_request::What>) -> Result<What, Status> {

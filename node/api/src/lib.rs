@@ -6,7 +6,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod json;
 pub mod provider;
 pub mod released_texts;
 pub mod rollouts;

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use meridian_api::views::ServiceLevels;
 use meridian_replication::platform;
 use serde_json::json;
 use tokio::runtime;
@@ -165,5 +166,5 @@ async fn levels(State(node): State<Node>, headers: HeaderMap) -> Response {
     let Ok(mut levels) = asked.await else { return starting() };
     let viewer = node.names.viewer(&headers);
     levels.levels.retain(|level| level.project.is_empty() || viewer.sees(&level.project));
-    ([(CONTENT_TYPE, "application/json")], meridian_api::json::service_levels(levels)).into_response()
+    Json(ServiceLevels::new(levels, true)).into_response()
 }

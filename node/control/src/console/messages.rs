@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_api::json;
 use meridian_api::rollouts::DescribedRollout;
+use meridian_api::views;
 use meridian_model::{EnvironmentRef, Name, QuotaTarget, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;
@@ -60,7 +60,7 @@ pub(super) async fn environments_json(caller: &Caller, project: &Name) -> Vec<Va
             // A rollout that ends early makes one more version.
             let is_current =
                 |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
-            let rollout = rollouts.remove(name).filter(|it| is_current(&it.base)).map(json::rollout);
+            let rollout = rollouts.remove(name).filter(|it| is_current(&it.base)).map(views::Rollout::from);
             json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
         });
     environments.collect()
@@ -76,7 +76,7 @@ pub(super) async fn overview_json(caller: &Caller) -> Value {
         Some(json!({
             "project": at.project.as_str(), "environment": at.environment.as_str(),
             "may_publish": caller.operator.token().may_in(Role::Publisher, &at),
-            "rollout": json::rollout(rollout),
+            "rollout": views::Rollout::from(rollout),
         }))
     });
     let seen = directory.environments().filter(|(at, _)| caller.sees_environment(at));
@@ -115,9 +115,9 @@ pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
     let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
     json!({
         "now_ms": now_ms(),
-        "freshness": json::freshness(caller.freshness()),
-        "status": json::status(status.clone()),
-        "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
+        "freshness": views::Freshness::from(caller.freshness()),
+        "status": views::Status::from(status.clone()),
+        "diagnoses": views::Diagnoses::from(Vec::from_iter(diagnoses.cloned())).diagnoses,
         "refused": rejections_json(caller, &cluster.refused),
     })
 }
@@ -177,6 +177,6 @@ pub(super) fn events(message: TailEventsResponse) -> Option<Message> {
     if events.is_empty() && skipped == 0 {
         return None;
     }
-    let events: Vec<Value> = events.into_iter().map(json::event).collect();
+    let events: Vec<_> = events.into_iter().map(views::LiveEvent::from).collect();
     Some(Message { topic: "events", data: json!({ "events": events, "skipped": skipped }) })
 }

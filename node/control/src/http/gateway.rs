@@ -16,6 +16,7 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use meridian_api::views::FindingView;
 use meridian_flags::formats::rule;
 use meridian_model::Role;
 use meridian_proto::admin::Finding;
@@ -208,7 +209,7 @@ pub(super) fn refused(status: &Status) -> Response {
 /// A fault in the rules of a flag has its object and its field, so that a form can show it there.
 fn finding(finding: Finding) -> Value {
     let place = finding.path.rsplit_once('#').filter(|_| finding.rule == rule::OBJECTS_RULES);
-    let mut json = meridian_api::json::finding(finding.clone());
+    let mut json = json!(FindingView::from(finding.clone()));
     if let Some((id, field)) = place {
         json["id"] = id.into();
         json["field"] = field.into();

@@ -7,12 +7,14 @@ mod body;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::MethodFilter;
-use meridian_api::json;
+use meridian_api::{released_texts, views};
 use meridian_model::Role;
 use meridian_proto::admin::admin_service_server::AdminService as AdminV1;
 use meridian_proto::admin::{ListObjectsRequest, ListReferencesRequest};
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
-use meridian_proto::admin_v2::{CompareObjectsRequest, DescribeObjectsRequest, HistoryRequest, Mode};
+use meridian_proto::admin_v2::{
+    CompareObjectsRequest, DescribeObjectsRequest, HistoryEntry, HistoryRequest, Mode, Origin,
+};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -64,7 +66,7 @@ async fn list(session: &Session, base: ListObjectsRequest, mut query: Query) -> 
         "id, version, type, kind, contains, target, enabled, limit or after, and search, role, order, offset or allow_empty",
     )?;
     let listed = session.call(AdminV2::describe_objects, asked).await?;
-    gateway::respond(move || json::objects(listed)).await
+    gateway::respond(move || json!(views::Objects::from(listed))).await
 }
 
 /// An object and its references, from one release.
@@ -92,7 +94,7 @@ async fn one(
         }
         described => described?,
     };
-    gateway::respond(move || json::object(references, described)).await
+    gateway::respond(move || json!(views::References::new(references, Some(described)))).await
 }
 
 async fn change(call: Call) -> Result<Response, Status> {
@@ -108,7 +110,7 @@ async fn change(call: Call) -> Result<Response, Status> {
         asked.options.get_or_insert_default().set_mode(Mode::DryRun);
     }
     let written = session.write(asked.clone()).await?;
-    gateway::respond(move || json::object_change(&asked, written)).await
+    gateway::respond(move || json!(views::ChangedObjects::new(&asked, written))).await
 }
 
 async fn history(call: Call) -> Result<Response, Status> {
@@ -124,10 +126,10 @@ async fn history(call: Call) -> Result<Response, Status> {
     let answer = move || {
         json!({
             "id": page.id,
-            "entries": Value::from_iter(page.entries.into_iter().map(json::history_entry)),
+            "entries": Value::from_iter(page.entries.into_iter().map(history_entry)),
             "next_before": Some(page.next_before_version).filter(|version| *version > 0),
             "oldest_version": page.oldest_version,
-            "freshness": page.freshness.map(json::freshness),
+            "freshness": page.freshness.map(views::Freshness::from),
         })
     };
     gateway::respond(answer).await
@@ -145,7 +147,7 @@ async fn compare(call: Call) -> Result<Response, Status> {
     asked.ids = std::iter::from_fn(|| query.text("id")).collect();
     query.finish("to or id")?;
     let compared = session.call(AdminV2::compare_objects, asked).await?;
-    gateway::respond(move || json::comparison(compared)).await
+    gateway::respond(move || json!(views::Comparison::from(compared))).await
 }
 
 /// A POST, because proxies log addresses, and the user's attributes are personal data.
@@ -155,5 +157,16 @@ async fn evaluate(call: Call) -> Result<Response, Status> {
     let mut asked = gateway::read(body, MAX_BODY_BYTES, body::trial).await?;
     (asked.project, asked.environment) = (project, environment);
     let tried = session.call(AdminV2::try_user, asked).await?;
-    gateway::respond(move || json::trial(tried)).await
+    gateway::respond(move || json!(views::Tried::from(tried))).await
+}
+
+/// As an item of `meridian flag history`, with the part of the message that the operator wrote.
+fn history_entry(entry: HistoryEntry) -> Value {
+    let is_of_objects = entry.origin() == Origin::Objects;
+    let entry = views::Entry::from(entry);
+    let message = entry.release.message.as_str();
+    let mut json = json!(entry);
+    json["operator_message"] =
+        if is_of_objects { released_texts::operator_message(message) } else { message }.into();
+    json
 }

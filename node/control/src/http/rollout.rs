@@ -10,8 +10,8 @@ use axum::body::Body;
 use axum::response::Response;
 use axum::routing::MethodFilter;
 use http_body_util::BodyExt as _;
-use meridian_api::json;
 use meridian_api::rollouts::DescribedRollout;
+use meridian_api::views;
 use meridian_flags::formats::rule;
 use meridian_model::Role;
 use meridian_proto::admin::change_rollout_request::Action;
@@ -72,7 +72,7 @@ async fn change(call: Call) -> Result<Response, Status> {
         Ok(rollout) => {
             let additions = additions_to(&session.caller, &rollout);
             let described = DescribedRollout::new(rollout.clone(), additions);
-            let mut body = json!({ "rollout": json::rollout(described) });
+            let mut body = json!({ "rollout": views::Rollout::from(described) });
             if asked.action() == Action::Abort && !is_webhook {
                 // Null if this node cannot tell, because it lags.
                 let undone = undone_by_abort(&session.caller, &rollout).await;
@@ -94,7 +94,12 @@ async fn change(call: Call) -> Result<Response, Status> {
 
 fn pin_ended(message: String) -> Value {
     let severity = Severity::Warning.into();
-    json::finding(Finding { path: "$".into(), rule: rule::PIN_ENDED.into(), message, severity })
+    json!(views::FindingView::from(Finding {
+        path: "$".into(),
+        rule: rule::PIN_ENDED.into(),
+        message,
+        severity
+    }))
 }
 
 /// The parameters in the address.

@@ -1,7 +1,7 @@
 //! Maps the errors of changes to gRPC statuses. Each match is exhaustive, so that a new variant forces a decision here.
 
 use meridian_api::released_texts;
-use meridian_flags::formats::{Finding, Severity};
+use meridian_flags::formats::Finding;
 use meridian_model::RequestId;
 use meridian_proto::reason;
 use meridian_replication::{ChangeError, DrillError, Leader, ProposeError, TransferError};
@@ -56,15 +56,8 @@ pub(crate) fn members(error: &ChangeError) -> Status {
     match error {
         ChangeError::NotLeader { leader } => not_leader(leader.as_ref()),
         ChangeError::Refused(rules) => {
-            let findings: Vec<Finding> = rules
-                .iter()
-                .map(|rule| Finding {
-                    path: String::new(),
-                    rule: reason::MEMBER_RULES,
-                    message: rule.clone(),
-                    severity: Severity::Error,
-                })
-                .collect();
+            let findings: Vec<Finding> =
+                rules.iter().map(|rule| Finding::error(reason::MEMBER_RULES, rule.clone()).at("")).collect();
             let advice = released_texts::advice(reason::MEMBER_RULES, &text);
             with_advice(
                 with_findings(Code::FailedPrecondition, reason::MEMBER_RULES, text, &findings),

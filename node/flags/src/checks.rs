@@ -16,7 +16,7 @@ use meridian_model::rollout::Limits;
 
 use crate::formats::json::Node;
 use crate::formats::path::Quoted;
-use crate::formats::{Finding, Severity, rule};
+use crate::formats::{Finding, rule};
 use crate::objects::{Index, Object, TooManyObjects};
 
 /// Enough to recognize the cause, and short enough for all findings to fit into a refusal.
@@ -32,7 +32,7 @@ pub struct Comparison {
 pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> {
     growth_percent(old_bytes, new_bytes, limits).map(|percent| {
         let text = format!("the document grows by {percent} %, from {old_bytes} to {new_bytes} bytes");
-        warning(rule::CHANGE_SIZE, text)
+        Finding::warning(rule::CHANGE_SIZE, text)
     })
 }
 
@@ -49,12 +49,12 @@ pub fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
 pub fn in_use(ids: &[String]) -> Option<Finding> {
     (!ids.is_empty()).then(|| {
         let text = format!("SDKs asked in the last day for {}, which the document lacks", examples(ids));
-        warning(rule::CHANGE_IN_USE, text)
+        Finding::warning(rule::CHANGE_IN_USE, text)
     })
 }
 
 pub fn unchecked(cause: &TooManyObjects) -> Finding {
-    warning(rule::CHANGE_UNCHECKED, format!("the objects are not compared: {cause}"))
+    Finding::warning(rule::CHANGE_UNCHECKED, format!("the objects are not compared: {cause}"))
 }
 
 /// `None` if the growth is within the limits.
@@ -105,7 +105,7 @@ impl<'a> Tally<'a> {
         shares.into_iter().filter_map(|(rule, ids, of, percent, most, what)| {
             let count = ids.len() as u64;
             (count > most && count * 100 > of.saturating_mul(percent))
-                .then(|| warning(rule, format!("{count} of {of} objects {what}: {}", examples(ids))))
+                .then(|| Finding::warning(rule, format!("{count} of {of} objects {what}: {}", examples(ids))))
         })
     }
 }
@@ -133,7 +133,7 @@ fn references(old: &Index, new: &Index) -> Option<Finding> {
     if let more @ 1.. = dangling.count() {
         text += &format!(" ({} such references)", more + 1);
     }
-    Some(Finding { path: first.path.to_string(), ..warning(rule::CHANGE_REFERENCE, text) })
+    Some(Finding::warning(rule::CHANGE_REFERENCE, text).at(&first.path))
 }
 
 fn is_counted(object: &Object) -> bool {
@@ -202,10 +202,6 @@ fn examples(ids: &[impl AsRef<str>]) -> String {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
-}
-
-fn warning(rule: &'static str, message: String) -> Finding {
-    Finding::at_root(Severity::Warning, rule, message)
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ use path::Path;
 
 pub use slips::meant;
 pub use statsig::STATSIG_ENVELOPE_BYTES;
+pub use unleash::strategies::operators as unleash_operators;
 
 /// In the order of [`Format::ALL`].
 static DIALECTS: [&Dialect; Format::ALL.len()] =
@@ -241,6 +242,19 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// About the whole document, unless [`Self::at`] follows.
+    pub fn warning(rule: &'static str, message: String) -> Self {
+        Self::at_root(Severity::Warning, rule, message)
+    }
+
+    pub fn error(rule: &'static str, message: String) -> Self {
+        Self::at_root(Severity::Error, rule, message)
+    }
+
+    pub fn at(self, path: impl fmt::Display) -> Self {
+        Self { path: path.to_string(), ..self }
+    }
+
     pub fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
         Self { path: Path::Root.to_string(), rule, message, severity }
     }

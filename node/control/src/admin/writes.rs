@@ -1,7 +1,7 @@
 //! Translates the released calls that write. Their answers keep the warnings and the metadata that old clients read.
 
 use meridian_flags::formats::change::{self, Accepted};
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::pins::PinHit;
 use meridian_model::id_list::{IdHashes, IdListError};
 use meridian_model::pin::Cause;
@@ -64,9 +64,7 @@ pub(super) async fn publish(
     let schedule = answer.schedule.map(|schedule| (rule::ROLLOUT_SCHEDULE, schedule.text));
     let hint =
         (headers.hint && answer.has_no_policy).then(|| (rule::ROLLOUT_NO_POLICY, NO_POLICY.to_owned()));
-    warnings.extend(
-        schedule.or(hint).map(|(rule, text)| wire::finding(&Finding::at_root(Severity::Warning, rule, text))),
-    );
+    warnings.extend(schedule.or(hint).map(|(rule, text)| wire::finding(&Finding::warning(rule, text))));
     Ok(PublishResponse {
         release: answer.release.as_deref().map(wire::release),
         warnings,

@@ -1,6 +1,6 @@
 //! Maps the errors of writes to gRPC statuses.
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::Cause;
 use meridian_proto::reason;
@@ -49,7 +49,8 @@ impl From<WriteError> for Status {
 pub(crate) fn pinned(text: String, pins: &[PinHit]) -> Status {
     let is_take_back = pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack);
     let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
-    let findings = pins.iter().map(|PinHit { pin, .. }| error_at(&pin.id, rule::PIN_STOPS, pin.to_string()));
+    let findings =
+        pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, pin.to_string()).at(&pin.id));
     with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings))
 }
 
@@ -63,7 +64,9 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
         Conflict::Objects(objects) => {
             let findings = Vec::from_iter(
-                objects.into_iter().map(|(id, problem)| error_at(&id, rule::OBJECTS_CONFLICT, problem)),
+                objects
+                    .into_iter()
+                    .map(|(id, problem)| Finding::error(rule::OBJECTS_CONFLICT, problem).at(&id)),
             );
             return with_findings(Code::FailedPrecondition, reason::OBJECT_CONFLICT, text, &findings);
         }
@@ -76,8 +79,4 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
     };
     because(Code::FailedPrecondition, reason, text)
-}
-
-fn error_at(id: &str, rule: &'static str, message: String) -> Finding {
-    Finding { path: id.to_owned(), rule, message, severity: Severity::Error }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_evaluation::Review;
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
 use meridian_model::Document;
 use meridian_serve::reviews::{Pending, Reviews};
@@ -59,24 +59,20 @@ pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &W
                 "the leader has not yet checked that nodes can evaluate each flag: `meridian flag list {at}` shows \
                      the result for a published document"
             );
-            return receipt.warnings.push(Finding::at_root(
-                Severity::Warning,
-                rule::EVALUATION_UNCHECKED,
-                text,
-            ));
+            return receipt.warnings.push(Finding::warning(rule::EVALUATION_UNCHECKED, text));
         }
     };
     let mut faults =
         review.faults().iter().filter(|fault| ids.as_ref().is_none_or(|ids| ids.contains(&fault.id)));
-    receipt.warnings.extend(faults.by_ref().take(MAX_FINDINGS).map(|fault| Finding {
-        path: fault.path.clone(),
-        rule: rule::EVALUATION_FAILS,
-        message: fault.message.clone(),
-        severity: Severity::Warning,
-    }));
+    receipt.warnings.extend(
+        faults
+            .by_ref()
+            .take(MAX_FINDINGS)
+            .map(|fault| Finding::warning(rule::EVALUATION_FAILS, fault.message.clone()).at(&fault.path)),
+    );
     if let more @ 1.. = faults.count() {
         let text = format!("nodes cannot evaluate {more} more flags: `meridian flag list {at}` shows all");
-        receipt.warnings.push(Finding::at_root(Severity::Warning, rule::DOCUMENT_MORE, text));
+        receipt.warnings.push(Finding::warning(rule::DOCUMENT_MORE, text));
     }
 }
 
@@ -92,12 +88,7 @@ pub(super) fn refuse_unreadable_values(edited: &Edited, changes: &[(Id, Change)]
             old.get(id).map(|object| old.source(object)),
             new.source(new.get(id)?),
         )?;
-        Some(Finding {
-            path: format!("{id}#rules"),
-            rule: rule::OBJECTS_RULES,
-            message,
-            severity: Severity::Error,
-        })
+        Some(Finding::error(rule::OBJECTS_RULES, message).at(format!("{id}#rules")))
     }));
     if findings.is_empty() { Ok(()) } else { Err(ObjectError::Invalid(findings)) }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_model::command::Amendment;
 use meridian_model::facts::Facts;
 use meridian_model::state::Directory;
@@ -160,6 +160,6 @@ pub(super) fn gap_before(write: &Write, directory: &Directory, version: Version)
             } else {
                 format!("versions continue at {floor}, because clients may hold those of a purged environment")
             };
-            Finding::at_root(Severity::Warning, rule::HISTORY_GAP, text)
+            Finding::warning(rule::HISTORY_GAP, text)
         })
 }

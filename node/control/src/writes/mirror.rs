@@ -8,7 +8,7 @@ mod list;
 mod syncs;
 
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::Id;
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::state::Directory;
@@ -88,13 +88,11 @@ pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl It
     let pause = pauses.then(|| {
         let text =
             format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
-        Finding::at_root(Severity::Warning, rule::PIN_FULL, text)
+        Finding::warning(rule::PIN_FULL, text)
     });
-    pause.into_iter().chain(off.iter().map(|id| Finding {
-        path: Shown(id).to_string(),
-        rule: rule::PIN_KEPT,
-        message: "it stays off, because the mirror's source has it off".to_owned(),
-        severity: Severity::Warning,
+    pause.into_iter().chain(off.iter().map(|id| {
+        Finding::warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
+            .at(Shown(id))
     }))
 }
 

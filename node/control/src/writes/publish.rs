@@ -1,6 +1,6 @@
 //! Prepares the publish of a whole document.
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Id, changed_ids, with_change};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Cause;
@@ -231,7 +231,7 @@ async fn untested_changes(attempt: &Attempt<'_>, document: &Document) -> Option<
              `meridian rollback --to {}` takes them back",
         running.version, running.from
     );
-    (!ids.is_empty()).then(|| Finding::at_root(Severity::Warning, rule::ROLLOUT_UNTESTED, text))
+    (!ids.is_empty()).then(|| Finding::warning(rule::ROLLOUT_UNTESTED, text))
 }
 
 /// The objects in which a document has changes of the running rollout. `None` if that cannot be told.

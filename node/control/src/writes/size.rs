@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_flags::formats::{Finding, Severity, max_document_bytes, rule};
+use meridian_flags::formats::{Finding, max_document_bytes, rule};
 use meridian_model::bounds::{
     MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, MAX_STORED_BYTES, SWITCH_ROOM_BYTES,
 };
@@ -87,7 +87,7 @@ impl Bounds<'_> {
                 self.at,
                 if self.takes_large { "" } else { ", and SDKs on gRPC stop updating at 4 MiB" }
             );
-            Finding::at_root(Severity::Warning, rule::DOCUMENT_TOO_LARGE, text)
+            Finding::warning(rule::DOCUMENT_TOO_LARGE, text)
         })
     }
 
@@ -129,5 +129,5 @@ pub(super) fn check_stored(document: &Document, room_bytes: usize) -> Result<(),
 }
 
 fn too_large(text: String) -> WriteError {
-    WriteError::InvalidDocument(vec![Finding::at_root(Severity::Error, rule::DOCUMENT_TOO_LARGE, text)])
+    WriteError::InvalidDocument(vec![Finding::error(rule::DOCUMENT_TOO_LARGE, text)])
 }

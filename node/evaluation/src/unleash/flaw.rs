@@ -1,34 +1,12 @@
 //! Says why a part of a feature does not compile, and how to mend it.
 
-use meridian_flags::formats::meant;
 use meridian_flags::formats::path::Quoted;
+use meridian_flags::formats::{meant, unleash_operators};
 use unleash_types::client_features::{Constraint, Operator, Strategy};
 
 use super::test::{MAX_VALUES, takes_values};
 use crate::pattern::{Source, Unusable};
 use crate::trial::judge::short;
-
-const OPERATORS: [&str; 19] = [
-    "DATE_AFTER",
-    "DATE_BEFORE",
-    "IN",
-    "IN_CIDR",
-    "NOT_IN",
-    "NUM_EQ",
-    "NUM_GT",
-    "NUM_GTE",
-    "NUM_LT",
-    "NUM_LTE",
-    "REGEX",
-    "SEMVER_EQ",
-    "SEMVER_GT",
-    "SEMVER_GTE",
-    "SEMVER_LT",
-    "SEMVER_LTE",
-    "STR_CONTAINS",
-    "STR_ENDS_WITH",
-    "STR_STARTS_WITH",
-];
 
 #[derive(Clone, Debug)]
 pub(super) struct Flaw {
@@ -95,7 +73,9 @@ impl Flaw {
     /// For a constraint that Yggdrasil has refused.
     pub(super) fn of_constraint(constraint: &Constraint) -> Self {
         if let Operator::Unknown(name) = &constraint.operator {
-            let advice = meant(name, OPERATORS).map(|name| format!(": write \"{name}\"")).unwrap_or_default();
+            let advice = meant(name, unleash_operators())
+                .map(|name| format!(": write \"{name}\""))
+                .unwrap_or_default();
             return Self::new(".operator", format!("the operator {} is unknown{advice}", Quoted(name)));
         }
         let operator = serde_json::to_value(&constraint.operator).unwrap_or_default();

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use meridian_model::Shown;
 use meridian_model::rollout::Limits;
 
-use super::{Tally, edits, growth_percent, is_counted, warning};
+use super::{Tally, edits, growth_percent, is_counted};
 use crate::formats::{Finding, rule};
 use crate::objects::payload::Selection;
 use crate::objects::text::compact_bytes;
@@ -47,7 +47,7 @@ pub fn payloads(old: &Index, new: &Index, bound: &BTreeSet<String>, limits: &Lim
             1 => " (and 1 more target)".to_owned(),
             more => format!(" (and {more} more targets)"),
         };
-        warning(rule, format!("target {}: {message}{others}", Shown(target)))
+        Finding::warning(rule, format!("target {}: {message}{others}", Shown(target)))
     });
     firsts.collect()
 }
@@ -71,13 +71,13 @@ fn reached<'b>(old: &Index, new: &Index, bound: &'b BTreeSet<String>) -> Vec<&'b
 fn emptied(before: &[&Object], after: &[&Object]) -> Option<Finding> {
     let is_filled = |objects: &[&Object]| objects.iter().any(|object| is_counted(object));
     let text = "the payload becomes empty, so its clients lose all of their values";
-    (is_filled(before) && !is_filled(after)).then(|| warning(rule::CHANGE_EMPTIED, text.to_owned()))
+    (is_filled(before) && !is_filled(after)).then(|| Finding::warning(rule::CHANGE_EMPTIED, text.to_owned()))
 }
 
 fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> {
     growth_percent(old_bytes, new_bytes, limits).map(|percent| {
         let text = format!("the payload grows by {percent} %, from about {old_bytes} to {new_bytes} bytes");
-        warning(rule::CHANGE_SIZE, text)
+        Finding::warning(rule::CHANGE_SIZE, text)
     })
 }
 

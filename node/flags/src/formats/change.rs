@@ -70,5 +70,5 @@ pub fn emptied(old: Content, new: Content, accepted: &Accepted) -> Option<Findin
 /// The warning of a publish that makes no version.
 pub fn none(served: Version) -> Finding {
     let text = format!("version {served} has this document already, so no version is made");
-    Finding::at_root(Severity::Warning, rule::CHANGE_NONE, text)
+    Finding::warning(rule::CHANGE_NONE, text)
 }

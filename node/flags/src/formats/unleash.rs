@@ -6,7 +6,7 @@
 mod objects;
 mod rules;
 mod stop;
-mod strategies;
+pub(super) mod strategies;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

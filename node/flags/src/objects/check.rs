@@ -11,7 +11,7 @@ use super::text::entries;
 use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Type};
 use crate::formats::json::Node;
 use crate::formats::path::Path;
-use crate::formats::{self, Finding, Options, Severity, dialect, rule, slips};
+use crate::formats::{self, Finding, Options, dialect, rule, slips};
 
 /// Further objects are only counted, so that the answer stays small.
 const MAX_OPENS: usize = 100;
@@ -98,11 +98,12 @@ fn refuse_dangling(dangling: &[&Reference]) -> Result<(), ObjectError> {
         if to.len() > 1 { format!(" and {} more", to.len() - 1) } else { String::new() },
         if dangling.len() > from.len() { format!(", in {} places", dangling.len()) } else { String::new() },
     );
-    let findings = dangling.iter().map(|Reference { from, connection, to, path }| Finding {
-        path: path.to_string(),
-        rule: rule::OBJECTS_DANGLING,
-        message: format!("{} {} {}", Shown(from), connection.as_str(), Shown(to)),
-        severity: Severity::Error,
+    let findings = dangling.iter().map(|Reference { from, connection, to, path }| {
+        Finding::error(
+            rule::OBJECTS_DANGLING,
+            format!("{} {} {}", Shown(from), connection.as_str(), Shown(to)),
+        )
+        .at(path)
     });
     Err(ObjectError::Referenced { message, findings: findings.collect() })
 }
@@ -122,7 +123,7 @@ fn lookalikes(old: &Index, new: &Index, written: &[&str]) -> Option<Finding> {
     if let more @ 1.. = pairs.count() {
         text += &format!(" ({} such pairs)", more + 1);
     }
-    Some(Finding::at_root(Severity::Warning, rule::OBJECTS_LOOKALIKE, text))
+    Some(Finding::warning(rule::OBJECTS_LOOKALIKE, text))
 }
 
 /// Warns of each object that a gate has kept users out of, if that gate now fails for all users.
@@ -138,12 +139,7 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
         it.connection == Connection::Fails || it.connection == Connection::Passes && is_holdout(&it.to)
     });
     opened.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
-    let warning = |path: &str, rule, message| Finding {
-        path: path.to_owned(),
-        rule,
-        message,
-        severity: Severity::Warning,
-    };
+    let warning = |path: &str, rule, message| Finding::warning(rule, message).at(path);
     let shown = opened.iter().take(MAX_OPENS).map(|Reference { from, connection, to, path }| {
         let text = match connection {
             Connection::Fails => {

@@ -9,7 +9,7 @@ use super::switch::{self, Position};
 use super::text::Layout;
 use super::{Change, Id, Index, ObjectError, Type, edit, stop};
 use crate::formats::json::Node;
-use crate::formats::{Finding, Severity, rule};
+use crate::formats::{Finding, rule};
 use crate::rules::{self, Flag, Kind, Problem, Refused};
 
 #[derive(Clone, Debug)]
@@ -96,7 +96,7 @@ impl Rewording {
         let given = Position::of(object.of_type, Node::checked(json))? == Position::On;
         let kept = if object.enabled.filter(|kept| *kept != given)? { "on" } else { "off" };
         let text = format!("{} stays {kept}, because an edit leaves the switch alone", Shown(id));
-        Some(Finding::at_root(Severity::Warning, rule::OBJECTS_SWITCH_KEPT, text))
+        Some(Finding::warning(rule::OBJECTS_SWITCH_KEPT, text))
     }
 }
 
@@ -125,11 +125,7 @@ fn overlay(blank: &Flag, given: &[u8]) -> serde_json::Result<Box<Flag>> {
 }
 
 fn refusal(id: &str, refused: Refused) -> ObjectError {
-    let finding = |Problem { path, message }| Finding {
-        path: format!("{id}#{path}"),
-        rule: rule::OBJECTS_RULES,
-        message,
-        severity: Severity::Error,
-    };
+    let finding =
+        |Problem { path, message }| Finding::error(rule::OBJECTS_RULES, message).at(format!("{id}#{path}"));
     ObjectError::Invalid(refused.problems.into_iter().map(finding).collect())
 }

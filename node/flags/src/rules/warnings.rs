@@ -3,7 +3,7 @@
 use meridian_model::Shown;
 
 use super::{countries, stored};
-use crate::formats::{Finding, Severity, rule};
+use crate::formats::{Finding, rule};
 use crate::objects::{Index, Type};
 
 /// Further warnings are left out, so that the answer stays small.
@@ -20,7 +20,7 @@ pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Find
         let mut warn = |rule, text: &str| {
             let path = Type::split(id).and_then(|(of_type, _)| of_type.map()).unwrap_or_default();
             let message = format!("{}: {text}", Shown(id));
-            findings.push(Finding { path: format!("$.{path}"), rule, message, severity: Severity::Warning });
+            findings.push(Finding::warning(rule, message).at(format!("$.{path}")));
         };
         if let Some(before) = &before
             && after.facts.hides_default

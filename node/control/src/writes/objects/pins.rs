@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Id, Index, edit_between};
 use meridian_flags::pins::{Named, Step, Write, judge};
 use meridian_model::Shown;
@@ -72,7 +72,7 @@ fn overtake_queue(attempt: &Attempt<'_>, off: &BTreeSet<Id>, receipt: &mut Recei
     let overtaken = attempt.directory.queue(&attempt.write.at).filter_map(|(number, change)| {
         let id = Shown(&change.objects.iter().find(|object| off.contains(&object.id))?.id);
         let text = format!("the change of {id} that {} has queued is dropped", change.by);
-        receipt.warnings.push(Finding::at_root(Severity::Warning, rule::QUEUE_DROPPED, text));
+        receipt.warnings.push(Finding::warning(rule::QUEUE_DROPPED, text));
         Some(DroppedChange { number, why: format!("{} switched {id} off", attempt.sender.author.name()) })
     });
     overtaken.collect()

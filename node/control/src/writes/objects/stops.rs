@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Change, Id, Index, ObjectError, SafeValue, Stop, is_inverted};
 use meridian_flags::pins::held;
 use meridian_model::Shown;
@@ -66,12 +66,7 @@ pub(super) fn describe_stops(
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
         receipt.stops.extend(pin.filter(|_| is_binding).cloned());
 
-        let warning = |rule, message| Finding {
-            path: Shown(id).to_string(),
-            rule,
-            message,
-            severity: Severity::Warning,
-        };
+        let warning = |rule, message| Finding::warning(rule, message).at(Shown(id));
         let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
         let is_forced = |index: &Index| {
             index.get(id).is_none_or(|object| {
@@ -99,7 +94,7 @@ pub(super) fn describe_stops(
         }
     }
     warnings.truncate(MAX_WARNINGS);
-    let mut warn = |rule, text: String| warnings.push(Finding::at_root(Severity::Warning, rule, text));
+    let mut warn = |rule, text: String| warnings.push(Finding::warning(rule, text));
     if !stopped.is_empty() && !is_upgraded {
         let text = "a later write can undo this stop, because the cluster is below state version 5: run `meridian \
                         upgrade finish`, and stop it again";

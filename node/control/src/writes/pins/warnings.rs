@@ -1,6 +1,6 @@
 //! Words the warnings about pins.
 
-use meridian_flags::formats::{Finding, Severity, rule};
+use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::Id;
 use meridian_flags::pins::{Effect, PinHit};
 use meridian_model::bounds::MAX_PINS;
@@ -50,12 +50,12 @@ pub(in crate::writes) fn of_hits(
                 (rule::PIN_ENDED, format!("this undoes a pinned change: {pin}{}", way_back(at, pin)))
             }
         };
-        Some(Finding { path: Shown(&pin.id).to_string(), rule, message, severity: Severity::Warning })
+        Some(Finding::warning(rule, message).at(Shown(&pin.id)))
     });
     let mut shown = Vec::from_iter(all.by_ref().take(MAX));
     if let more @ 1.. = all.count() {
         let text = format!("{more} more pins are undone or kept: see `meridian audit tail`");
-        shown.push(warning(rule::DOCUMENT_MORE, text));
+        shown.push(Finding::warning(rule::DOCUMENT_MORE, text));
     }
     shown
 }
@@ -77,7 +77,7 @@ pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {
         "the documents could not be compared, so this write was not held against pins and made none: look at \
          `meridian pin list {at}`"
     );
-    warning(rule::PIN_UNCHECKED, text)
+    Finding::warning(rule::PIN_UNCHECKED, text)
 }
 
 /// Names each object that a bound leaves without a pin.
@@ -101,14 +101,14 @@ pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) ->
             named(evicted)
         )
     });
-    left_out.into_iter().chain(evicted).map(|text| warning(rule::PIN_FULL, text)).collect()
+    left_out.into_iter().chain(evicted).map(|text| Finding::warning(rule::PIN_FULL, text)).collect()
 }
 
 pub(super) fn of_unused(at: &EnvironmentRef, over: &[String], directory: &Directory) -> Vec<Finding> {
     let unused = over.iter().filter(|word| !directory.pins(at).any(|(_, pin)| names(word, &pin.id)));
     let text =
         |word: &String| format!("{} is not pinned: `meridian pin list {at}` lists the pins", Shown(word));
-    unused.take(MAX).map(|word| warning(rule::PIN_UNUSED, text(word))).collect()
+    unused.take(MAX).map(|word| Finding::warning(rule::PIN_UNUSED, text(word))).collect()
 }
 
 /// Replaces the warnings about undone pins with those of the stored release, if they differ. They do for a retry,
@@ -120,15 +120,13 @@ pub(in crate::writes) fn warn_as_recorded(receipt: &mut Receipt) {
     if !own.map(|warning| &warning.message).eq(recorded) {
         receipt.pins.clear();
         receipt.warnings.retain(|warning| !is_of_ended(warning));
-        receipt.warnings.splice(..0, recorded.iter().map(|text| warning(rule::PIN_ENDED, text.clone())));
+        receipt
+            .warnings
+            .splice(..0, recorded.iter().map(|text| Finding::warning(rule::PIN_ENDED, text.clone())));
     }
 }
 
 /// Whether a warning tells of a pin that the write undoes. The release records those.
 pub(super) fn is_of_ended(warning: &Finding) -> bool {
     [rule::PIN_ENDED, rule::STOP_ENDED].contains(&warning.rule)
-}
-
-fn warning(rule: &'static str, message: String) -> Finding {
-    Finding::at_root(Severity::Warning, rule, message)
 }

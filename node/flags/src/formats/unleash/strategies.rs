@@ -1,5 +1,7 @@
 //! The rules for strategies and constraints that a schema cannot express. The engine itself tells what it cannot compile.
 
+use std::collections::BTreeSet;
+
 use super::{RULES, items};
 use crate::formats::json::{Kind, Members, Node, find};
 use crate::formats::path::{Path, Quoted};
@@ -43,6 +45,11 @@ const OPERATORS_WITH_VALUE: [&str; 13] = [
     "SEMVER_LT",
     "SEMVER_LTE",
 ];
+
+/// The operators of constraints.
+pub fn operators() -> BTreeSet<&'static str> {
+    OPERATORS_WITH_VALUES.into_iter().chain(OPERATORS_WITH_VALUE).collect()
+}
 
 pub(super) fn check(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
     check_parameters(strategy, path, findings);

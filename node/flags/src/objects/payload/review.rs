@@ -8,7 +8,7 @@ use meridian_model::document::Format;
 
 use super::{Selection, members};
 use crate::formats::json::Node;
-use crate::formats::{Finding, Severity, dialect, rule};
+use crate::formats::{Finding, dialect, rule};
 use crate::objects::{Index, REST};
 
 /// Targets without a key that a review covers. Each may reach the whole document, which can name thousands.
@@ -83,8 +83,5 @@ fn warnings<T>(
     if let more @ 1.. = causes.count() {
         texts.push(("$".to_owned(), format!("{more} more of this rule")));
     }
-    texts
-        .into_iter()
-        .map(|(path, message)| Finding { path, rule, message, severity: Severity::Warning })
-        .collect()
+    texts.into_iter().map(|(path, message)| Finding::warning(rule, message).at(path)).collect()
 }

@@ -119,11 +119,11 @@ pub const PROTOCOL: Protocol = Protocol {
     ping_timeout: Duration::from_secs(20),
 };
 
-/// The services besides those of SDKs. The descriptors also hold the peer contract, which this port lacks.
-const OTHER_SERVICES: [&str; 7] = [
-    admin_service_server::SERVICE_NAME,
-    admin_v2_server::SERVICE_NAME,
-    sign_in_service_server::SERVICE_NAME,
+const ADMIN_SERVICES: [&str; 3] =
+    [admin_service_server::SERVICE_NAME, admin_v2_server::SERVICE_NAME, sign_in_service_server::SERVICE_NAME];
+
+/// The services besides those of SDKs and operators. The descriptors also hold the peer contract, which this port lacks.
+const OTHER_SERVICES: [&str; 4] = [
     relay_service_server::SERVICE_NAME,
     health_server::SERVICE_NAME,
     "grpc.reflection.v1.ServerReflection",
@@ -138,7 +138,8 @@ pub fn service_with(
 ) -> anyhow::Result<Calls> {
     let Services { state, access, health, metrics, foreign, stopping } = services;
     let sdks = sdk_services(&foreign);
-    let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
+    let offered: Vec<_> =
+        sdks.iter().map(|service| service.name).chain(ADMIN_SERVICES).chain(OTHER_SERVICES).collect();
     let edges = edge::EdgeService { access: access.clone(), state: state.clone() };
     let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RELAYED_BYTES);
 
@@ -166,13 +167,9 @@ pub fn service_with(
 
     let routes = match state {
         Backend::Member(handle) => add_admin(routes, &bodies, handle),
-        Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
-            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone(), access.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed.clone(), access.clone()))
-            .add_service(edge_admin_stub::EdgeAdminStub::<{ edge_admin_stub::SIGN_IN }>(
-                followed,
-                access.clone(),
-            )),
+        Backend::Edge(_, followed) | Backend::Agent(_, followed) => {
+            edge_admin_stub::add(routes, &ADMIN_SERVICES, followed, access.clone())
+        }
     };
 
     Ok(Calls(Arc::new(call::CallContext {

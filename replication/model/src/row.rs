@@ -242,11 +242,6 @@ impl RowKey {
         )
     }
 
-    /// Whether the row of an encoded key is never overwritten.
-    pub fn is_written_once(bytes: &[u8]) -> bool {
-        matches!(bytes.first(), Some(&(RELEASE | REQUEST | EVENT | AUDIT)))
-    }
-
     fn parse(bytes: &[u8]) -> Option<Self> {
         fn name(bytes: &[u8]) -> Option<Name> {
             std::str::from_utf8(bytes).ok()?.parse().ok()

@@ -79,6 +79,15 @@ impl<'a> Documents<'a> {
         self.index_with((release.format, release.digest), self.stored(release)).await
     }
 
+    /// The index that a change of objects is made on. Fails for a document with too many objects.
+    pub(super) async fn base_index(
+        &self,
+        base: Option<&Arc<Release>>,
+    ) -> Result<Option<Arc<Index>>, WriteError> {
+        let Some(base) = base else { return Ok(None) };
+        Ok(Some(self.index_of(base).await?.map_err(objects::Error::from)?))
+    }
+
     /// The documents that regions serve: the settled one if a rollout runs, and the newest. Empty if one has no index.
     pub(super) async fn served_indexes(&self, directory: &Directory) -> Result<Vec<Arc<Index>>, WriteError> {
         let at = &self.write.at;

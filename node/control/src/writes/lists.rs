@@ -64,11 +64,10 @@ pub(super) fn prepare_list(
 /// Answers a retry. The log compares it with the first attempt.
 pub(super) async fn repeat_list(
     log: &Log<'_>,
-    write: &Write,
     name: &IdListName,
     change: &ListChange,
 ) -> Result<Receipt, WriteError> {
-    let first = log.propose(write.id, list_mutation(write, name, change), None).await?;
+    let first = log.propose(log.write.id, list_mutation(log.write, name, change), None).await?;
     log.complete(Receipt::new(Effect::ListChanged(ListChanged::default()), 0), first)
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn submit(
     let job = Job::new(shared, sender, &write);
     let sent = match &write.what {
         What::Document { format, content } => {
-            Some(document::read_sent(&job.log, &job.documents, &write, *format, content).await?)
+            Some(document::read_sent(&job.log, &job.documents, *format, content).await?)
         }
         What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
     };

@@ -52,13 +52,13 @@ pub(super) async fn prepare_objects(
     let derived = derive(attempt, changes, format, bases, attempt.pins().all()).await?;
     let draft = &derived.draft;
     if waits_for.is_some() {
-        must_not_be_queued(attempt.write, directory, &derived)?;
+        must_not_be_queued(attempt, &derived)?;
     }
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if draft.changed.is_empty() && (waits_for.is_some() || !environment.is_cut_anywhere()) {
         let mut receipt = Receipt::new(Effect::Unchanged, environment.head);
         receipt.revision = attempt.revision;
-        let facts = object_facts(attempt, changes, &derived, &mut receipt).await?;
+        let facts = object_facts(attempt, &derived, &mut receipt).await?;
         return Ok(Prepared { mutation: None, facts, receipt });
     }
     let bounds = bounds(attempt.write, directory);
@@ -78,8 +78,8 @@ pub(super) async fn prepare_objects(
         let mut receipt = describe(environment.head);
         receipt.warnings.extend(checked().await?);
         // Only for the warnings about pins, because the queue's release has no operator to tell.
-        object_facts(attempt, changes, &derived, &mut receipt).await?;
-        return enqueue(attempt, rollout, changes, &derived, receipt).await;
+        object_facts(attempt, &derived, &mut receipt).await?;
+        return enqueue(attempt, rollout, &derived, receipt).await;
     }
 
     let pace = match &draft.settled {
@@ -112,9 +112,9 @@ pub(super) async fn prepare_objects(
             Some(settled) => (plan.version - 1, settled),
             None => (plan.version, &draft.newest),
         };
-    let message = message(attempt, changes, &derived);
+    let message = message(attempt, &derived);
     receipt.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
-    let facts = object_facts(attempt, changes, &derived, &mut receipt).await?;
+    let facts = object_facts(attempt, &derived, &mut receipt).await?;
     if options.mode == Mode::Commit {
         // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
         if document.is_large() && plan.policy.is_none() {

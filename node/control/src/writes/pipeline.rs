@@ -136,7 +136,7 @@ impl<'a> Job<'a> {
     async fn validate(&self) -> Result<Validated<'a>, WriteError> {
         Ok(match &self.write.what {
             What::Document { format, content } => {
-                Validated::Document(validate(&self.log, &self.documents, self.write, *format, content).await?)
+                Validated::Document(validate(&self.log, &self.documents, *format, content).await?)
             }
             What::Objects { changes, format } => Validated::Objects { changes, format: *format },
             What::Rollback(to) => Validated::Rollback(*to),
@@ -249,8 +249,8 @@ impl<'a> Job<'a> {
         let receipt = match what {
             Validated::Document(valid) => repeat_publish(&self.log, attempt, valid, first).await,
             Validated::Objects { changes, format } => repeat_objects(attempt, changes, *format, first).await,
-            Validated::Rollback(to) => repeat_rollback(&self.log, self.write, *to, first).await,
-            Validated::List(name, change) => repeat_list(&self.log, self.write, name, change).await,
+            Validated::Rollback(to) => repeat_rollback(&self.log, *to, first).await,
+            Validated::List(name, change) => repeat_list(&self.log, name, change).await,
         };
         receipt.map(Some)
     }

@@ -218,10 +218,8 @@ async fn git_revert(attempt: &Attempt<'_>, document: &Document) -> Result<Option
 /// Warns if a document for all regions was read where the running rollout has arrived.
 async fn untested_changes(attempt: &Attempt<'_>, document: &Document) -> Option<Finding> {
     const SHOWN: usize = 3;
-    let running = attempt
-        .directory
-        .running_rollout(&attempt.write.at)
-        .filter(|_| attempt.write.options.pace == Pace::Now)?;
+    let Write { at, options, .. } = attempt.write;
+    let running = attempt.directory.running_rollout(at).filter(|_| options.pace == Pace::Now)?;
     // An emergency change does not fail for a warning.
     let ids = Box::pin(rollout_changes_in(attempt, document)).await.ok()??;
     let shown = Vec::from_iter(ids.iter().take(SHOWN).map(|id| Shown(id).to_string())).join(", ")
@@ -239,14 +237,13 @@ async fn rollout_changes_in(
     attempt: &Attempt<'_>,
     document: &Document,
 ) -> Result<Option<Vec<Id>>, WriteError> {
-    let served = attempt.documents.served_indexes(attempt.directory).await?;
-    let (Ok([settled, newest]), Ok(own)) =
-        (<[_; 2]>::try_from(served), attempt.documents.index(document).await?)
+    let Attempt { documents, directory, .. } = attempt;
+    let served = documents.served_indexes(directory).await?;
+    let (Ok([settled, newest]), Ok(own)) = (<[_; 2]>::try_from(served), documents.index(document).await?)
     else {
         return Ok(None);
     };
-    attempt
-        .documents
+    documents
         .run(move || {
             let changed = changed_ids(&settled, &newest);
             Ok((!changed.is_empty()).then(|| with_change(&own, &settled, &newest, &changed)))

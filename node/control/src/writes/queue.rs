@@ -47,18 +47,17 @@ type Numbered = (u64, Arc<QueuedChange>);
 pub(super) async fn enqueue(
     attempt: &Attempt<'_>,
     rollout: &Rollout,
-    changes: &[NamedChange],
-    Derived { draft, ids }: &Derived,
+    Derived { draft, ids, changes }: &Derived,
     mut receipt: Receipt,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
     let Write { at, id, options, .. } = attempt.write;
     let Author::Operator(operator) = &attempt.sender.author else { return Err(Refusal::Stale.into()) };
     let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
-    let objects = ids.iter().zip(changes).zip(digests).map(|((id, named), digest)| QueuedObject {
+    let objects = ids.iter().zip(changes).zip(digests).map(|((id, change), digest)| QueuedObject {
         id: id.clone(),
         digest,
-        change: named.change.clone(),
+        change: change.clone(),
     });
     let change = QueuedChange {
         ticket: ticket(*id),
@@ -104,13 +103,9 @@ pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
 }
 
 /// An object has one queued change, because a second one was made without seeing the first.
-pub(super) fn must_not_be_queued(
-    write: &Write,
-    directory: &Directory,
-    derived: &Derived,
-) -> Result<(), WriteError> {
-    let at = &write.at;
-    for (_, change) in directory.queue(at) {
+pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), WriteError> {
+    let at = &attempt.write.at;
+    for (_, change) in attempt.directory.queue(at) {
         if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
             let problem = format!(
                 "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",

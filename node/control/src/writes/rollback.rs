@@ -57,14 +57,14 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
 /// Answers a retry. The log compares it with the first attempt, unless the leader has chosen its version.
 pub(super) async fn repeat_rollback(
     log: &Log<'_>,
-    write: &Write,
     to: To,
     mut first: Committed,
 ) -> Result<Receipt, WriteError> {
-    let Write { at, id, options, .. } = write;
+    let Write { at, id, options, .. } = log.write;
     if let To::Version(version) = to {
-        first =
-            log.propose(*id, rollback_mutation(write, version, options.message.clone(), None), None).await?;
+        first = log
+            .propose(*id, rollback_mutation(log.write, version, options.message.clone(), None), None)
+            .await?;
     }
     let mut effect = Effect::Released;
     if let Outcome::Published { version, time_ms } = first.outcome {

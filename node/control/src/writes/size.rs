@@ -31,20 +31,15 @@ pub(super) fn bounds<'a>(write: &'a Write, directory: &Directory) -> Bounds<'a> 
 }
 
 /// Refuses a published document before any work is spent on it.
-pub(super) async fn admit_length(
-    log: &Log<'_>,
-    write: &Write,
-    format: Format,
-    bytes: usize,
-) -> Result<(), WriteError> {
-    let check = || bounds(write, &log.view().directory).check_length(format, bytes as u64, 0);
+pub(super) async fn admit_length(log: &Log<'_>, format: Format, bytes: usize) -> Result<(), WriteError> {
+    let check = || bounds(log.write, &log.view().directory).check_length(format, bytes as u64, 0);
     if check().is_ok() {
         return Ok(());
     }
     // This view may lack the admin's setting, and a retry must get its first outcome.
-    if write.options.mode == Mode::Commit {
+    if log.write.options.mode == Mode::Commit {
         log.check_leader()?;
-        let (decided, _) = Box::pin(log.handle.outcome(write.id, log.sender.time_left())).await?;
+        let (decided, _) = Box::pin(log.handle.outcome(log.write.id, log.sender.time_left())).await?;
         if decided.is_some() {
             return Ok(());
         }

@@ -56,15 +56,14 @@ impl Lane {
 pub(super) async fn validate(
     log: &Log<'_>,
     documents: &Documents<'_>,
-    write: &Write,
     format: Format,
     plain: &Bytes,
 ) -> Result<Valid, WriteError> {
     let plain = &plain.slice_ref(without_byte_order_mark(plain));
-    admit_length(log, write, format, plain.len()).await?;
-    let options = &write.options;
+    admit_length(log, format, plain.len()).await?;
+    let options = &log.write.options;
     let directory = &log.view().directory;
-    let id_lists = id_lists(write, directory);
+    let id_lists = id_lists(log.write, directory);
     let mut valid =
         if options.mode == Mode::Commit && !formats::expands(format) && plain.len() <= MAX_INLINE_BYTES {
             seal(
@@ -85,8 +84,10 @@ pub(super) async fn validate(
                 })
                 .await?
         };
-    if reviews_targets(write, directory, format, plain) {
-        valid.warnings.extend(Box::pin(review_targets(documents, write, directory, &valid.document)).await?);
+    if reviews_targets(log.write, directory, format, plain) {
+        valid
+            .warnings
+            .extend(Box::pin(review_targets(documents, log.write, directory, &valid.document)).await?);
     }
     Ok(valid)
 }

@@ -48,18 +48,17 @@ pub(super) enum Sent {
 pub(super) async fn read_sent(
     log: &Log<'_>,
     documents: &Documents<'_>,
-    write: &Write,
     format: Format,
     content: &Bytes,
 ) -> Result<Sent, WriteError> {
-    let hold = match validate(log, documents, write, format, content).await {
+    let hold = match validate(log, documents, format, content).await {
         Ok(valid) => {
             return Ok(match documents.index(&valid.document).await? {
                 Ok(index) => Sent::Valid(valid, index),
                 Err(too_many) => Sent::Invalid(SyncStatus::new(State::Held, too_many), None),
             });
         }
-        Err(error) => hold_for(write, error)?,
+        Err(error) => hold_for(log.write, error)?,
     };
     let content = content.slice_ref(without_byte_order_mark(content));
     let index = documents.run(move || {

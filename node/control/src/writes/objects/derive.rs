@@ -38,7 +38,8 @@ pub(in crate::writes) struct Bases<'a> {
 
 pub(in crate::writes) struct Derived {
     pub(in crate::writes) draft: Draft,
-    /// The id of each change in the request.
+    pub(in crate::writes) changes: Vec<ObjectChange>,
+    /// The id of each of the `changes`.
     pub(in crate::writes) ids: Vec<Id>,
 }
 
@@ -49,7 +50,7 @@ pub(super) async fn derive(
     bases: Bases<'_>,
     pins: Vec<Numbered>,
 ) -> Result<Derived, WriteError> {
-    let directory = attempt.directory;
+    let Attempt { directory, documents, .. } = *attempt;
     let at = &attempt.write.at;
     let writer = attempt.pins().writer(Origin::Objects);
     if !writer.has_stops && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_)))) {
@@ -57,7 +58,7 @@ pub(super) async fn derive(
     }
     // A mirror copies its source's switch, and chooses no value.
     let forces = writer.has_stops && attempt.write.options.mirror.is_none();
-    let newest = match (base_index(attempt.documents, bases.newest).await?, format) {
+    let newest = match (documents.base_index(bases.newest).await?, format) {
         (Some(index), Some(format)) if format != index.format() => {
             let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
             return Err(WriteError::Invalid(text));
@@ -66,14 +67,13 @@ pub(super) async fn derive(
         (None, Some(format)) => Arc::new(Index::empty(format)),
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
-    let settled = base_index(attempt.documents, bases.settled).await?;
+    let settled = documents.base_index(bases.settled).await?;
     let compared =
-        base_index(attempt.documents, bases.compared.and_then(|version| directory.release(at, version)))
-            .await?;
+        documents.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
     let mut old = BTreeMap::new();
     for version in old_versions(changes) {
         let release = directory.find_release(at, version)?;
-        old.extend(base_index(attempt.documents, Some(&release)).await?.map(|index| (version, index)));
+        old.extend(documents.base_index(Some(&release)).await?.map(|index| (version, index)));
     }
     let [newest_name, settled_name] =
         bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
@@ -93,8 +93,7 @@ pub(super) async fn derive(
     // This future is dropped when the client leaves or its deadline passes.
     let waiting = Arc::new(());
     let call = Arc::downgrade(&waiting);
-    attempt
-        .documents
+    documents
         .run(move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
             let known: Vec<&Index> =
@@ -144,17 +143,9 @@ pub(super) async fn derive(
                 Draft::new(newest, settled.map(|index| edit(index, settled_name)).transpose()?, &changes);
             draft.explain(is_dry_run);
             keys.review(&mut draft);
-            Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
+            Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect(), changes: asked })
         })
         .await
-}
-
-async fn base_index(
-    documents: &Documents<'_>,
-    release: Option<&Arc<Release>>,
-) -> Result<Option<Arc<Index>>, WriteError> {
-    let Some(release) = release else { return Ok(None) };
-    Ok(Some(documents.index_of(release).await?.map_err(objects::Error::from)?))
 }
 
 /// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.

@@ -10,11 +10,7 @@ use super::Derived;
 use crate::writes::attempt::Attempt;
 use crate::writes::{NamedChange, queue};
 
-pub(super) fn message(
-    attempt: &Attempt<'_>,
-    changes: &[NamedChange],
-    Derived { draft, ids }: &Derived,
-) -> String {
+pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes }: &Derived) -> String {
     if !attempt.queued.is_empty() {
         let parts = attempt.queued.iter().map(|(_, change)| queue::describe_with_author(change));
         let mut message = Vec::from_iter(parts).join("; ");
@@ -23,7 +19,7 @@ pub(super) fn message(
     }
     let done = draft.positions.iter().map(|position| {
         let id = &*ids[*position];
-        match &changes[*position].change {
+        match &changes[*position] {
             ObjectChange::Put(_) | ObjectChange::Merge(_)
                 if draft.documents().all(|edited| edited.new.get(id).is_none()) =>
             {

@@ -18,15 +18,14 @@ use crate::writes::{NamedChange, Receipt, WriteError, queue};
 
 pub(super) async fn object_facts(
     attempt: &Attempt<'_>,
-    changes: &[NamedChange],
     derived: &Derived,
     receipt: &mut Receipt,
 ) -> Result<Option<Facts>, WriteError> {
     let pins = attempt.pins();
-    let Derived { draft, ids } = derived;
+    let Derived { draft, ids, changes } = derived;
     let origin = if attempt.queued.is_empty() { Origin::Objects } else { Origin::Queue };
     let Some(mut facts) = pins.facts(origin) else {
-        describe_stops(attempt, changes, derived, None, receipt);
+        describe_stops(attempt, derived, None, receipt);
         return Ok(None);
     };
     let changed = draft.positions.iter().filter_map(|position| {
@@ -38,16 +37,16 @@ pub(super) async fn object_facts(
     facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
     if origin == Origin::Objects {
-        let off = ids.iter().zip(changes).filter(|(_, named)| named.change.switch() == Some(false));
+        let off = ids.iter().zip(changes).filter(|(_, change)| change.switch() == Some(false));
         facts.drops = overtake_queue(attempt, &off.map(|(id, _)| id.clone()).collect(), receipt);
     }
 
     let own = pins.maker(origin);
-    let named = Vec::from_iter(ids.iter().zip(changes).map(|(id, named)| {
+    let named = Vec::from_iter(ids.iter().zip(changes).map(|(id, change)| {
         let queued =
             attempt.queued.iter().find(|(_, change)| change.objects.iter().any(|object| object.id == *id));
         let maker = queued.map_or_else(|| own.clone(), |(_, change)| queue::maker(change));
-        Named { id: id.clone(), intent: named.change.intent(), maker }
+        Named { id: id.clone(), intent: change.intent(), maker }
     }));
     let writer = pins.writer(origin);
     let all = pins.all();
@@ -63,7 +62,7 @@ pub(super) async fn object_facts(
     pins.refuse_pinned(&pin_check)?;
     pins.refuse_guarded(&pin_check)?;
     let facts = pins.record(pin_check, receipt);
-    describe_stops(attempt, changes, derived, facts.as_ref(), receipt);
+    describe_stops(attempt, derived, facts.as_ref(), receipt);
     Ok(facts)
 }
 

@@ -10,7 +10,7 @@ use meridian_replication::Committed;
 
 use super::derive::derive;
 use super::stops::describe_stops;
-use super::{Bases, describe};
+use super::{Bases, Derived, describe};
 use crate::writes::attempt::Attempt;
 use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
@@ -59,14 +59,14 @@ pub(in crate::writes) async fn repeat_objects(
     let derived = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?;
     for (edited, made) in derived.draft.documents().zip(twin.into_iter().chain([made])) {
         if edited.document.digest != made.digest
-            && !differs_by_stops(attempt.documents, edited, made, changes, &derived.ids).await?
+            && !differs_by_stops(attempt.documents, edited, made, &derived).await?
         {
             return Err(reused());
         }
     }
     let draft = &derived.draft;
     let mut receipt = Receipt { revision, ..describe(draft, version) };
-    describe_stops(attempt, changes, &derived, None, &mut receipt);
+    describe_stops(attempt, &derived, None, &mut receipt);
     receipt.schedule =
         directory.running_rollout(at).filter(|running| running.covers(version)).map(|running| match twin {
             Some(_) => schedule::of_switch(running, version, directory),
@@ -87,11 +87,10 @@ async fn differs_by_stops(
     documents: &Documents<'_>,
     edited: &Edited,
     made: &Release,
-    changes: &[NamedChange],
-    ids: &[Id],
+    Derived { ids, changes, .. }: &Derived,
 ) -> Result<bool, WriteError> {
     let Ok(made) = documents.index_of(made).await? else { return Ok(false) };
-    let kept = ids.iter().zip(changes).filter(|(_, named)| !named.change.intent().lifts());
+    let kept = ids.iter().zip(changes).filter(|(_, change)| !change.intent().lifts());
     let kept = Vec::from_iter(kept.map(|(id, _)| id.clone()));
     let (old, new) = (edited.old.clone(), edited.new.clone());
     documents

@@ -48,8 +48,7 @@ pub(super) fn force(
 /// Lists the stops that now hold, and warns of each that does less than the operator expects.
 pub(super) fn describe_stops(
     attempt: &Attempt<'_>,
-    changes: &[NamedChange],
-    Derived { draft, ids }: &Derived,
+    Derived { draft, ids, changes }: &Derived,
     facts: Option<&Facts>,
     receipt: &mut Receipt,
 ) {
@@ -57,10 +56,10 @@ pub(super) fn describe_stops(
     let at = &attempt.write.at;
     let is_binding = directory.pinning(at).is_none_or(|pinning| pinning.mode != PinMode::Warn);
     let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
-    let stopped = ids.iter().zip(changes).filter(|(_, named)| named.change.intent() == Intent::Stop);
+    let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
     let stopped = Vec::from_iter(stopped.filter(|_| attempt.write.options.mirror.is_none()));
     let mut warnings = Vec::new();
-    for (id, named) in &stopped {
+    for (id, change) in &stopped {
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
@@ -85,7 +84,7 @@ pub(super) fn describe_stops(
             warnings.push(warning(rule::STOP_UNFORCED, text));
         }
         let is_repeat = directory.pins(at).any(|(_, pin)| pin.id == **id && pin.stop.is_some());
-        if named.change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
+        if **change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
             let text = format!(
                 "a kill-switch stops something while it is on, and this switches it off: for on, use {}",
                 stop.replace("VALUE", "true")

@@ -55,7 +55,6 @@ pub struct Console(Arc<Inner>);
 
 struct Inner {
     admin: Admin,
-    interceptor: OperatorsOnly,
     pages: Places,
     sessions: Shares<session::Account>,
     /// Bounds the calls to issuers, which a request without a token can cause.
@@ -116,7 +115,6 @@ impl ChangeMarker {
 impl Console {
     pub fn new(admin: Admin, tls: Settings, stopping: CancellationToken) -> Self {
         Self(Arc::new(Inner {
-            interceptor: OperatorsOnly(admin.shared.access.clone()),
             admin,
             pages: Places::new(MAX_PAGES),
             sessions: Shares::default(),
@@ -165,17 +163,13 @@ impl Console {
         extensions: Extensions,
         role: Role,
     ) -> Result<Request<()>, Status> {
-        let Inner { admin, interceptor, .. } = &*self.0;
-        let anonymous = admin
-            .shared
-            .access
-            .auth
-            .anonymous()
-            .filter(|_| role == Role::Reader && auth::bearer(&headers).is_none());
+        let access = &self.0.admin.shared.access;
+        let anonymous =
+            access.auth.anonymous().filter(|_| role == Role::Reader && auth::bearer(&headers).is_none());
         let mut request = Request::from_parts(MetadataMap::from_headers(headers), extensions, ());
         let Some(anonymous) = anonymous else {
             // HTTP has 401 for an unknown token, and 403 for a missing role.
-            let known = interceptor.clone().call(request);
+            let known = OperatorsOnly(access.clone()).call(request);
             return known.map_err(|status| match status.code() {
                 Code::PermissionDenied => Status::unauthenticated(status.message()),
                 _ => status,

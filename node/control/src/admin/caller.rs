@@ -16,6 +16,7 @@ use meridian_serve::auth::{self, Operator, PermissionError, Reason};
 use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::{call, lookup};
 use meridian_serve::observability::telemetry;
+use meridian_serve::reads::access::Access;
 use meridian_serve::shares::{Group, Place, Places};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
@@ -40,7 +41,7 @@ pub(crate) struct Caller {
     pub(crate) operator: Operator,
     origin: Option<SocketAddr>,
     deadline: Instant,
-    pub(crate) shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     /// `None` for a call without a project, and for an open stream.
     under_way: Option<Arc<UnderWay>>,
 }
@@ -141,19 +142,23 @@ impl Caller {
         self.sees(project) || environment.parse().is_ok_and(|name| self.sees_environment(&named(name)))
     }
 
+    pub(crate) fn access(&self) -> &Arc<Access> {
+        &self.shared.access
+    }
+
     pub(crate) fn handle(&self) -> &Handle {
         &self.shared.handle
     }
 
     /// Fails on a node that is not ready.
     pub(crate) fn view(&self) -> Result<Arc<View>, Status> {
-        self.shared.access.ready()?;
+        self.access().ready()?;
         Ok(self.handle().catalog().view())
     }
 
     /// Ask before taking a view, because a later proof may not hold for an earlier view.
     pub(crate) fn freshness(&self) -> Freshness {
-        self.shared.access.stamper.look().1.freshness()
+        self.access().stamper.look().1.freshness()
     }
 
     /// Begins a change under this request id, or under a new one if it is empty.
@@ -180,7 +185,7 @@ impl Caller {
 
     /// Checks that the token is still valid. Long calls repeat this check.
     pub(crate) fn check_token(&self) -> Result<(), Status> {
-        let auth = &self.shared.access.auth;
+        let auth = &self.access().auth;
         if auth.operator(self.operator.hash()).is_some() {
             return Ok(());
         }
@@ -269,7 +274,7 @@ impl Caller {
 
     /// Does not name the project, because the caller gave only an id.
     fn of_other_project(&self) -> Status {
-        self.shared.access.auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
+        self.access().auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
         Status::permission_denied(format!(
             "this id belongs to a project or an environment that {} may not read: ask an admin of the whole cluster",
             self.operator
@@ -285,7 +290,7 @@ impl Caller {
     }
 
     fn refused(&self, lack: &PermissionError) -> Status {
-        self.shared.access.auth.denials().note(lack.reason(), self.origin, Some(&self.operator));
+        self.access().auth.denials().note(lack.reason(), self.origin, Some(&self.operator));
         Status::permission_denied(lack.to_string())
     }
 
@@ -311,7 +316,7 @@ impl Caller {
             (Some(longest_ms), None) => Ok(Some(longest_ms)),
             (Some(longest_ms), Some(asked_ms)) if asked_ms <= longest_ms => Ok(Some(asked_ms)),
             (Some(longest_ms), Some(_)) => {
-                self.shared.access.auth.denials().note(Reason::Role, self.origin, Some(&self.operator));
+                self.access().auth.denials().note(Reason::Role, self.origin, Some(&self.operator));
                 Err(Status::permission_denied(format!(
                     "valid_for_ms is more than the {longest_ms} ms that {} was given: a token cannot grant a longer validity than its own",
                     self.operator

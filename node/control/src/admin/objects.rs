@@ -46,12 +46,8 @@ pub(super) async fn list_references(
 }
 
 pub(super) async fn index(caller: &Caller, release: &Release) -> Result<Arc<Index>, Status> {
-    caller
-        .shared
-        .access
-        .objects
-        .index_with((release.format, release.digest), stored_document(caller, release))
-        .await
+    let objects = &caller.access().objects;
+    objects.index_with((release.format, release.digest), stored_document(caller, release)).await
 }
 
 pub(super) async fn stored_document(caller: &Caller, release: &Release) -> Result<Document, Status> {
@@ -69,12 +65,8 @@ async fn ask<Q: Question>(
 ) -> Result<(Arc<Release>, Q::Answer), Status> {
     await_version(caller, at, version).await?;
     let release = find_release(caller, at, version)?;
-    let answer = caller
-        .shared
-        .access
-        .objects
-        .answer(question, (release.format, release.digest), index(caller, &release))
-        .await?;
+    let objects = &caller.access().objects;
+    let answer = objects.answer(question, (release.format, release.digest), index(caller, &release)).await?;
     Ok((release, answer))
 }
 

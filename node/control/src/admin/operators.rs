@@ -77,8 +77,7 @@ pub(super) fn each_operator<T>(
     of_table.sort_by(|(a, _), (b, _)| {
         (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash))
     });
-    let configured =
-        caller.shared.access.auth.configured().iter().filter_map(|it| describe(it.token(), true));
+    let configured = caller.access().auth.configured().iter().filter_map(|it| describe(it.token(), true));
     Ok(configured.chain(of_table.into_iter().map(|(_, described)| described)).collect())
 }
 
@@ -164,7 +163,7 @@ pub(super) fn sees_token(caller: &Caller, token: &Operator) -> bool {
 }
 
 pub(super) fn configured(caller: &Caller, id: KeyId) -> Option<&auth::Operator> {
-    caller.shared.access.auth.configured().iter().find(|operator| operator.id() == id)
+    caller.access().auth.configured().iter().find(|operator| operator.id() == id)
 }
 
 fn operator_by_id(caller: &Caller, id: KeyId) -> admin::Operator {

@@ -36,7 +36,7 @@ pub(super) fn list_limits(caller: &Caller) -> Result<ListLimitsResponse, Status>
         }
     });
     let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();
-    let common = caller.shared.access.admission.config();
+    let common = caller.access().admission.config();
     let [total, peer, project, key] =
         [common.total, common.peer, common.project, common.key].map(|quota| quota.map(common_quota));
     Ok(ListLimitsResponse { limits, total, peer, project, key })

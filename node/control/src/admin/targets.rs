@@ -41,7 +41,7 @@ pub(super) async fn get_payload(
     caller: &Caller,
     request: GetPayloadRequest,
 ) -> Result<GetConfigResponse, Status> {
-    let access = &caller.shared.access;
+    let access = &caller.access();
     let at = lookup::environment_name(&request.project, &request.environment)?;
     let audience = Audience { environment: at.clone(), targets: parse(request.targets)? };
     let consistency = Consistency::from_message(request.demand.as_ref(), &Default::default())?;

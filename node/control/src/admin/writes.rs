@@ -37,7 +37,7 @@ pub(super) async fn submit(caller: &Caller, write: Write) -> Result<Receipt, Sta
 /// A node that is catching up would answer a dry run from an old view.
 async fn submit_if_ready(caller: &Caller, write: &Write) -> Result<Result<Receipt, WriteError>, Status> {
     if write.options.mode != Mode::Commit {
-        caller.shared.access.ready()?;
+        caller.access().ready()?;
     }
     Ok(caller.shared.writes.submit(&caller.sender(), write).await)
 }

@@ -148,7 +148,7 @@ fn rejections_json(caller: &Caller, refused: &[(u64, RefusedOften)]) -> Vec<Valu
 
 /// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
 fn limited(caller: &Caller, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
-    let common = caller.shared.access.admission.config();
+    let common = caller.access().admission.config();
     let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
     let view = caller.handle().catalog().view();
     let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());

@@ -65,7 +65,7 @@ pub(super) async fn describe_cluster(
 
 async fn add_faults(caller: &Caller, response: &mut DescribeClusterResponse) {
     let deadline = Instant::now() + REVIEWING_TIME;
-    let reviews = &caller.shared.access.reviews;
+    let reviews = &caller.access().reviews;
     let view = caller.handle().catalog().view();
     let directory = &view.directory;
     let mut unchecked_count = 0;

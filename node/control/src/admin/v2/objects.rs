@@ -84,7 +84,7 @@ pub(super) async fn compare_objects(
     };
     let from = index(caller, &source).await?;
     let compare = move || compare::compare(&from, &to, &request.ids, request.active);
-    let mut response = caller.shared.access.objects.work(compare).await??;
+    let mut response = caller.access().objects.work(compare).await??;
     response.source_version = source.version;
     response.destination_version = destination.map_or(0, |release| release.version);
     response.format = source.format.to_string();
@@ -106,7 +106,7 @@ async fn describe_release(
     release: Arc<Release>,
     request: DescribeObjectsRequest,
 ) -> Result<DescribeObjectsResponse, Status> {
-    let objects = &caller.shared.access.objects;
+    let objects = &caller.access().objects;
     let index = index(caller, &release).await?;
     let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
     let (mut response, last) = if request.id.is_empty() {
@@ -124,7 +124,7 @@ async fn describe_release(
     };
     let load = async { stored_document(caller, &release).await.ok() };
     let key = (release.format, release.digest);
-    let review = caller.shared.access.reviews.review(at, key, REVIEW_PATIENCE, load).await.ok();
+    let review = caller.access().reviews.review(at, key, REVIEW_PATIENCE, load).await.ok();
     response.faults_pending = review.is_none();
     let listed = response.base.get_or_insert_default();
     listed.release = Some(wire::release(&release));
@@ -153,7 +153,7 @@ async fn last_changes(
     count: usize,
     time: Duration,
 ) -> Result<LastChanges, Status> {
-    let objects = &caller.shared.access.objects;
+    let objects = &caller.access().objects;
     let mut last = LastChanges::default();
     let mut deadline = None;
     let mut next = Some(newest);

@@ -70,7 +70,7 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
         });
         Ok([published?, changed?])
     };
-    [response.published, response.changed] = caller.shared.access.objects.work(work).await??;
+    [response.published, response.changed] = caller.access().objects.work(work).await??;
     Ok(response)
 }
 

@@ -12,12 +12,10 @@ use meridian_model::queue::{Intent, ObjectChange, is_deletion};
 use meridian_model::{Format, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
-use meridian_serve::objects;
 use serde_json::Value;
 
 use super::stops;
 use crate::writes::attempt::Attempt;
-use crate::writes::documents::Documents;
 use crate::writes::draft::{Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
 use crate::writes::request::old_versions;

@@ -8,7 +8,7 @@ use meridian_proto::formats::quoted_id;
 
 use super::Derived;
 use crate::writes::attempt::Attempt;
-use crate::writes::{NamedChange, queue};
+use crate::writes::queue;
 
 pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes }: &Derived) -> String {
     if !attempt.queued.is_empty() {

@@ -14,7 +14,7 @@ use super::Derived;
 use super::stops::describe_stops;
 use crate::writes::attempt::Attempt;
 use crate::writes::pins::PinCheck;
-use crate::writes::{NamedChange, Receipt, WriteError, queue};
+use crate::writes::{Receipt, WriteError, queue};
 
 pub(super) async fn object_facts(
     attempt: &Attempt<'_>,

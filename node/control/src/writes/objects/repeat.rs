@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use meridian_flags::objects::Id;
 use meridian_flags::pins::Stops;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};

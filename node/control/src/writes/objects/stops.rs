@@ -13,9 +13,9 @@ use meridian_model::queue::{Intent, ObjectChange};
 use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::Derived;
+use crate::writes::Receipt;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::as_argument;
-use crate::writes::{NamedChange, Receipt};
 
 /// Further flags get no warning of their own, so that the answer stays small.
 const MAX_WARNINGS: usize = 100;

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use meridian_chaos::random::Random;
 use meridian_evaluation::trial::{Surroundings, try_user};
-use meridian_model::Format;
 use meridian_flags::objects::{Index, Type};
+use meridian_model::Format;
 use serde_json::{Map, Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

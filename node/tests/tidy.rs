@@ -110,6 +110,16 @@ fn invariants_name_existing_tests() {
     assert!(names.is_empty(), "INVARIANTS.md names tests that do not exist: {names:#?}");
 }
 
+#[test]
+fn architecture_names_existing_paths() {
+    let (_, page) = files("docs", "ARCHITECTURE.md").pop().unwrap();
+    let mut paths: Vec<_> = page.split('`').skip(1).step_by(2).collect();
+    paths.retain(|path| path.split_once('/').is_some_and(|(first, _)| CRATES.contains(&first)));
+    assert!(paths.len() > 10, "the paths in ARCHITECTURE.md were not found");
+    paths.retain(|path| !root().join(path).exists());
+    assert!(paths.is_empty(), "ARCHITECTURE.md names paths that do not exist: {paths:#?}");
+}
+
 /// Text in backticks is exempt, because it quotes code or output.
 #[test]
 fn comments_and_docs_name_the_actor() {

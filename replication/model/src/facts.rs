@@ -26,7 +26,7 @@ pub struct Facts {
     /// The numbers of the queued changes that the release contains.
     pub takes: Vec<u64>,
     pub drops: Vec<DroppedChange>,
-    /// The [order](meridian_flags::objects::Index::order) of a mirror's document.
+    /// The `Index::order` of a mirror's document.
     pub order: Option<u64>,
     /// A change has no pin, so a mirror would undo it.
     pub pauses_mirror: bool,

@@ -8,7 +8,7 @@ use crate::ids::Digest;
 pub struct Mirror {
     pub source: Source,
     pub pause: Option<Pause>,
-    /// The highest [order](meridian_flags::objects::Index::order) that the environment has followed.
+    /// The highest `Index::order` that the environment has followed.
     pub order: u64,
     /// The checks that an operator has overridden until the mirror is current.
     pub accepted: Vec<String>,

@@ -90,7 +90,7 @@ pub(super) async fn check_limits(
         match Box::pin(compare_objects(attempt.documents, old, new, limits, targets)).await {
             Ok(Ok(Comparison { findings: found, removed })) => {
                 findings.extend(found);
-                // A silent node delays the answer.
+                // A silent node delays the receipt.
                 if is_thorough && !removed.is_empty() {
                     findings.extend(checks::in_use(&Box::pin(attempt.documents.names_in_use(removed)).await));
                 }

@@ -1,4 +1,4 @@
-//! Reads and indexes the documents that a write is compared with.
+//! Reads and indexes the documents that a write is compared with, and asks the members which of their objects are in use.
 //!
 //! All work waits in the lanes of writes, so the questions of readers never delay a kill switch.
 

@@ -25,7 +25,7 @@ const MAX_EXPLAINED: usize = 100;
 /// A kill switch waits no longer for its words.
 const WORDS_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A dry run returns this many objects as a whole, up to this length each, so that its answer fits into a message.
+/// A dry run returns this many objects as a whole, up to this length each, so that its receipt fits into a message.
 const MAX_WHOLE: usize = 20;
 const MAX_WHOLE_BYTES: usize = 128 << 10;
 

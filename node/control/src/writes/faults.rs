@@ -1,6 +1,6 @@
 //! Tells the writer about flags that nodes cannot evaluate.
 //!
-//! The warnings come after the write has committed and given up its turn. So the check can delay an answer, but no change.
+//! The warnings come after the write has committed and given up its turn. So the check can delay a receipt, but no change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub(super) async fn warn_of_faults(reviews: &Reviews, sender: &Sender, write: &W
     let at = &write.at;
     let options = &write.options;
     let is_urgent = options.mode == Mode::Commit && (options.pace == Pace::Now || options.mirror.is_some());
-    // The answer must reach the client before its deadline.
+    // The receipt must reach the client before its deadline.
     let patience = (sender.time_left() / 2).min(if is_urgent { URGENT_PATIENCE } else { Duration::MAX });
     let key = (document.format, document.digest);
     let review = match reviews.review(at, key, patience, async { Some(document) }).await {

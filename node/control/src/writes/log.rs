@@ -1,4 +1,4 @@
-//! Proposes a prepared write, and completes its answer with what the log has decided.
+//! Proposes a prepared write, and completes its receipt with what the log has decided.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Log<'_> {
         self.complete(receipt, committed)
     }
 
-    /// Adds what only the log knows to a prepared answer.
+    /// Adds what only the log knows to a prepared receipt.
     pub(super) fn complete(
         &self,
         mut receipt: Receipt,

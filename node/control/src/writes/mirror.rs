@@ -1,6 +1,6 @@
 //! The writes of a mirror (ADR 0035). They keep every pin, make none, and leave no trace in the log if they change nothing.
 //!
-//! A mirror never needs the first answer to a repeated request, because it expects a version and begins anew after a
+//! A mirror never needs the first receipt of a repeated request, because it expects a version and begins anew after a
 //! conflict.
 
 mod document;

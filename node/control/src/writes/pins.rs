@@ -1,4 +1,4 @@
-//! Gives [`judge`] what it needs, and puts its ruling into the answer and into the facts for the log.
+//! Gives [`judge`] what it needs, and puts its ruling into the receipt and into the facts for the log.
 //!
 //! A document that cannot be read or indexed gives a warning, and never holds up an emergency change.
 
@@ -157,7 +157,7 @@ impl Pins<'_> {
         }
     }
 
-    /// Puts a check into the answer and into the facts for the log.
+    /// Puts a check into the receipt and into the facts for the log.
     pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();

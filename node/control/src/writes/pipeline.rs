@@ -237,11 +237,11 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// The answer to a request that the log has decided. Afterwards the view has all earlier commits.
+    /// The receipt of a request that the log has decided. Afterwards the view has all earlier commits.
     async fn first_receipt(&self, what: &Validated<'_>) -> Result<Option<Receipt>, WriteError> {
         self.log.check_leader()?;
         let (outcome, revision) = self.log.handle.outcome(self.write.id, self.sender.time_left()).await?;
-        // A request that changed nothing gets that answer for as long as it is true.
+        // A request that changed nothing gets that receipt for as long as it is true.
         let Some(outcome) = outcome.filter(|outcome| *outcome != SETTLED) else { return Ok(None) };
         let first = Committed { revision, outcome };
         let view = self.log.view();

@@ -90,7 +90,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         let_queue_go_first(attempt)?;
     }
 
-    // The answer.
+    // The receipt.
     let version = served.map(|served| served.version).or(plan.as_ref().map(|plan| plan.version)).unwrap_or(0);
     let effect = if served.is_some() || is_repeat { Effect::Unchanged } else { Effect::Released };
     let mut receipt = Receipt::new(effect, version);

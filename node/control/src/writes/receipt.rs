@@ -34,7 +34,7 @@ pub(crate) struct Receipt {
     pub(crate) git_revert: Option<GitRevert>,
     /// Why a mirror's document is not taken. The other fields then describe the switches that have passed.
     pub(crate) hold: Option<SyncStatus>,
-    /// What the last step reviews. `None` for a kill switch, whose answer waits for no review.
+    /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
 

@@ -60,7 +60,7 @@ impl Bounds<'_> {
         check_stored(document, SWITCH_ROOM_BYTES)
     }
 
-    /// A switch passes whatever the setting is, and so does a change that does not lengthen the document. The model has
+    /// A switch passes whatever the setting is, and so does a change that does not lengthen the document. The edit has
     /// held both against the highest bound.
     pub(super) fn check_edit(&self, edited: &Edited, only_switches: bool) -> Result<(), WriteError> {
         if only_switches {

@@ -44,7 +44,7 @@ pub(in crate::admin) async fn list_rollouts(
     }
 }
 
-/// Like [`Caller::list_rollouts`], without a read barrier.
+/// Like [`list_rollouts`], without a read barrier.
 pub(crate) async fn rollouts(
     caller: &Caller,
     request: &ListRolloutsRequest,

@@ -17,7 +17,7 @@ use crate::writes::Receipt;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::as_argument;
 
-/// Further flags get no warning of their own, so that the answer stays small.
+/// Further flags get no warning of their own, so that the receipt stays small.
 const MAX_WARNINGS: usize = 100;
 
 /// The change that forces one value in each of the `documents`. The settled one is the first, because its value is tested.

@@ -14,7 +14,7 @@ use super::MAX_RECORDED_WARNINGS;
 use crate::writes::Receipt;
 use crate::writes::error::as_argument;
 
-/// Further pins are only counted, so that the answer stays small.
+/// Further pins are only counted, so that the receipt stays small.
 pub(super) const MAX: usize = 100;
 
 pub(in crate::writes) fn of_hits(
@@ -83,7 +83,7 @@ pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {
 /// Names each object that a bound leaves without a pin.
 pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) -> Vec<Finding> {
     let named = |ids: &[Id]| {
-        /// Keeps the answer below 2 MB. A write names at most this many objects, and only a rollback changes more.
+        /// Keeps the receipt below 2 MB. A write names at most this many objects, and only a rollback changes more.
         const MAX_NAMED: usize = crate::writes::MAX_OBJECT_CHANGES;
         Vec::from_iter(ids.iter().take(MAX_NAMED).map(|id| Shown(id).to_string())).join(", ")
     };

@@ -3,13 +3,16 @@
 use clap::Parser;
 
 mod bare;
+mod etcd;
 mod polls;
+mod streams;
 mod writes;
 
 #[derive(Parser)]
 enum Command {
     Serve(bare::Args),
     Repeat(polls::Args),
+    Follow(streams::Args),
     Write(writes::Args),
 }
 
@@ -18,6 +21,7 @@ async fn main() -> anyhow::Result<()> {
     match Command::parse() {
         Command::Serve(args) => bare::run(args).await,
         Command::Repeat(args) => polls::run(args).await,
+        Command::Follow(args) => streams::run(args).await,
         Command::Write(args) => writes::run(args).await,
     }
 }

@@ -11,10 +11,11 @@ use meridian_load::flood::{Flood, Schedule};
 use meridian_proto::admin::PublishRequest;
 use meridian_proto::config::Format;
 
+use crate::etcd;
+
 const DOCUMENT_BYTES: usize = 1_024;
 const MAX_CONNECTIONS: usize = 16;
 const WARM_UP: Duration = Duration::from_secs(1);
-const ETCD_PUT: Method = Method { path: "/etcdserverpb.KV/Put", is_stream: false };
 
 /// Write unique documents of 1 KiB in a closed loop, and print a JSON report
 #[derive(clap::Args)]
@@ -32,15 +33,9 @@ pub(crate) struct Args {
     in_flight: usize,
     #[arg(long)]
     seconds: u32,
-}
-
-/// The two fields of etcd's `PutRequest` that a plain write needs.
-#[derive(prost::Message)]
-struct PutRequest {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
+    /// End after this many writes, and count all of them, without a warm-up
+    #[arg(long)]
+    writes: Option<usize>,
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
@@ -48,31 +43,36 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let requests = (0..).zip(args.names.into_iter().cycle()).map(move |(number, name)| {
         let document = template.numbered(number);
         if args.etcd {
-            return Ok(Request::anonymous(&PutRequest { key: name, value: document }));
+            return Ok(Request::anonymous(&etcd::PutRequest { key: name, value: document }));
         }
-        let publish = PublishRequest {
-            project: name,
-            environment: "live".to_owned(),
-            format: Format::Json.into(),
-            document,
-            // The client library always sends one, and the node pays for remembering it.
-            request_id: format!("{:032x}", fastrand::u128(..)),
-            ..Default::default()
-        };
-        Request::new(&args.token, &publish)
+        Request::new(&args.token, &publish(name, Format::Json, document))
     });
     let flood = Flood {
         targets: vec![args.leader.into(); args.in_flight.min(MAX_CONNECTIONS)],
-        method: if args.etcd { ETCD_PUT } else { Method::PUBLISH },
-        requests: Box::new(requests.map_while(Result::ok)),
+        method: if args.etcd { etcd::PUT } else { Method::PUBLISH },
+        requests: Box::new(requests.map_while(Result::ok).take(args.writes.unwrap_or(usize::MAX))),
         schedule: Schedule::Closed,
         in_flight: args.in_flight,
         duration: WARM_UP + Duration::from_secs(args.seconds.into()),
     };
     let mut load = flood.start()?;
-    tokio::time::sleep(WARM_UP).await;
-    // If the load has ended, its final report has the error.
-    let _ = load.lap().await;
+    if args.writes.is_none() {
+        tokio::time::sleep(WARM_UP).await;
+        // If the load has ended, its final report has the error.
+        let _ = load.lap().await;
+    }
     let report = load.report().await?;
     Ok(writeln!(std::io::stdout(), "{}", serde_json::to_string(&report)?)?)
+}
+
+pub(crate) fn publish(project: String, format: Format, document: Bytes) -> PublishRequest {
+    PublishRequest {
+        project,
+        environment: "live".to_owned(),
+        format: format.into(),
+        document,
+        // The client library always sends one, and the node pays for remembering it.
+        request_id: format!("{:032x}", fastrand::u128(..)),
+        ..Default::default()
+    }
 }

@@ -11,11 +11,13 @@
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
+//! | `changes` | the changed ids that a release records |
 //! | `faults` | the warnings about flags that nodes cannot evaluate |
 //! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
 mod attempt;
+mod changes;
 mod checks;
 mod documents;
 mod draft;

@@ -4,13 +4,14 @@
 //! does no work here.
 
 pub mod answers;
+pub mod changes;
 pub mod listing;
 pub mod questions;
 pub mod words;
 
 use std::sync::Arc;
 
-use meridian_flags::objects::{Index, ObjectError, TooManyObjects};
+use meridian_flags::objects::{Id, Index, ObjectError, TooManyObjects};
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
@@ -93,7 +94,8 @@ struct Inner {
     answers: Cache<answers::Key, answers::CachedAnswer, ByBytes>,
     rows: Cache<(Format, Digest), Arc<[listing::Row]>, ByBytes>,
     /// All ids that differ between an old and a new document.
-    changes: Cache<(Format, Digest, Digest), Arc<ChangedIds>, ByBytes>,
+    changes: Cache<changes::Key, Arc<ChangedIds>, ByBytes>,
+    explanations: Cache<(changes::Key, Id), Arc<changes::Explanation>, ByBytes>,
     working: Arc<Semaphore>,
     waiting: Semaphore,
     /// By [`Query`] and [`Source`].
@@ -126,6 +128,12 @@ impl Objects {
             indexes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
             rows: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
             changes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
+            explanations: Cache::with_options(
+                options.clone(),
+                ByBytes,
+                Default::default(),
+                Default::default(),
+            ),
             answers: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
             working: Arc::new(Semaphore::new(MAX_WORKING)),
             waiting: Semaphore::new(MAX_WAITING),

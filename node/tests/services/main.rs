@@ -22,6 +22,7 @@ mod flagd_daemon;
 mod fleet;
 mod forward_proxy;
 mod freshness;
+mod history;
 mod http;
 mod listener;
 mod node;

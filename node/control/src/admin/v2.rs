@@ -8,6 +8,7 @@ use super::caller::Caller;
 use super::{Admin, fleet, keys, rollout};
 use crate::status;
 
+mod changes;
 mod cluster;
 mod compare;
 mod deletions;

@@ -63,6 +63,10 @@ impl<'a> Documents<'a> {
         self.indexes.lock().push(((document.format, document.digest), Ok(index)));
     }
 
+    pub(super) fn has_indexed(&self, document: &Document) -> bool {
+        self.indexes.lock().iter().any(|(key, _)| *key == (document.format, document.digest))
+    }
+
     /// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
     pub(super) async fn names_in_use(&self, ids: Vec<String>) -> Vec<String> {
         let names = vec![Names { environment: self.write.at.to_string(), ids }];

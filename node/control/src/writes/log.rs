@@ -12,7 +12,6 @@ use meridian_replication::{Committed, Handle, ProposeError};
 use meridian_serve::auth::{Auth, Reason};
 use uuid::Uuid;
 
-use super::attempt::Prepared;
 use super::{Author, Effect, Receipt, Sender, What, Write, WriteError};
 
 /// The replicated log, as one write uses it.
@@ -32,15 +31,6 @@ impl Log<'_> {
             || !facts.ended_pins.is_empty()
             || !facts.takes.is_empty()
             || !facts.drops.is_empty()
-    }
-
-    pub(super) async fn commit(
-        &self,
-        Prepared { mutation, facts, receipt }: Prepared,
-    ) -> Result<Receipt, WriteError> {
-        let mutation = mutation.ok_or(WriteError::Interrupted)?;
-        let committed = self.propose(self.write.id, mutation, facts).await?;
-        self.complete(receipt, committed)
     }
 
     /// Adds what only the log knows to a prepared receipt.

@@ -52,7 +52,7 @@ pub(super) async fn submit(
             (None, _, None) => return Err(WriteError::Interrupted),
         };
         let receipt = match prepared {
-            Prepared { mutation: Some(_), .. } => job.log.commit(prepared).await,
+            Prepared { mutation: Some(_), .. } => job.commit(prepared).await,
             Prepared { facts: Some(facts), receipt, .. }
                 if job.log.changes_pins(&facts) || facts.order > Some(mirror.order) =>
             {

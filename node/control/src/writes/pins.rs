@@ -80,9 +80,8 @@ impl Pins<'_> {
         let Some(origin) = pin_check.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
         let has_pins = self.directory.pins(&self.write.at).any(|(_, pin)| !pin.is_of_list());
         let may_pin = makes.is_some() || self.write.options.pace == Pace::Now;
-        // Few writes come from sources or under a policy, and their releases are those that operators look into.
-        let records_ids = origin.is_source() || self.directory.policy_of(&self.write.at).is_some();
-        if has_pins || may_pin || records_ids {
+        // A mirror's check also finds a document that changes nothing, and a flag that is off at the source.
+        if has_pins || may_pin || origin.is_source() {
             Box::pin(self.check_document(self.writer(origin), makes, document, pin_check)).await?;
         }
         Ok(())

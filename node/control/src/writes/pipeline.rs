@@ -17,6 +17,7 @@ use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 
 use super::attempt::{Attempt, Prepared};
+use super::changes::record_changes;
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
 use super::lists::{prepare_list, repeat_list};
@@ -149,7 +150,7 @@ impl<'a> Job<'a> {
         if !self.depends_on_state() {
             match self.prepare(&self.log.view(), what).await {
                 Ok(prepared) if prepared.receipt.effect != Effect::Unchanged => {
-                    return self.log.commit(prepared).await;
+                    return self.commit(prepared).await;
                 }
                 Err(error) if !error.is_refusal() => return Err(error),
                 Ok(_) | Err(_) => {}
@@ -163,7 +164,7 @@ impl<'a> Job<'a> {
             return Ok(first);
         }
         match self.prepare(&self.log.view(), what).await {
-            Ok(prepared) if prepared.mutation.is_some() => self.log.commit(prepared).await,
+            Ok(prepared) if prepared.mutation.is_some() => self.commit(prepared).await,
             Ok(unchanged) => self.settle(unchanged, what).await,
             // An earlier attempt may have committed since the look-up, so that the request has met its own result.
             Err(error) if error.is_refusal() => self.first_receipt(what).await?.ok_or(error),
@@ -189,6 +190,15 @@ impl<'a> Job<'a> {
             Validated::Rollback(to) => Box::pin(prepare_rollback(attempt, *to)).await,
             Validated::List(name, change) => prepare_list(attempt, name, change),
         }
+    }
+
+    /// Proposes a prepared write. Every release passes here.
+    pub(super) async fn commit(&self, mut prepared: Prepared) -> Result<Receipt, WriteError> {
+        record_changes(&self.log, &self.documents, &mut prepared).await;
+        let Prepared { mutation, facts, receipt } = prepared;
+        let mutation = mutation.ok_or(WriteError::Interrupted)?;
+        let committed = self.log.propose(self.write.id, mutation, facts).await?;
+        self.log.complete(receipt, committed)
     }
 
     /// Ends a write that makes no release.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_flags::objects::{self, Id, Index, Object};
 use meridian_flags::rules::{self, Reach};
-use meridian_model::facts::{ChangedIds, ObjectEdit};
+use meridian_model::facts::ObjectEdit;
 use meridian_model::{Digest, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};
 use meridian_proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse, KindCount, ObjectAdditions};
@@ -82,40 +82,11 @@ impl Objects {
         let make = self.work(move || index.objects().iter().map(|object| Row::of(&index, object)).collect());
         self.0.rows.get_or_insert_async(&(release.format, release.digest), make).await
     }
-
-    pub fn cached_changes(&self, old: Option<&Release>, new: &Release) -> Option<Arc<ChangedIds>> {
-        self.0.changes.get(&changes_key(old, new))
-    }
-
-    /// All ids that `new` has changed. `indexes` are those of the two releases.
-    pub async fn changes(
-        &self,
-        old: Option<&Release>,
-        new: &Release,
-        [before, after]: [Arc<Index>; 2],
-    ) -> Result<Arc<ChangedIds>, Error> {
-        let make = self.work(move || {
-            let first = objects::changed_ids(&before, &after);
-            Arc::new(ChangedIds { compared_with: 0, total: first.len() as u32, first })
-        });
-        self.0.changes.get_or_insert_async(&changes_key(old, new), make).await
-    }
-}
-
-fn changes_key(old: Option<&Release>, new: &Release) -> (Format, Digest, Digest) {
-    (new.format, old.map_or(Digest([0; 32]), |old| old.digest), new.digest)
 }
 
 impl Weighter<(Format, Digest), Arc<[Row]>> for ByBytes {
     fn weight(&self, _: &(Format, Digest), rows: &Arc<[Row]>) -> u64 {
         let bytes = rows.iter().map(|row| size_of::<Row>() + row.summary.len() + 2 * row.searched.len());
-        (ENTRY_BYTES + bytes.sum::<usize>()) as u64
-    }
-}
-
-impl Weighter<(Format, Digest, Digest), Arc<ChangedIds>> for ByBytes {
-    fn weight(&self, _: &(Format, Digest, Digest), changed: &Arc<ChangedIds>) -> u64 {
-        let bytes = changed.first.iter().map(|changed| 2 * size_of_val(changed) + changed.id.len());
         (ENTRY_BYTES + bytes.sum::<usize>()) as u64
     }
 }

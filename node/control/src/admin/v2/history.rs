@@ -1,21 +1,18 @@
-//! Lists releases with their origins and changed ids. Where a release has not recorded them, two indexes tell.
+//! Lists releases with their origins and changed ids, or the releases that changed one object.
 
-use std::sync::Arc;
-
-use meridian_flags::objects::{self, Index, ObjectError, ObjectValue, edit_between};
-use meridian_model::facts::{ChangedIds, ObjectEdit};
+use meridian_flags::objects::{self, ObjectError};
+use meridian_model::facts::{ChangedId, ChangedIds};
 use meridian_model::pin::names;
-use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Release, Version};
+use meridian_model::{Release, Version};
 use meridian_proto::admin_v2::{HistoryEntry, HistoryRequest, HistoryResponse};
-use meridian_replication::platform::offload;
 use meridian_serve::grpc::lookup;
-use meridian_serve::objects::{QuestionError, words};
+use meridian_serve::objects::QuestionError;
+use meridian_serve::objects::changes::Explanation;
 use tonic::Status;
 
+use super::changes::{Changes, index_if_any};
 use super::wire;
 use crate::admin::caller::Caller;
-use crate::admin::objects::index;
 use crate::admin::page_size;
 use crate::status;
 
@@ -43,6 +40,23 @@ impl Budget {
     }
 }
 
+/// The object that a history is about.
+enum Subject {
+    Id(String),
+    /// The newest document lacks the object, so the name may be of any type.
+    Name(String),
+}
+
+impl Subject {
+    fn find(&self, changed: &ChangedIds) -> Option<ChangedId> {
+        let found = changed.first.iter().find(|changed| match self {
+            Self::Id(id) => *changed.id == **id,
+            Self::Name(name) => names(name, &changed.id),
+        });
+        found.cloned()
+    }
+}
+
 pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<HistoryResponse, Status> {
     let at = lookup::environment_name(&request.project, &request.environment)?;
     let mut response = HistoryResponse::default();
@@ -51,21 +65,19 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
     let head = directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?.head;
     response.oldest_version =
         directory.releases(&at, 0..Version::MAX).next().map_or(0, |oldest| oldest.version);
-    response.id = match directory.release(&at, head).filter(|_| !request.object.is_empty()) {
-        Some(newest) => resolve(caller, newest, request.object).await?,
-        None => request.object,
+    let subject = match directory.release(&at, head) {
+        _ if request.object.is_empty() => None,
+        Some(newest) => Some(resolve(caller, newest, request.object).await?),
+        None => Some(Subject::Name(request.object)),
     };
     let end = if request.before_version == 0 { Version::MAX } else { request.before_version };
     let mut budget = Budget { comparisons: 0, bytes: 0 };
     for release in Vec::from_iter(directory.releases(&at, 0..end).rev()) {
-        let listed = match &*response.id {
+        let changes = Changes::of(caller, directory, &at, release);
+        let listed = match &subject {
             _ if response.entries.len() == page_size(request.limit) => Listed::NextPage,
-            "" => {
-                Listed::Entry(Box::new(entry_with_ids(caller, directory, &at, release, &mut budget).await?))
-            }
-            object => {
-                entry_about(caller, directory, &at, release, object, request.with_words, &mut budget).await?
-            }
+            None => Listed::Entry(Box::new(entry_with_ids(&changes, &mut budget).await?)),
+            Some(subject) => entry_about(&changes, subject, request.with_words, &mut budget).await?,
         };
         match listed {
             Listed::Entry(entry) => response.entries.push(*entry),
@@ -76,34 +88,26 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
             }
         }
     }
+    if let Some(Subject::Id(id) | Subject::Name(id)) = subject {
+        response.id = id;
+    }
     Ok(response)
 }
 
-/// The id of a name in the newest document. The name of a deleted object stays as it is.
-async fn resolve(caller: &Caller, newest: &Release, name: String) -> Result<String, Status> {
-    let Some(index) = index_if_any(caller, newest).await? else { return Ok(name) };
+async fn resolve(caller: &Caller, newest: &Release, name: String) -> Result<Subject, Status> {
+    let Some(index) = index_if_any(caller, newest).await? else { return Ok(Subject::Name(name)) };
     match objects::resolve(&name, |id| index.get(id).is_some()) {
-        Ok(id) => Ok(id.to_string()),
-        Err(ObjectError::Unknown(_)) => Ok(name),
+        Ok(id) => Ok(Subject::Id(id.to_string())),
+        Err(ObjectError::Unknown(_)) => Ok(Subject::Name(name)),
         Err(error) => Err(QuestionError::Object(error).into()),
     }
 }
 
-async fn entry_with_ids(
-    caller: &Caller,
-    directory: &Directory,
-    at: &EnvironmentRef,
-    release: &Release,
-    budget: &mut Budget,
-) -> Result<HistoryEntry, Status> {
-    let mut changed = release.provenance.changed.clone();
-    if changed.is_none()
-        && release.size_bytes <= MAX_UNASKED_BYTES
-        && budget.take(release)
-        && let Some([old, new]) = indexes(caller, directory, at, release).await?
-    {
-        let compared = offload(move || ChangedIds::new(0, &objects::changed_ids(&old, &new)));
-        changed = Some(Arc::new(compared.await.map_err(|_| status::stopping())?));
+async fn entry_with_ids(changes: &Changes<'_>, budget: &mut Budget) -> Result<HistoryEntry, Status> {
+    let release = changes.release;
+    let mut changed = release.provenance.changed.as_deref().cloned();
+    if changed.is_none() && release.size_bytes <= MAX_UNASKED_BYTES && budget.take(release) {
+        changed = changes.all().await?.map(|all| ChangedIds::new(0, &all.first));
     }
     let mut entry = entry(release);
     if let Some(changed) = changed {
@@ -114,70 +118,50 @@ async fn entry_with_ids(
 }
 
 async fn entry_about(
-    caller: &Caller,
-    directory: &Directory,
-    at: &EnvironmentRef,
-    release: &Release,
-    object: &str,
+    changes: &Changes<'_>,
+    subject: &Subject,
     with_words: bool,
     budget: &mut Budget,
 ) -> Result<Listed, Status> {
+    let release = changes.release;
     // The lower release of a switch during a rollout stands for both.
     if release.provenance.twin.is_some_and(|twin| twin < release.version) {
         return Ok(Listed::Unchanged);
     }
-    let recorded = release.provenance.changed.as_deref();
-    let found = recorded.and_then(|changed| changed.first.iter().find(|changed| names(object, &changed.id)));
+    // A release takes from the budget once, so that each page gets past its first release.
+    let mut has_taken = false;
+    let mut may_compare = || {
+        has_taken = has_taken || budget.take(release);
+        has_taken
+    };
+    // An incomplete record suffices for an object that it names.
+    let mut found = release.provenance.changed.as_deref().and_then(|recorded| subject.find(recorded));
+    if found.is_none() {
+        let all = match changes.known() {
+            None if !may_compare() => return Ok(Listed::NextPage),
+            None => changes.all().await?,
+            known => known,
+        };
+        found = all.as_deref().and_then(|all| subject.find(all));
+        if all.is_some() && found.is_none() {
+            return Ok(Listed::Unchanged);
+        }
+    }
     let mut entry = entry(release);
-    entry.previous_version = directory.replaced_by(at, release).map_or(0, |old| old.version);
-    found.map_or("unknown", |changed| changed.edit.as_str()).clone_into(&mut entry.change);
-    match (found, recorded) {
-        (Some(_), _) if !with_words => {}
-        (None, Some(changed)) if changed.is_complete() => return Ok(Listed::Unchanged),
-        _ if !budget.take(release) => return Ok(Listed::NextPage),
-        _ => {
-            if let Some([old, new]) = indexes(caller, directory, at, release).await? {
-                let object = found.map_or(object, |changed| &changed.id).to_owned();
-                let compared = offload(move || edit_of(&object, &old, &new));
-                match compared.await.map_err(|_| status::stopping())? {
-                    Some((edit, words)) => {
-                        edit.as_str().clone_into(&mut entry.change);
-                        [entry.before, entry.after] = words;
-                    }
-                    None if found.is_none() => return Ok(Listed::Unchanged),
-                    None => {}
-                }
-            }
+    entry.previous_version = changes.old.map_or(0, |old| old.version);
+    found.as_ref().map_or("unknown", |changed| changed.edit.as_str()).clone_into(&mut entry.change);
+    if let Some(ChangedId { id, .. }) = found.filter(|_| with_words) {
+        let explanation = match changes.known_explanation(&id) {
+            None if !may_compare() => return Ok(Listed::NextPage),
+            None => changes.explanation(&id).await?,
+            known => known,
+        };
+        if let Some(Explanation { edit: Some(edit), words }) = explanation.as_deref() {
+            edit.as_str().clone_into(&mut entry.change);
+            [entry.before, entry.after] = words.clone();
         }
     }
     Ok(Listed::Entry(Box::new(entry)))
-}
-
-/// The document that a release has replaced, and its own. `None` if one of them is gone or has no index.
-pub(super) async fn indexes(
-    caller: &Caller,
-    directory: &Directory,
-    at: &EnvironmentRef,
-    release: &Release,
-) -> Result<Option<[Arc<Index>; 2]>, Status> {
-    let floor = directory.environment(at).map_or(0, |environment| environment.version_floor);
-    let old = match directory.replaced_by(at, release) {
-        Some(old) => index_if_any(caller, old).await?,
-        None if release.version == 1 || release.version == floor => {
-            Some(Arc::new(Index::empty(release.format)))
-        }
-        None => None,
-    };
-    Ok(old.zip(index_if_any(caller, release).await?).map(<[_; 2]>::from))
-}
-
-async fn index_if_any(caller: &Caller, release: &Release) -> Result<Option<Arc<Index>>, Status> {
-    match index(caller, release).await {
-        Err(refused) if status::details(&refused).reason == meridian_proto::reason::TOO_MANY_OBJECTS => {
-            Ok(None)
-        }
-        index => index.map(Some),
-    }
 }
 
 enum Listed {
@@ -194,11 +178,4 @@ pub(super) fn entry(release: &Release) -> HistoryEntry {
     entry.reason.clone_from(&release.provenance.reason);
     entry.twin = release.provenance.twin.unwrap_or(0);
     entry
-}
-
-/// What happened to an object, and who got what before and after.
-fn edit_of(object: &str, old: &Index, new: &Index) -> Option<(ObjectEdit, [String; 2])> {
-    let id = objects::resolve(object, |id| old.get(id).or(new.get(id)).is_some()).ok()?;
-    let is_changed = old.differs(new, &id) && ObjectValue::of(old, &id) != ObjectValue::of(new, &id);
-    is_changed.then(|| (edit_between(old, new, &id), words::before_and_after(old, new, &id)))
 }

@@ -16,8 +16,8 @@ use meridian_serve::objects::{Query, QuestionError, Source, words};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::environments;
-use super::history::{self, indexes};
+use super::changes::Changes;
+use super::{environments, history};
 use crate::admin::caller::Caller;
 use crate::admin::objects::{await_version, index, mark_elsewhere, stored_document};
 use crate::admin::releases::find_release;
@@ -153,23 +153,21 @@ async fn last_changes(
     count: usize,
     time: Duration,
 ) -> Result<LastChanges, Status> {
-    let objects = &caller.access().objects;
     let mut last = LastChanges::default();
     let mut deadline = None;
     let mut next = Some(newest);
     while let Some(release) = next.filter(|_| last.by_id.len() < count) {
         next = directory.replaced_by(at, release);
-        let old = next.map(Arc::as_ref);
-        let recorded = release.provenance.changed.clone().filter(|changed| changed.is_complete());
-        let changed = match recorded.or_else(|| objects.cached_changes(old, release)) {
+        let changes = Changes::of(caller, directory, at, release);
+        let changed = match changes.known() {
             Some(changed) => changed,
             None if *deadline.get_or_insert_with(|| Instant::now() + time) < Instant::now() => {
                 last.is_pending = true;
                 break;
             }
             // An old release that cannot be read must not hide the newest flags.
-            None => match indexes(caller, directory, at, release).await {
-                Ok(Some(indexes)) => objects.changes(old, release, indexes).await?,
+            None => match changes.all().await {
+                Ok(Some(changed)) => changed,
                 Ok(None) | Err(_) => break,
             },
         };

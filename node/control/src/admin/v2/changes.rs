@@ -1,0 +1,97 @@
+//! Tells what a release has changed, for histories and for lists.
+//!
+//! The release's record answers first, and then the node's cache. Only the remaining releases are compared: those of small
+//! documents, of older leaders, and those that changed more objects than a record holds.
+
+use std::sync::Arc;
+
+use meridian_flags::objects::{Id, Index};
+use meridian_model::facts::ChangedIds;
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Release};
+use meridian_serve::objects::changes::Explanation;
+use tonic::Status;
+
+use crate::admin::caller::Caller;
+use crate::admin::objects::index;
+use crate::status;
+
+/// The changes of one release.
+pub(super) struct Changes<'a> {
+    caller: &'a Caller,
+    pub(super) release: &'a Release,
+    /// The release that it has replaced. `None` for a first release, or if that one is gone.
+    pub(super) old: Option<&'a Release>,
+    is_old_gone: bool,
+}
+
+impl<'a> Changes<'a> {
+    pub(super) fn of(
+        caller: &'a Caller,
+        directory: &'a Directory,
+        at: &EnvironmentRef,
+        release: &'a Release,
+    ) -> Self {
+        let old = directory.replaced_by(at, release).map(Arc::as_ref);
+        let floor = || directory.environment(at).map_or(0, |environment| environment.version_floor);
+        let is_old_gone = old.is_none() && release.version != 1 && release.version != floor();
+        Self { caller, release, old, is_old_gone }
+    }
+
+    /// All changed ids, if the node has them without reading a document.
+    pub(super) fn known(&self) -> Option<Arc<ChangedIds>> {
+        match &self.release.provenance.changed {
+            Some(recorded) if recorded.is_complete() => Some(recorded.clone()),
+            _ if self.is_old_gone => None,
+            _ => self.caller.access().objects.cached_changes(self.old, self.release),
+        }
+    }
+
+    /// All changed ids. `None` if the documents cannot be compared.
+    pub(super) async fn all(&self) -> Result<Option<Arc<ChangedIds>>, Status> {
+        if let Some(known) = self.known() {
+            return Ok(Some(known));
+        }
+        let Some(indexes) = self.indexes().await? else { return Ok(None) };
+        Ok(Some(self.caller.access().objects.changes(self.old, self.release, indexes).await?))
+    }
+
+    /// Like [`Self::explanation`], if the node has it without reading a document.
+    pub(super) fn known_explanation(&self, id: &Id) -> Option<Arc<Explanation>> {
+        let objects = &self.caller.access().objects;
+        objects.cached_explanation(self.old, self.release, id).filter(|_| !self.is_old_gone)
+    }
+
+    /// What the release did to an object. `None` if the documents cannot be compared.
+    pub(super) async fn explanation(&self, id: &Id) -> Result<Option<Arc<Explanation>>, Status> {
+        let Some(indexes) = self.indexes().await? else { return Ok(None) };
+        Ok(Some(self.caller.access().objects.explain(self.old, self.release, id, indexes).await?))
+    }
+
+    /// The replaced document, and the release's own. `None` if one of them is gone or has no index.
+    async fn indexes(&self) -> Result<Option<[Arc<Index>; 2]>, Status> {
+        if self.is_old_gone {
+            return Ok(None);
+        }
+        let old = async {
+            match self.old {
+                Some(old) => index_if_any(self.caller, old).await,
+                None => Ok(Some(Arc::new(Index::empty(self.release.format)))),
+            }
+        };
+        // Boxed, so that it does not enlarge the future of each request.
+        let both = Box::pin(futures::future::try_join(old, index_if_any(self.caller, self.release)));
+        let (old, new) = both.await?;
+        Ok(old.zip(new).map(<[_; 2]>::from))
+    }
+}
+
+/// `None` for a document with too many objects.
+pub(super) async fn index_if_any(caller: &Caller, release: &Release) -> Result<Option<Arc<Index>>, Status> {
+    match index(caller, release).await {
+        Err(refused) if status::details(&refused).reason == meridian_proto::reason::TOO_MANY_OBJECTS => {
+            Ok(None)
+        }
+        index => index.map(Some),
+    }
+}

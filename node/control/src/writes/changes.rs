@@ -1,0 +1,51 @@
+//! Gives a release the ids that it changes, so that a history need not read its document.
+//!
+//! The record only saves work, because a node compares a release that has none. So a write never fails for it.
+
+use meridian_flags::objects::changed_ids;
+use meridian_model::facts::ChangedIds;
+use meridian_model::{Document, Mutation};
+
+use super::Effect;
+use super::attempt::Prepared;
+use super::documents::Documents;
+use super::log::Log;
+
+/// A publish does not index a document up to this size only for the record. That would slow down the cheapest publishes
+/// the most, and a node compares such a release in less than a millisecond.
+const MAX_UNRECORDED_BYTES: u64 = 16 << 10;
+
+/// Adds the record, unless the preparation has made it. A change of objects, a rollback and a check of pins do that.
+pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, prepared: &mut Prepared) {
+    let Prepared { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt } =
+        prepared
+    else {
+        return;
+    };
+    let is_worthwhile = document.size_bytes > MAX_UNRECORDED_BYTES || documents.has_indexed(document);
+    if facts.changed.is_none() && receipt.effect == Effect::Released && is_worthwhile {
+        // Boxed, so that it does not enlarge the future of a small publish.
+        facts.changed = Box::pin(compare_in_time(log, documents, document)).await;
+    }
+}
+
+/// Leaves half of the request's time to the log.
+async fn compare_in_time(log: &Log<'_>, documents: &Documents<'_>, new: &Document) -> Option<ChangedIds> {
+    tokio::time::timeout(log.sender.time_left() / 2, compare_with_newest(log, documents, new)).await.ok()?
+}
+
+/// `None` for a first release, and if a document cannot be read or has no index.
+async fn compare_with_newest(log: &Log<'_>, documents: &Documents<'_>, new: &Document) -> Option<ChangedIds> {
+    documents.check_leader_for_commit().ok()?;
+    let at = &log.write.at;
+    let view = log.view();
+    let head = view.directory.head(at);
+    let old = view.directory.release(at, head)?;
+    let before = documents.index_of(old).await.ok()?.ok()?;
+    // A few large indexes fill the cache. A rollout still needs the replaced one.
+    if new.is_large() && view.directory.policy_of(at).is_none() {
+        documents.cache().forget_index(old);
+    }
+    let after = documents.index(new).await.ok()?.ok()?;
+    documents.run(move || Ok(ChangedIds::new(head, &changed_ids(&before, &after)))).await.ok()
+}

@@ -1,0 +1,94 @@
+//! Compares two documents, and keeps the result, which is far smaller than their indexes.
+
+use std::sync::Arc;
+
+use meridian_flags::objects::{Id, Index, ObjectValue, changed_ids, edit_between};
+use meridian_model::facts::{ChangedIds, ObjectEdit};
+use meridian_model::{Digest, Format, Release};
+use quick_cache::Weighter;
+
+use super::{ByBytes, ENTRY_BYTES, Error, Objects, words};
+
+/// What a release did to one object.
+pub struct Explanation {
+    /// `None` if the object has the same value in both documents.
+    pub edit: Option<ObjectEdit>,
+    /// Who got what before and after.
+    pub words: [String; 2],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    old: Option<(Format, Digest)>,
+    new: (Format, Digest),
+}
+
+impl Key {
+    fn of(old: Option<&Release>, new: &Release) -> Self {
+        Self { old: old.map(|old| (old.format, old.digest)), new: (new.format, new.digest) }
+    }
+}
+
+/// `old` is `None` for the first release of an environment. `indexes` are those of the two releases.
+impl Objects {
+    pub fn cached_changes(&self, old: Option<&Release>, new: &Release) -> Option<Arc<ChangedIds>> {
+        self.0.changes.get(&Key::of(old, new))
+    }
+
+    /// All ids that `new` has changed.
+    pub async fn changes(
+        &self,
+        old: Option<&Release>,
+        new: &Release,
+        [before, after]: [Arc<Index>; 2],
+    ) -> Result<Arc<ChangedIds>, Error> {
+        let make = self.work(move || {
+            let first = changed_ids(&before, &after);
+            Arc::new(ChangedIds { compared_with: 0, total: first.len() as u32, first })
+        });
+        self.0.changes.get_or_insert_async(&Key::of(old, new), make).await
+    }
+
+    pub fn cached_explanation(
+        &self,
+        old: Option<&Release>,
+        new: &Release,
+        id: &Id,
+    ) -> Option<Arc<Explanation>> {
+        self.0.explanations.get(&(Key::of(old, new), id.clone()))
+    }
+
+    pub async fn explain(
+        &self,
+        old: Option<&Release>,
+        new: &Release,
+        id: &Id,
+        [before, after]: [Arc<Index>; 2],
+    ) -> Result<Arc<Explanation>, Error> {
+        let key = (Key::of(old, new), id.clone());
+        let id = id.clone();
+        let make = self.work(move || {
+            let is_changed =
+                before.differs(&after, &id) && ObjectValue::of(&before, &id) != ObjectValue::of(&after, &id);
+            Arc::new(Explanation {
+                edit: is_changed.then(|| edit_between(&before, &after, &id)),
+                words: words::before_and_after(&before, &after, &id),
+            })
+        });
+        self.0.explanations.get_or_insert_async(&key, make).await
+    }
+}
+
+impl Weighter<Key, Arc<ChangedIds>> for ByBytes {
+    fn weight(&self, _: &Key, changed: &Arc<ChangedIds>) -> u64 {
+        let bytes = changed.first.iter().map(|changed| 2 * size_of_val(changed) + changed.id.len());
+        (ENTRY_BYTES + bytes.sum::<usize>()) as u64
+    }
+}
+
+impl Weighter<(Key, Id), Arc<Explanation>> for ByBytes {
+    fn weight(&self, (_, id): &(Key, Id), explanation: &Arc<Explanation>) -> u64 {
+        let [before, after] = &explanation.words;
+        (ENTRY_BYTES + id.len() + before.len() + after.len()) as u64
+    }
+}

@@ -289,17 +289,21 @@ crash-loop KILLS="100" *ARGS:
 power-loss CUTS="10" *ARGS:
     @just scenario power-loss --duration "$(({{CUTS}} * 10))s" {{ARGS}}
 
-# Measure polls beside nginx, fetches beside bare servers, and publishes beside etcd; redraw the charts. Needs a quiet machine.
+# Measure beside nginx, bare servers, etcd, flagd and Unleash Edge; redraw the charts. Needs a quiet machine.
 [group("benchmarks")]
 bench *ARGS: build-dist
     chaos/bench/loopback.sh python3 chaos/bench/polls.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/evaluation.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/faults.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/hung.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/streams.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/large.py target/dist/meridian
     chaos/bench/loopback.sh python3 chaos/bench/distance.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/history.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/sizing.py target/dist/meridian
+    chaos/bench/loopback.sh python3 chaos/bench/instructions.py target/dist/meridian
 
 [private]
 build-dist:

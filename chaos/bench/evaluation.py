@@ -1,4 +1,4 @@
-"""Measures evaluations over HTTP/1.1 on one node, beside its unchanged polls, and optionally beside Unleash Edge.
+"""Measures evaluations over HTTP/1.1 on one node, beside its unchanged polls, the flagd daemon and Unleash Edge.
 
 The loads take turns under wrk, and the median of the rounds' ratios counts. Needs wrk.
 """
@@ -12,13 +12,14 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 
-from nodes import HIGH_LIMITS, Node, cluster, free_ports, running, until
+import peers
+from nodes import HIGH_LIMITS, Node, cluster, until
 from polls import number
 from results import Figures, Results, in_turns, main, ratios
 
@@ -36,6 +37,7 @@ class Load:
     path: str
     headers: dict[str, str]
     body: str | None = None
+    connections: int = 200
 
     def ask(self, connection: http.client.HTTPConnection) -> tuple[bytes, str]:
         """Returns the body and its ETag."""
@@ -59,13 +61,13 @@ class Load:
         return answers[0]
 
     def unchanged(self) -> "Load":
-        return Load(self.pid, self.port, self.path, self.headers | {"if-none-match": self.first_answer()[1]}, self.body)
+        return replace(self, headers=self.headers | {"if-none-match": self.first_answer()[1]})
 
     def measure(self, seconds: int) -> Figures:
         with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
             script.write(f'wrk.method = "POST"\nwrk.body = [[{self.body}]]\n' if self.body else "")
             script.flush()
-            command = ["wrk", "--threads=1", "--connections=200", f"--duration={seconds}s", "--timeout=10s"]
+            command = ["wrk", "--threads=1", f"--connections={self.connections}", f"--duration={seconds}s", "--timeout=10s"]
             command += [f"--script={script.name}", *(f"--header={name}: {value}" for name, value in self.headers.items())]
             cpu = -time.clock_gettime(~self.pid << 3 | 2)
             output = subprocess.check_output([*command, f"http://127.0.0.1:{self.port}{self.path}"], text=True)
@@ -121,19 +123,6 @@ def serving(args: argparse.Namespace, document_format: str, documents: dict[str,
         yield node
 
 
-@contextmanager
-def unleash_edge(program: Path, environment: str, document: str) -> Iterator[partial[Load]]:
-    [port] = free_ports(1)
-    server, page = tokens(environment)
-    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
-        file.write(document)
-        file.flush()
-        command = [str(program), "--interface=127.0.0.1", f"--port={port}", "offline", f"--bootstrap-file={file.name}"]
-        command += [f"--client-tokens={server['authorization']}", f"--frontend-tokens={page['authorization']}"]
-        with running(subprocess.Popen(command, stdout=subprocess.DEVNULL, text=True)) as process:
-            yield partial(Load, process.pid, port)
-
-
 def compare(args: argparse.Namespace, results: Results, what: str, ours: Load, other: Load, at_least: float) -> None:
     seen = in_turns(args.rounds, {"ours": partial(ours.measure, args.seconds), "other": partial(other.measure, args.seconds)})
     results.row(what, ratios(seen["ours", "rate"], seen["other", "rate"]), "x", at_least=at_least)
@@ -154,6 +143,21 @@ def ofrep(args: argparse.Namespace, results: Results) -> None:
         assert len(json.loads(every.first_answer()[0])["flags"]) == MANY_FLAGS
         compare(args, results, "OFREP, one flag: rate beside an unchanged poll", one, poll.unchanged(), 0.7)
         time_all(args, results, "OFREP, 1,000 flags for one user", every)
+        if not args.flagd:
+            peers.FLAGD.print_skipped("OFREP")
+            return
+        with peers.flagd(args.flagd, flag_set(MANY_FLAGS)) as daemon:
+            # With more connections, the daemon would still work on its queue during the node's turn.
+            for what, ours in ("one flag", one), ("1,000 flags", replace(every, connections=8)):
+                theirs = replace(ours, pid=daemon.process.pid, port=daemon.ofrep_port)
+                assert reasons(ours) == reasons(theirs), (reasons(ours), reasons(theirs))
+                compare(args, results, f"OFREP, {what}: rate beside the flagd daemon", ours, theirs, 2)
+
+
+def reasons(load: Load) -> Counter[str]:
+    """Shows that a server evaluates the rules of each flag. Values may differ, because they depend on a hash."""
+    answer = json.loads(load.first_answer()[0])
+    return Counter(flag["reason"] for flag in answer.get("flags", [answer]))
 
 
 def unleash(args: argparse.Namespace, results: Results) -> None:
@@ -164,12 +168,13 @@ def unleash(args: argparse.Namespace, results: Results) -> None:
         assert len(json.loads(every.first_answer()[0])["toggles"]) > MANY_FLAGS / 3
         time_all(args, results, "frontend API, 1,000 features for one user", every)
         if not args.unleash_edge:
-            print("SKIPPED the comparison with Unleash Edge: give its program with --unleash-edge")
+            peers.UNLEASH_EDGE.print_skipped("polls and the frontend API")
             return
         for environment, document in documents.items():
             server, page = tokens(environment)
             what = f"{environment.removeprefix('of-')} features: rate beside Unleash Edge"
-            with unleash_edge(args.unleash_edge, environment, document) as theirs:
+            with peers.unleash_edge(args.unleash_edge, document, server["authorization"], page["authorization"]) as edge:
+                theirs = partial(Load, *edge)
                 our_poll, their_poll = (load("/api/client/features", server).unchanged() for load in (ours, theirs))
                 compare(args, results, f"unchanged poll, {what}", our_poll, their_poll, 1)
                 our_page, their_page = (load(FRONTEND, page) for load in (ours, theirs))
@@ -184,7 +189,6 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement")
-    parser.add_argument(
-        "--unleash-edge", type=Path, metavar="PROGRAM", help="compare with this Unleash Edge, in its offline mode"
-    )
+    peers.FLAGD.add_option(parser)
+    peers.UNLEASH_EDGE.add_option(parser)
     sys.exit(main(parser, {"ofrep": ofrep, "unleash": unleash}, enforce=False))

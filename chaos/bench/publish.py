@@ -5,85 +5,105 @@ All settings are defaults except the rate limits of Meridian, because the whole 
 """
 
 import argparse
-import json
-import shutil
-import subprocess
 import sys
-import tempfile
+import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from nodes import HIGH_LIMITS, REGIONS, cluster, free_ports, report, request, running, spawn, unserved, until
+import peers
+from nodes import HIGH_LIMITS, REGIONS, Node, Process, cluster, report, spawn, unserved
 from results import Figures, Results, in_turns, main, ratios
 
 NAMES = [f"written-{number}" for number in range(64)]
+# A node writes a snapshot after 35,000 of these publishes at the earliest, so no turn holds two.
+WRITES_PER_TURN = 20_000
+MIN_SNAPSHOTS = 3
 
 
-@contextmanager
-def etcd(binary: str) -> Iterator[Callable[[], str]]:
-    """Runs a cluster. Yields a function that returns the address of its leader."""
-    ports = free_ports(6)
-    clients, peers = ports[:3], [f"http://127.0.0.1:{port}" for port in ports[3:]]
+@dataclass
+class Contender:
+    processes: list[Process]
+    leader: Callable[[], str]
+    options: list[str]
 
-    def leader() -> str:
-        for port in clients:
-            with suppress(OSError):
-                status = json.loads(request(port, "/v3/maintenance/status", "POST", "{}"))
-                if status.get("leader") == status["header"]["member_id"]:
-                    return f"127.0.0.1:{port}"
-        return ""
+    def cpu_seconds(self) -> float:
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
 
-    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-        members = ",".join(f"n{index}={peer}" for index, peer in enumerate(peers))
-        for index, peer in enumerate(peers):
-            command = [binary, f"--name=n{index}", f"--data-dir={directory}/n{index}", f"--initial-cluster={members}"]
-            command += [f"--{kind}-client-urls=http://127.0.0.1:{clients[index]}" for kind in ("listen", "advertise")]
-            command += [f"--{kind}-peer-urls={peer}" for kind in ("listen", "initial-advertise")]
-            stack.enter_context(running(subprocess.Popen([*command, "--logger=zap", "--log-level=error"], text=True)))
-        until(leader, "a leader of etcd", 30)
-        yield leader
-
-
-def rate(args: argparse.Namespace, results: Results) -> None:
-    def write(name: str, in_flight: int) -> Figures:
-        flags = [f"--in-flight={in_flight}", f"--seconds={args.seconds}", *(["--etcd"] if name == "etcd" else [])]
-        seen = report(spawn(Path(args.binary).with_name("meridian-baseline"), "write", *flags, leaders[name](), *NAMES))
+    def write(self, binary: str, *options: str) -> Figures:
+        seen = report(spawn(Path(binary).with_name("meridian-baseline"), "write", *self.options, *options, self.leader(), *NAMES))
         served = seen["served"]
         if unserved(seen):
-            print(f"{name} refused {list(seen['refusals'])}, failed {seen['failed']}", file=sys.stderr)
-        assert served["count"], f"{name} accepted no write: {seen}"
+            print(f"{self.processes[0].args!r} refused {list(seen['refusals'])}, failed {seen['failed']}", file=sys.stderr)
+        assert served["count"], f"{self.processes[0].args!r} accepted no write: {seen}"
         return {
+            "count": served["count"],
             "rate": served["count"] / seen["seconds"],
             "p50": served["p50_ms"],
             "p99": served["p99_ms"],
             "errors": unserved(seen),
         }
 
-    with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
+
+@contextmanager
+def clusters(args: argparse.Namespace) -> Iterator[tuple[Node, dict[str, Contender]]]:
+    """Yields a node of the measured cluster, and all contenders."""
+
+    def contender(node: Node) -> Contender:
         node.create(NAMES, keys=0)
-        leaders: dict[str, Callable[[], str]] = {"Meridian": lambda: node.leader().endpoint}
+        return Contender([member.process for member in node.nodes], lambda: node.leader().endpoint, [])
+
+    with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
+        contenders = {"Meridian": contender(node)}
         if args.previous:
-            previous = stack.enter_context(cluster(args.previous, HIGH_LIMITS))
-            previous.create(NAMES, keys=0)
-            leaders["previous"] = lambda: previous.leader().endpoint
+            contenders["previous"] = contender(stack.enter_context(cluster(args.previous, HIGH_LIMITS)))
         if args.etcd:
-            leaders["etcd"] = stack.enter_context(etcd(args.etcd))
+            etcd = stack.enter_context(peers.etcd(args.etcd))
+            contenders["etcd"] = Contender(etcd.processes, etcd.leader, ["--etcd"])
         else:
-            print("SKIPPED the comparison with etcd: it is not installed (Debian: etcd-server)")
-        for in_flight in (1, 16, 256):
-            seen = in_turns(args.rounds, {name: partial(write, name, in_flight) for name in leaders})
+            peers.ETCD.print_skipped("publishes")
+        yield node, contenders
+
+
+def rate(args: argparse.Namespace, results: Results) -> None:
+    with clusters(args) as (_, contenders):
+        for in_flight, min_beside_etcd in (1, 1.2), (16, 1), (256, 1):
+            options = [f"--in-flight={in_flight}", f"--seconds={args.seconds}"]
+            seen = in_turns(args.rounds, {name: partial(one.write, args.binary, *options) for name, one in contenders.items()})
             what = f"publish 1 KiB, {in_flight} in flight"
-            for name in leaders:
+            for name in contenders:
                 for figure, unit in ("rate", "/s"), ("p50", "ms"), ("p99", "ms"):
                     results.row(f"{what}, {name}: {figure}", seen[name, figure], unit)
                 results.row(f"{what}, {name}: errors", sum(seen[name, "errors"]), at_most=0)
-            if args.previous:
-                beside = ratios(seen["Meridian", "rate"], seen["previous", "rate"])
-                results.row(f"{what}: rate beside the previous release", beside, "x", at_least=0.95)
-            if args.etcd:
-                results.row(f"{what}: rate beside etcd", ratios(seen["Meridian", "rate"], seen["etcd", "rate"]), "x", at_least=1)
+            for name, at_least in ("previous", 0.97), ("etcd", min_beside_etcd):
+                if name in contenders:
+                    beside = ratios(seen["Meridian", "rate"], seen[name, "rate"])
+                    results.row(f"{what}: rate beside {name}", beside, "x", at_least=at_least)
+
+
+def cost(args: argparse.Namespace, results: Results) -> None:
+    """Processor time of all three processes over the whole run, because snapshots and compactions outlast a turn."""
+    options = ["--in-flight=256", f"--writes={min(WRITES_PER_TURN, args.writes)}", "--seconds=600"]
+
+    def write(name: str) -> Figures:
+        figures = contenders[name].write(args.binary, *options)
+        snapshots.add(node.metrics()["meridian_snapshot_index"])
+        return figures
+
+    with clusters(args) as (node, contenders):
+        snapshots = {node.metrics()["meridian_snapshot_index"]}
+        before = {name: contender.cpu_seconds() for name, contender in contenders.items()}
+        seen = in_turns(max(1, args.writes // WRITES_PER_TURN), {name: partial(write, name) for name in contenders})
+        each_us = {name: 1e6 * (one.cpu_seconds() - before[name]) / sum(seen[name, "count"]) for name, one in contenders.items()}
+    what = f"{sum(seen['Meridian', 'count']):,.0f} publishes, 256 in flight"
+    results.row(f"{what}: snapshots of one node", len(snapshots) - 1, at_least=MIN_SNAPSHOTS, excuse="raise --writes")
+    for name in contenders:
+        results.row(f"{what}, {name}: processor time of each", each_us[name], "us")
+        results.row(f"{what}, {name}: errors", sum(seen[name, "errors"]), at_most=0)
+        if name != "Meridian":
+            results.row(f"{what}: processor time beside {name}", each_us["Meridian"] / each_us[name], "x")
 
 
 def mix(args: argparse.Namespace, results: Results) -> None:
@@ -101,8 +121,9 @@ def mix(args: argparse.Namespace, results: Results) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--etcd", default=shutil.which("etcd"), help="default: etcd on the PATH")
+    peers.ETCD.add_option(parser)
     parser.add_argument("--previous", help="the program of an earlier release, to compare with")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5, help="length of one measurement")
-    sys.exit(main(parser, {"rate": rate, "mix": mix}, enforce=False))
+    parser.add_argument("--writes", type=int, default=180_000, help="of each cluster, for the processor time")
+    sys.exit(main(parser, {"rate": rate, "cost": cost, "mix": mix}, enforce=False))

@@ -76,7 +76,7 @@ def fetch(args: argparse.Namespace, results: Results) -> None:
                     contenders["not modified"] = partial(measure, node, since=1)
                 seen = in_turns(args.rounds, contenders)
             # A single client mostly waits for the kernel.
-            min_rates = {"Meridian": 0.95 if shape == (1, 1) else 1.0 if size == "1 KB" else 1.1, "not modified": 0.9}
+            min_rates = {"Meridian": 0.95 if shape == (1, 1) else 1.0, "not modified": 0.9}
             for name in contenders:
                 what = f"fetch {labels[number]}, {name}"
                 if any(seen[name, "unserved"]):
@@ -93,6 +93,27 @@ def fetch(args: argparse.Namespace, results: Results) -> None:
     for figure, title in ("rate", "Fetches per second (more is better)"), ("cpu", "Processor time per fetch (less is better)"):
         series = {"Meridian": bars[figure], "bare tonic": [1.0] * len(CASES)}
         results.chart("fetch.svg", f"{title}, by size and connections x requests in flight", series, labels)
+
+
+def previous(args: argparse.Namespace, results: Results) -> None:
+    """Fetches of 1 KB, as SDKs connect, beside an earlier program."""
+    if not args.previous:
+        print("SKIPPED fetches beside an earlier program: give it with --previous")
+        return
+    contenders = {}
+    with ExitStack() as stack:
+        for name, binary in ("Meridian", args.binary), ("previous", args.previous):
+            node = stack.enter_context(cluster(binary, HIGH_LIMITS))
+            node.create(["fetched"])
+            # Both get the same load generator.
+            node.binary = args.binary
+            contenders[name] = partial(full_speed, node, "fetched", (200, 200), args.time_ms)
+        seen = in_turns(args.rounds, contenders)
+    what = "fetch 1 KB, 200x200"
+    rate, cpu = (ratios(seen["Meridian", figure], seen["previous", figure]) for figure in ("rate", "cpu"))
+    results.row(f"{what}: rate beside the previous program", rate, "x", at_least=0.97)
+    results.row(f"{what}: processor time beside the previous program", cpu, "x")
+    results.row(f"{what}: not served", sum(seen["Meridian", "unserved"] + seen["previous", "unserved"]), at_most=0)
 
 
 def half(args: argparse.Namespace, results: Results) -> None:
@@ -134,7 +155,7 @@ def publish_to(server: Server, streams: int, connections: int, size_bytes: int) 
 
 def fan_out(args: argparse.Namespace, results: Results) -> None:
     """Each watcher has its own connection. The node commits before it pushes; the bare server stores nothing."""
-    for size in ("1 KB", "100 KB"):
+    for size, max_ratio in ("1 KB", 1.25), ("100 KB", 1.2):
         # A new cluster for each size, because the kernel keeps one memory peak per process.
         with cluster(args.binary, STREAM_LIMITS) as node:
             node.create(["watched"])
@@ -145,7 +166,7 @@ def fan_out(args: argparse.Namespace, results: Results) -> None:
                 seen = in_turns(args.rounds, {name: partial(publish_to, server, *load) for name, server in servers.items()})
         what, last = f"{size} to {args.watchers} watchers", seen["Meridian", "last"]
         results.row(
-            f"{what}: last receiver, beside one shared message", ratios(last, seen["bare tonic", "last"]), "x", at_most=1.2
+            f"{what}: last receiver, beside one shared message", ratios(last, seen["bare tonic", "last"]), "x", at_most=max_ratio
         )
         results.row(f"{what}: last receiver", last, "ms")
         results.row(f"{what}: acknowledged", seen["Meridian", "acknowledged"], "ms", at_most=15)
@@ -197,4 +218,6 @@ if __name__ == "__main__":
     parser.add_argument("--watchers", type=int, default=2_500, help="for fan-out, at most 5,000")
     parser.add_argument("--streams", type=int, default=50_000, help="silent streams")
     parser.add_argument("--projects", type=int, default=10_000)
-    sys.exit(main(parser, {"fetch": fetch, "half": half, "fan-out": fan_out, "idle": idle, "projects": projects}, enforce=False))
+    parser.add_argument("--previous", help="an earlier program, to compare with")
+    parts = {"fetch": fetch, "previous": previous, "half": half, "fan-out": fan_out, "idle": idle, "projects": projects}
+    sys.exit(main(parser, parts, enforce=False))

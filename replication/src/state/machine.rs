@@ -83,6 +83,14 @@ impl StateMachine {
         self.store.capture(&self.applied)
     }
 
+    /// Whether no proposer waits for these entries, and no later commit waits behind them. A busy follower would
+    /// otherwise take new entries faster than it applies them.
+    fn can_wait(&self, entries: &[io::Result<EntryResponder<TypeConfig>>]) -> bool {
+        let Some(Ok((last, _))) = entries.last() else { return false };
+        let has_proposer = entries.iter().flatten().any(|(_, responder)| responder.is_some());
+        !has_proposer && self.store.log().is_ok_and(|log| log.committed() == Some(last.log_id))
+    }
+
     fn apply_entry(&mut self, entry: Entry, batch: &mut Batch) -> Result<Reply, Error> {
         let index = entry.log_id.index;
         let step = match &entry.payload {
@@ -226,6 +234,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut entries = entries.ready_chunks(MAX_BATCH_ENTRIES);
         while let Some(chunk) = entries.next().await {
+            // A follower often learns of a commit together with the next entry. The leader waits for the sync of
+            // that entry, so the log's writer runs first, and the follower applies during the sync.
+            if self.can_wait(&chunk) {
+                tokio::task::yield_now().await;
+            }
             let mut batch = Batch::default();
             let mut replies = Vec::with_capacity(chunk.len());
             for entry in chunk {

@@ -4,15 +4,19 @@
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::rollout::{Overrides, Pace, Policy, Step};
 use meridian_model::{Document, EnvironmentRef, Format, Mutation, RequestId};
-use openraft::storage::RaftLogStorage as _;
+use openraft::storage::{IOFlushed, RaftLogStorage as _, RaftStateMachine as _};
 
 use super::disk::Disk;
+use super::machine::StateMachine;
+use crate::reads::catalog::{Catalog, View};
 use crate::storage::identity::DataDir;
 use crate::storage::snapshot::newest_first;
+use crate::types::{Entry, EntryPayload, LeaderId, LogId};
 use crate::{Handle, Options, ProposeError, StartError};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,6 +99,25 @@ async fn replay_restores_the_state_and_counts_no_arrivals() {
     assert!(before.directory.audit(0).eq(handle.catalog().view().directory.audit(0).take(5)));
     assert_eq!((handle.storage().documents, handle.storage().document_bytes), (2, stored.document_bytes));
     handle.stop().await;
+}
+
+#[tokio::test]
+async fn follower_writes_the_next_entry_before_it_applies_the_newest_commit() {
+    let temp = tempfile::tempdir().unwrap();
+    let disk = Disk::open(DataDir::open(temp.path(), "test", 2).unwrap()).unwrap();
+    let (mut log, store) = (disk.log, Arc::new(disk.store));
+    let catalog = Arc::new(Catalog::new("eu-west".parse().unwrap(), View::default()));
+    let lock = store.lock_machine().await;
+    let mut machine = StateMachine::new(disk.applied, catalog, store, lock).unwrap();
+    let leader_id = LeaderId { term: 1, node_id: 1 };
+    let entry = |index| Entry { log_id: LogId { leader_id, index }, payload: EntryPayload::Blank };
+
+    log.append([entry(0), entry(1), entry(2)], IOFlushed::noop()).await.unwrap();
+    log.save_committed(Some(entry(1).log_id)).await.unwrap();
+    for (applied, written) in [(0, None), (1, Some(2))] {
+        machine.apply(futures::stream::iter([Ok((entry(applied), None))])).await.unwrap();
+        assert_eq!(log.usage().stats().last_index, written, "after entry {applied}");
+    }
 }
 
 #[tokio::test]

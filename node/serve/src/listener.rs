@@ -46,6 +46,7 @@ mod proxy_protocol;
 mod request;
 mod socket;
 mod supervision;
+mod turns;
 
 pub use bind::bind;
 pub use connection_limits::ConnectionLimits;

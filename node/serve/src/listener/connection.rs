@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll};
 use std::{io, mem};
 
 use futures::stream::FuturesUnordered;
@@ -20,7 +19,6 @@ use meridian_ratelimit::min_throughput::TooSlowError;
 use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::coop::{cooperative, has_budget_remaining};
-use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -31,6 +29,7 @@ use super::proxy_protocol::{self, HeaderError};
 use super::request::{ConnectionState, handle};
 use super::socket::{CoalescingWriter, GuardedSocket, SocketGuard};
 use super::supervision::{first_request_timeout, supervise};
+use super::turns::{Part, Turns};
 use super::{Handler, Options, Origin, Protocol, admit, canonical};
 use crate::when_woken::WhenWoken;
 
@@ -143,22 +142,24 @@ impl<S: Handler> ConnectionContext<S> {
         let mut connection = pin!(floor.watch(connection));
         let supervision = pin!(supervise(self, &state, slot));
         let mut supervision = WhenWoken::new(supervision);
-        let (mut turns, mut waiting, mut is_last_round) =
-            (Turns::default(), PendingStreams::new(state.clone()), false);
-        let mut work = |context: &mut Context<'_>, turn: &TurnWaker| {
+        let turns = Turns::new().await;
+        let mut waiting = PendingStreams::new(state.clone());
+        let mut is_last_round = false;
+        let mut round = || {
             loop {
-                // Polled first, so that their output is sent in this turn.
-                waiting.poll(context);
-                // A send wakes this task. All else is polled below, so only the streams need another look.
-                if turn.take_wake() {
-                    waiting.poll(context);
+                // Polled first, so that their output is sent in this round.
+                if let Some(mut context) = turns.take(Part::Streams) {
+                    waiting.poll(&mut context);
                 }
+                let Some(context) = &mut turns.take(Part::Connection) else { return Poll::Pending };
                 match connection.as_mut().poll(context) {
                     Poll::Ready(Ok(ended)) => return Poll::Ready(Ok(ended)),
                     Poll::Ready(Err(TooSlowError)) => return Poll::Ready(Err(Some(Reason::TooSlow))),
                     Poll::Pending => {}
                 }
                 if waiting.take_opened() {
+                    turns.wake(Part::Streams);
+                    turns.wake(Part::Connection);
                     continue;
                 }
                 if let Poll::Ready(Err(error)) = stream.end_turn(context) {
@@ -171,9 +172,10 @@ impl<S: Handler> ConnectionContext<S> {
                     return Poll::Pending;
                 }
                 connection.as_mut().sender().graceful_shutdown();
+                turns.wake(Part::Connection);
             }
         };
-        let ended = match poll_fn(|context| turns.poll(context, &mut work)).await {
+        let ended = match poll_fn(|context| turns.poll(context, &mut round)).await {
             Ok(ended) => ended,
             Err(reason) => return reason.map_or(Ok(()), Err),
         };
@@ -318,76 +320,6 @@ impl OpenStream {
 impl Drop for OpenStream {
     fn drop(&mut self) {
         self.state.stream_ended(self.was_too_slow);
-    }
-}
-
-const ASLEEP: u8 = 0;
-const RUNNING: u8 = 1;
-const WOKEN: u8 = 2;
-
-/// Limits repolls that consume no budget. HTTP needs fewer.
-const MAX_ROUNDS: usize = 16;
-
-/// Forwards a wake-up only while the task is asleep.
-struct TurnWaker {
-    state: AtomicU8,
-    task: Waker,
-}
-
-impl TurnWaker {
-    /// Whether the task was woken in this round. The caller then polls again what it has polled so far.
-    fn take_wake(&self) -> bool {
-        self.state.load(Ordering::Relaxed) == WOKEN && self.state.swap(RUNNING, Ordering::AcqRel) == WOKEN
-    }
-}
-
-impl Wake for TurnWaker {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP {
-            self.task.wake_by_ref();
-        }
-    }
-}
-
-/// Repolls a task that wakes itself within the same turn, until its budget is spent.
-///
-/// HTTP/2 wakes the connection task on each send, even while that task runs. The runtime would schedule it
-/// again and wake another thread.
-#[derive(Default)]
-struct Turns(Option<(Arc<TurnWaker>, Waker)>);
-
-impl Turns {
-    fn poll<T>(
-        &mut self,
-        context: &mut Context<'_>,
-        mut work: impl FnMut(&mut Context<'_>, &TurnWaker) -> Poll<T>,
-    ) -> Poll<T> {
-        let (shared, waker) = self.0.get_or_insert_with(|| {
-            let shared = Arc::new(TurnWaker { state: AtomicU8::new(ASLEEP), task: context.waker().clone() });
-            (shared.clone(), shared.into())
-        });
-        for _ in 0..MAX_ROUNDS {
-            // A swap, so that this round sees the cause of each wake-up that it absorbs.
-            shared.state.swap(RUNNING, Ordering::AcqRel);
-            if let Poll::Ready(output) = work(&mut Context::from_waker(waker), shared) {
-                return Poll::Ready(output);
-            }
-            let woken = shared.state.compare_exchange(RUNNING, ASLEEP, Ordering::AcqRel, Ordering::Acquire);
-            if woken.is_ok() {
-                return Poll::Pending;
-            }
-            if !has_budget_remaining() {
-                break;
-            }
-        }
-        // The state stays `WOKEN`, so that only the runtime wakes the task, after it has polled other
-        // sockets.
-        let _ = pin!(yield_now()).poll(context);
-        Poll::Pending
     }
 }
 

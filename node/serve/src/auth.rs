@@ -142,9 +142,10 @@ impl Auth {
     /// Looks up a key or token that a client presents, and records its use. `None` for a public key.
     pub fn authenticate(&self, credential: &str) -> Option<Credential> {
         let hash = KeyHash::of(credential);
-        let known = match self.operator(&hash) {
+        let view = self.catalog.view();
+        let known = match self.operator_in(&view.directory, &hash) {
             Some(operator) => Credential::Operator(operator),
-            None => Credential::Key(hash, self.sdk_key(&hash)?),
+            None => Credential::Key(hash, environment_of(&view.directory, &hash)?),
         };
         self.last_use.record(hash.id(), now_ms());
         Some(known)
@@ -179,8 +180,12 @@ impl Auth {
 
     /// The operator whose token has this hash.
     pub fn operator(&self, hash: &KeyHash) -> Option<Operator> {
+        self.operator_in(&self.catalog.view().directory, hash)
+    }
+
+    fn operator_in(&self, directory: &Directory, hash: &KeyHash) -> Option<Operator> {
         configured(&self.configured, hash)
-            .or_else(|| self.catalog.view().directory.operator(hash).map(Operator::of_table))
+            .or_else(|| directory.operator(hash).map(Operator::of_table))
             .or_else(|| self.anonymous.clone().filter(|anonymous| anonymous.hash() == hash))
     }
 
@@ -190,8 +195,7 @@ impl Auth {
     }
 
     pub fn sdk_key(&self, hash: &KeyHash) -> Option<EnvironmentRef> {
-        let view = self.catalog.view();
-        Some(view.directory.key(hash).filter(|key| key.kind != KeyKind::Public)?.environment.clone())
+        environment_of(&self.catalog.view().directory, hash)
     }
 
     /// Authenticates a credential, and checks that it may read this environment.
@@ -269,6 +273,11 @@ impl Holder {
         };
         valid.ok_or(DeniedError::Unknown)
     }
+}
+
+/// The environment of an SDK key that is not public.
+fn environment_of(directory: &Directory, hash: &KeyHash) -> Option<EnvironmentRef> {
+    Some(directory.key(hash).filter(|key| key.kind != KeyKind::Public)?.environment.clone())
 }
 
 /// Compares with all configured tokens in constant time.

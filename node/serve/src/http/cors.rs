@@ -30,9 +30,10 @@ impl Cors {
         }
     }
 
-    pub(super) fn allowed_origin(&self, request: &Parts) -> Option<HeaderValue> {
+    /// The request's origin, if the configuration lists it.
+    pub(super) fn listed_origin(&self, request: &Parts) -> Option<HeaderValue> {
         match self {
-            Self::AnyOrigin => Some(ALL),
+            Self::AnyOrigin => None,
             Self::Origins(origins) => request.headers.get(ORIGIN).filter(|it| origins.contains(it)).cloned(),
         }
     }
@@ -43,7 +44,7 @@ impl Cors {
         }
         let mut response = Response::default();
         let headers = response.headers_mut();
-        self.allow(self.allowed_origin(request), headers);
+        self.allow(self.listed_origin(request), headers);
         headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET,HEAD,POST"));
         headers.insert(ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE_S.into());
         // A wildcard does not cover `authorization`.
@@ -53,14 +54,26 @@ impl Cors {
         Some(response)
     }
 
-    pub(super) fn allow(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
-        if let Some(origin) = origin {
+    pub(super) fn allow(&self, listed_origin: Option<HeaderValue>, headers: &mut HeaderMap) {
+        if !headers.contains_key(ACCESS_CONTROL_EXPOSE_HEADERS) {
+            self.write_constant(headers);
+        }
+        if let Some(origin) = listed_origin {
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         }
+    }
+
+    /// The headers that are equal for all requests. A cached head has them, because adding to its copy reallocates it.
+    pub(super) fn write_constant(&self, headers: &mut HeaderMap) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, ALL);
-        if matches!(self, Self::Origins(_)) {
+        match self {
+            Self::AnyOrigin => {
+                headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, ALL);
+            }
             // This adds a second `vary` line. A cache that reads only the last one must still separate keys.
-            headers.append(VARY, HeaderValue::from_static("origin, accept-encoding, authorization"));
+            Self::Origins(_) => {
+                headers.append(VARY, HeaderValue::from_static("origin, accept-encoding, authorization"));
+            }
         }
     }
 }

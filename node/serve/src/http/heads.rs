@@ -10,6 +10,7 @@ use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 
 use super::caching::{Caching, Lifetime};
+use super::cors::Cors;
 use super::negotiation::Tag;
 use crate::config;
 use crate::reads::consistency::{ReleaseId, Stamp, StampValues};
@@ -34,6 +35,7 @@ pub(crate) struct Head {
 
 pub struct Heads {
     caching: Caching,
+    cors: Option<Cors>,
     hasher: RandomState,
     slots: Box<[Mutex<Option<Box<Slot>>>]>,
 }
@@ -47,7 +49,8 @@ struct Slot {
 impl Heads {
     pub fn new(config: &config::Http) -> Self {
         let slots = (0..SLOTS).map(|_| Mutex::default()).collect();
-        Self { caching: Caching::new(config), hasher: RandomState::default(), slots }
+        let cors = Cors::new(&config.allowed_origins);
+        Self { caching: Caching::new(config), cors, hasher: RandomState::default(), slots }
     }
 
     pub(super) fn stamped(&self, head: Head, stamp: &Stamp) -> HeaderMap {
@@ -57,10 +60,7 @@ impl Heads {
         slot.take_if(|slot| slot.head != head);
         let slot =
             slot.get_or_insert_with(|| Box::new(Slot { head, stamp: None, headers: self.make(&head) }));
-        let values = stamp.values();
-        if slot.stamp.replace(values) != Some(values) {
-            stamp.write(None, &mut slot.headers);
-        }
+        slot.stamp = Some(stamp.rewrite(slot.stamp, &mut slot.headers));
         slot.headers.clone()
     }
 
@@ -79,6 +79,9 @@ impl Heads {
         }
         if let Some(release) = head.release {
             release.write(&mut headers);
+        }
+        if let Some(cors) = &self.cors {
+            cors.write_constant(&mut headers);
         }
         headers
     }

@@ -110,7 +110,6 @@ impl Handler for Service {
             if let Some(preflight) = cors.as_ref().and_then(|cors| cors.preflight(&head)) {
                 return preflight;
             }
-            let allowed_origin = cors.as_ref().and_then(|cors| cors.allowed_origin(&head));
             let mut response = match routes.table.at(head.uri.path()) {
                 Ok(found) => {
                     let waits = found.value.route.waits;
@@ -132,7 +131,7 @@ impl Handler for Service {
             }
             // Refusals get these headers too, so that a page can read them.
             if let Some(cors) = cors {
-                cors.allow(allowed_origin, response.headers_mut());
+                cors.allow(cors.listed_origin(&head), response.headers_mut());
             }
             response
         }

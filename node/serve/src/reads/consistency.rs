@@ -317,11 +317,25 @@ impl Stamp {
         }
     }
 
-    pub fn values(&self) -> StampValues {
+    /// Like [`Self::write`], but only writes what differs from the stamp that the headers have.
+    pub(crate) fn rewrite(&self, written: Option<StampValues>, headers: &mut HeaderMap) -> StampValues {
         let Self { revision, fresh_as_of_ms, .. } = *self;
         let is_degraded =
             self.staleness.is_none_or(|staleness| staleness > self.node.freshness.degraded_after);
-        StampValues { revision, fresh_as_of_ms, staleness_ms: self.staleness.map(millis), is_degraded }
+        let values =
+            StampValues { revision, fresh_as_of_ms, staleness_ms: self.staleness.map(millis), is_degraded };
+        match written {
+            Some(written) if written == values => {}
+            // The text of a degraded stamp names its staleness too.
+            Some(written)
+                if !is_degraded
+                    && values == (StampValues { staleness_ms: values.staleness_ms, ..written }) =>
+            {
+                self.write_staleness(headers);
+            }
+            Some(_) | None => self.write(None, headers),
+        }
+        values
     }
 
     /// Replaces an earlier stamp in these headers.
@@ -331,15 +345,7 @@ impl Stamp {
         }
         headers.insert(REVISION, self.revision.into());
         headers.insert(FRESH_AS_OF_MS, self.fresh_as_of_ms.into());
-        match self.staleness {
-            Some(staleness) => {
-                let mut staleness = HeaderValue::from(millis(staleness));
-                // Keeps this ever-changing value out of the HPACK table, where it would evict useful entries.
-                staleness.set_sensitive(true);
-                headers.insert(STALENESS_MS, staleness)
-            }
-            None => headers.remove(STALENESS_MS),
-        };
+        self.write_staleness(headers);
         headers.insert(REGION, self.node.region.clone());
         headers.insert(NODE, self.node.replica.node_id().into());
         match self.degraded().map(HeaderValue::try_from) {
@@ -347,11 +353,22 @@ impl Stamp {
             Some(Err(_)) | None => headers.remove(DEGRADED),
         };
     }
+
+    fn write_staleness(&self, headers: &mut HeaderMap) {
+        let Some(staleness) = self.staleness else {
+            headers.remove(STALENESS_MS);
+            return;
+        };
+        let mut staleness = HeaderValue::from(millis(staleness));
+        // Keeps this ever-changing value out of the HPACK table, where it would evict useful entries.
+        staleness.set_sensitive(true);
+        headers.insert(STALENESS_MS, staleness);
+    }
 }
 
 /// Two stamps of a node write the same headers if these are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StampValues {
+pub(crate) struct StampValues {
     revision: u64,
     fresh_as_of_ms: u64,
     staleness_ms: Option<u64>,

@@ -28,6 +28,7 @@ pub mod call;
 mod config;
 mod edge;
 mod edge_admin_stub;
+pub(crate) mod encoding;
 mod health;
 pub mod lookup;
 mod message_limit;

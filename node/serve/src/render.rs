@@ -6,5 +6,7 @@
 pub mod cache;
 pub mod coding;
 pub mod event;
+pub(crate) mod gzip;
 pub(crate) mod object;
 pub mod patch;
+pub(crate) mod streamed;

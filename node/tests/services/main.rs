@@ -8,6 +8,7 @@ mod bundle;
 mod callers;
 mod canary;
 mod client;
+mod compression;
 mod config;
 mod consistency;
 mod console;

@@ -42,6 +42,14 @@ impl Node {
             .remove(0)
     }
 
+    /// The first version of the contract has no such format.
+    pub(crate) async fn publish_unleash(&self, features: String) {
+        let mut document = Document::default();
+        document.format = "unleash".to_owned();
+        document.content = features.into();
+        self.write(OPERATOR, request(What::Document(document), |_| {})).await.unwrap();
+    }
+
     pub(crate) async fn take_large_documents(&self, is_on: bool) {
         let mut request = AmendRequest::default();
         (request.project, request.environment) = (shop(), live());

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderName, HeaderValue, Response};
+use axum::http::{HeaderName, Response};
 use bytes::Bytes;
 use meridian_model::Version;
+use meridian_model::document::Encoding;
 use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
     WatchConfigRequest, WatchConfigUpdate, config_service_server, watch_service_server,
@@ -16,7 +17,8 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::{
-    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, status, watch, wire,
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, encoding, status,
+    watch, wire,
 };
 use crate::admission::BytePermit;
 use crate::auth;
@@ -26,6 +28,8 @@ use crate::reads::counting::Poller;
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
+use crate::render::coding::Coding;
+use crate::render::streamed::Streamed;
 use crate::uptake::Holds;
 
 pub(super) const SERVICE: SdkService = SdkService {
@@ -83,12 +87,12 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
         ..GetConfigResponse::default()
     };
     let tail = match document {
-        Some(document) => document.open(access).await?,
+        Some(document) => document.open(encoder.coding, access).await?,
         None => SharedFields::default(),
     };
     let mut response =
         Response::new(GrpcFrame::new(&message, tail.with_fields(encoded_release(&served)), permit));
-    announce_encoding(encoder.takes_zstd, &mut response);
+    encoding::announce(encoder.coding, &mut response);
     if caller.headers.contains_key(COMING_VERSION)
         && let Some(environment) = access.stamper.look().0.directory.environment(&reader.environment)
         && environment.staged.is_some_and(|staged| staged.from == served.release.version)
@@ -104,17 +108,13 @@ async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Frame
     let reader = caller
         .admit(&consistency, || caller.by_bearer(CallKind::Stream, &request.project, &request.environment))
         .await?;
-    let encoder = DocumentEncoder::new(caller, request.takes_patch);
-    let takes_zstd = encoder.takes_zstd;
     let feed = NativeFeed {
-        encoder,
+        encoder: DocumentEncoder::new(caller, request.takes_patch),
         document: None,
         position: Position::after(request.since_version),
         stamp_interval: stamp_interval(request.stamp_interval_ms)?,
     };
-    let mut response = watch::follow(caller, reader, &consistency, feed).await?;
-    announce_encoding(takes_zstd, &mut response);
-    Ok(response)
+    watch::follow(caller, reader, &consistency, feed).await
 }
 
 async fn report_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
@@ -162,13 +162,6 @@ fn stamp_interval(given_ms: u32) -> Result<Option<Duration>, Status> {
     }
 }
 
-fn announce_encoding<T>(takes_zstd: bool, response: &mut Response<T>) {
-    if takes_zstd {
-        const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
-        response.headers_mut().insert(ENCODING, HeaderValue::from_static("zstd"));
-    }
-}
-
 fn size_bytes(document: &Option<EncodedDocument>) -> u64 {
     document.as_ref().map_or(0, EncodedDocument::size_bytes)
 }
@@ -184,6 +177,10 @@ impl Feed for NativeFeed {
     type Message = WatchConfigUpdate;
     type Document = SharedFields;
     type Error = Status;
+
+    fn coding(&self) -> Coding {
+        self.encoder.coding
+    }
 
     async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Status> {
         // The first message is not spared, because the client may have its version from a key with other targets.
@@ -210,7 +207,7 @@ impl Feed for NativeFeed {
         let step = self.position.step(document.as_ref().and(served).map(|served| served.release.version));
         let tail = match (step, document) {
             (Step::Wait, _) => return Ok(None),
-            (Step::Send, Some(document)) => document.open(access).await?,
+            (Step::Send, Some(document)) => document.open(self.encoder.coding, access).await?,
             (Step::Send | Step::UpToDate, _) => SharedFields::default(),
         };
         let tail = match served {
@@ -243,10 +240,10 @@ impl Feed for NativeFeed {
 const DOCUMENT_FIELD: u32 = 4;
 const PATCH_FIELD: u32 = 5;
 
-/// Chooses the smallest encoding that a client accepts: a patch, the stored zstd frame or the plain bytes.
+/// Chooses the smallest encoding that a client accepts: a patch, the stored zstd frame, gzip or the plain bytes.
 struct DocumentEncoder {
     takes_patch: bool,
-    takes_zstd: bool,
+    coding: Coding,
 }
 
 #[derive(Debug)]
@@ -256,14 +253,9 @@ enum EncodedDocument {
     Plain(Arc<Served>),
 }
 
-static ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
-
 impl DocumentEncoder {
     fn new(caller: &Caller<'_>, takes_patch: bool) -> Self {
-        let accepted = caller.headers.get(&ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-        let takes_zstd =
-            accepted.is_some_and(|accepted| accepted.split(',').any(|name| name.trim() == "zstd"));
-        Self { takes_patch, takes_zstd }
+        Self { takes_patch, coding: encoding::choose(caller.headers, &[Coding::Zstd, Coding::Gzip]) }
     }
 
     /// `None` if the served release is not newer than the version that the client has.
@@ -294,10 +286,9 @@ impl DocumentEncoder {
         if let Some(plain) = served.plain() {
             return Ok(Some(EncodedDocument::Ready(SharedFields::plain(DOCUMENT_FIELD, plain.clone()))));
         }
-        if self.takes_zstd
-            && let Some(frame) = renderings.packed(served).await?
-        {
-            let tail = SharedFields::packed(DOCUMENT_FIELD, frame, served.document.size_bytes);
+        if self.coding == Coding::Zstd && served.document.encoding == Encoding::Zstd {
+            let frame = renderings.served(served, Coding::Zstd).await?;
+            let tail = SharedFields::zstd(DOCUMENT_FIELD, frame, served.document.size_bytes);
             return Ok(Some(EncodedDocument::Ready(tail)));
         }
         Ok(Some(EncodedDocument::Plain(served.clone())))
@@ -305,11 +296,13 @@ impl DocumentEncoder {
 }
 
 impl EncodedDocument {
-    async fn open(self, access: &Access) -> Result<SharedFields, Status> {
+    async fn open(self, coding: Coding, access: &Access) -> Result<SharedFields, Status> {
         match self {
             Self::Ready(tail) => Ok(tail),
             Self::Plain(served) => {
-                Ok(SharedFields::plain(DOCUMENT_FIELD, access.renderings.plain(&served).await?))
+                let render = |coding| access.renderings.served(&served, coding);
+                // Boxed, so that small documents do not pay for the size of this future.
+                Ok(SharedFields::streamed(DOCUMENT_FIELD, Box::pin(Streamed::render(coding, render)).await?))
             }
         }
     }

@@ -31,16 +31,15 @@ impl MessageLimit {
             .ok_or_else(|| Status::invalid_argument(format!("{MAX_MESSAGE_BYTES} is not a number of bytes")))
     }
 
-    /// `way_out` is what the SDKs of the protocol can do instead.
-    pub(crate) fn check(self, document: &[u8], way_out: &str) -> Result<(), Status> {
+    /// Takes the uncompressed size, because libraries apply their limit to it too. `way_out` is what the SDKs of the protocol can do instead.
+    pub(crate) fn check(self, document_bytes: usize, way_out: &str) -> Result<(), Status> {
         let limit = self.0.saturating_sub(OTHER_FIELDS_BYTES);
-        if document.len() <= limit {
+        if document_bytes <= limit {
             return Ok(());
         }
         Err(Status::out_of_range(format!(
-            "the document is {} bytes for this sdk, which takes {limit} at most over grpc: {way_out}, or raise the \
-             client's limit and send it as the metadata {MAX_MESSAGE_BYTES}",
-            document.len()
+            "the document is {document_bytes} bytes for this sdk, which takes {limit} at most over grpc: {way_out}, or raise the \
+             client's limit and send it as the metadata {MAX_MESSAGE_BYTES}"
         )))
     }
 }

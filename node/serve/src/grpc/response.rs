@@ -3,8 +3,8 @@
 //! tonic keeps an encode buffer per stream, so 10,000 idle streams would hold 10,000 copies of a document.
 //! SDK responses therefore append the shared document to the message as its last field.
 //!
-//! A compressed document is sent as stored. gRPC compresses whole messages, but consecutive zstd frames form
-//! one stream, so a raw frame with the other fields precedes it.
+//! A compressed document is shared too, although gRPC compresses whole messages. The other fields precede it
+//! uncompressed: in a raw frame of zstd, or in a stored block of gzip.
 //!
 //! A document holds its share of the byte budget until the listener polls for the next frame.
 
@@ -27,6 +27,8 @@ use super::methods::Method;
 use super::status;
 use crate::admission::BytePermit;
 use crate::reads::watch::Attachment;
+use crate::render::gzip::{self, Checksum};
+use crate::render::streamed::Streamed;
 use crate::when_woken::WhenWoken;
 
 /// The part of a message that all its receivers share: pre-encoded fields, and a last field of type `bytes`
@@ -37,8 +39,18 @@ pub(crate) struct SharedFields {
     field: u32,
     /// The field is omitted if this is empty.
     bytes: Bytes,
-    /// The uncompressed size, if `bytes` is a zstd frame.
-    unpacked_bytes: Option<u64>,
+    packing: Packing,
+}
+
+/// The form of a shared field. The response must announce a compression as `grpc-encoding`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Packing {
+    #[default]
+    Plain,
+    ZstdFrame {
+        plain_bytes: u64,
+    },
+    GzipBlocks(Checksum),
 }
 
 impl SharedFields {
@@ -46,9 +58,17 @@ impl SharedFields {
         Self { field, bytes, ..Self::default() }
     }
 
-    /// A field as one zstd frame. The response must announce `grpc-encoding: zstd`.
-    pub(super) fn packed(field: u32, frame: Bytes, unpacked_bytes: u64) -> Self {
-        Self { field, bytes: frame, unpacked_bytes: Some(unpacked_bytes), ..Self::default() }
+    pub(crate) fn streamed(field: u32, document: Streamed) -> Self {
+        match document {
+            Streamed::Plain(bytes) => Self::plain(field, bytes),
+            Streamed::Gzip(blocks) => {
+                Self { packing: Packing::GzipBlocks(blocks.checksum), ..Self::plain(field, blocks.bytes) }
+            }
+        }
+    }
+
+    pub(super) fn zstd(field: u32, frame: Bytes, plain_bytes: u64) -> Self {
+        Self { packing: Packing::ZstdFrame { plain_bytes }, ..Self::plain(field, frame) }
     }
 
     /// Adds pre-encoded fields.
@@ -71,6 +91,7 @@ impl Attachment for SharedFields {
 pub(super) const PREFIX_BYTES: usize = 5;
 
 const ZSTD_HEADER_BYTES: usize = 12;
+const GZIP_HEADER_BYTES: usize = gzip::HEADER.len() + gzip::STORED_HEADER_BYTES;
 
 /// A document up to this size is copied into its message, because a second frame would cost more.
 const MAX_COPIED_BYTES: usize = 16 << 10;
@@ -81,43 +102,61 @@ pub struct GrpcFrame {
     /// Everything except the bytes of a large document.
     message: Bytes,
     tail: Bytes,
+    /// Ends a message in gzip.
+    checksum: Option<Checksum>,
     permit: BytePermit,
 }
 
 impl GrpcFrame {
     pub(crate) fn new(message: &impl Message, tail: SharedFields, permit: BytePermit) -> Self {
-        let SharedFields { encoded, field, bytes, unpacked_bytes } = tail;
-        let field_bytes = unpacked_bytes.unwrap_or(bytes.len() as u64);
+        let SharedFields { encoded, field, bytes, packing } = tail;
+        let (field_bytes, header_bytes, trailer_bytes) = match packing {
+            Packing::Plain => (bytes.len() as u64, 0, 0),
+            Packing::ZstdFrame { plain_bytes } => (plain_bytes, ZSTD_HEADER_BYTES, 0),
+            Packing::GzipBlocks(checksum) => {
+                (checksum.plain_bytes.into(), GZIP_HEADER_BYTES, gzip::TRAILER_BYTES)
+            }
+        };
         let key_bytes = encoded_len_varint(u64::from(field) << 3) + encoded_len_varint(field_bytes);
         let fields = encoded.len() + message.encoded_len() + if bytes.is_empty() { 0 } else { key_bytes };
-        let frame = unpacked_bytes.map(|_| zstd_header(fields));
-        let framed = frame.map_or(0, |frame| frame.len()) + fields;
         let is_copied = bytes.len() <= MAX_COPIED_BYTES;
 
-        let capacity = PREFIX_BYTES + framed + if is_copied { bytes.len() } else { 0 };
+        let capacity = PREFIX_BYTES + header_bytes + fields + if is_copied { bytes.len() } else { 0 };
         let mut buffer = Vec::with_capacity(capacity);
-        buffer.push(u8::from(frame.is_some()));
-        buffer.extend(message_bytes(framed + bytes.len()).to_be_bytes());
-        buffer.extend(frame.iter().flatten());
+        buffer.push(u8::from(packing != Packing::Plain));
+        buffer.extend(message_bytes(header_bytes + fields + bytes.len() + trailer_bytes).to_be_bytes());
+        match packing {
+            Packing::Plain => {}
+            Packing::ZstdFrame { .. } => buffer.extend(zstd_header(fields)),
+            Packing::GzipBlocks(_) => {
+                buffer.extend(gzip::HEADER.into_iter().chain(gzip::stored_header(fields)))
+            }
+        }
         buffer.extend_from_slice(&encoded);
         message.encode(&mut buffer).expect("a vector has room");
         if !bytes.is_empty() {
             encode_key(field, WireType::LengthDelimited, &mut buffer);
             encode_varint(field_bytes, &mut buffer);
         }
+        let checksum = match packing {
+            Packing::GzipBlocks(last) => {
+                Some(Checksum::of(&buffer[PREFIX_BYTES + header_bytes..]).then(last))
+            }
+            Packing::Plain | Packing::ZstdFrame { .. } => None,
+        };
         if is_copied {
             buffer.extend_from_slice(&bytes);
         }
-        Self { message: buffer.into(), tail: if is_copied { Bytes::new() } else { bytes }, permit }
+        Self { message: buffer.into(), tail: if is_copied { Bytes::new() } else { bytes }, checksum, permit }
     }
 
     fn next_piece(&mut self) -> Option<Bytes> {
-        let Self { message, tail, permit } = self;
-        let piece = mem::take(if message.is_empty() { tail } else { message });
-        if piece.is_empty() {
-            *permit = BytePermit::default();
+        let Self { message, tail, checksum, permit } = self;
+        if let Some(piece) = [message, tail].into_iter().find(|piece| !piece.is_empty()) {
+            return Some(mem::take(piece));
         }
-        (!piece.is_empty()).then_some(piece)
+        *permit = BytePermit::default();
+        checksum.take().map(|checksum| Bytes::copy_from_slice(&checksum.trailer()))
     }
 }
 

@@ -5,7 +5,7 @@ use futures::StreamExt as _;
 use prost::Message;
 use tonic::Status;
 
-use super::{Caller, FrameStream, GrpcFrame, SharedFields};
+use super::{Caller, FrameStream, GrpcFrame, SharedFields, encoding};
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
@@ -25,6 +25,7 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     let (visible, stamp) = access.look(consistency, &reader).await?;
     access.events.connected(&reader.environment, from);
     let headers = stamp_headers(&stamp, &visible);
+    let coding = feed.coding();
     let watch = Watch::new(access.clone(), reader, from, open, consistency, feed)
         .tracked(from, ClientId::from_headers(caller.headers));
     // Boxed, because each message moves it.
@@ -34,6 +35,7 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     });
     let mut response = Response::new(messages.boxed());
     *response.headers_mut() = headers;
+    encoding::announce(coding, &mut response);
     Ok(response)
 }
 
@@ -54,6 +56,7 @@ pub(crate) async fn first<F: Feed<Document = SharedFields, Error = Status, Messa
     let (message, tail) = message.ok_or_else(|| Status::internal("a feed begins with a message"))?;
     let mut response = Response::new(GrpcFrame::new(&message, tail, permit));
     *response.headers_mut() = stamp_headers(&stamp, &visible);
+    encoding::announce(feed.coding(), &mut response);
     Ok(response)
 }
 

@@ -7,10 +7,7 @@ use axum::http::header::{ACCEPT_ENCODING, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
 use meridian_model::Digest;
 
-use crate::render::coding::Coding;
-
-/// A document up to this size is not compressed, because it fits into one packet.
-const MAX_UNCOMPRESSED_BYTES: u64 = 1 << 10;
+use crate::render::coding::{Coding, MAX_UNCOMPRESSED_BYTES};
 
 /// In order of preference.
 const CODINGS: [Coding; 3] = [Coding::Zstd, Coding::Gzip, Coding::Identity];
@@ -56,6 +53,12 @@ impl Accepted {
         // The first one wins a tie.
         let best = accepted().reduce(|best, other| if other.1 > best.1 { other } else { best });
         best.map(|(coding, _)| coding)
+    }
+
+    /// The coding of a stream of events. zstd is left out, because no SDK offers it there.
+    pub(crate) fn choose_for_stream(&self) -> Coding {
+        let [_zstd, gzip, identity] = self.0;
+        if gzip > 0 && gzip >= identity { Coding::Gzip } else { Coding::Identity }
     }
 
     fn accepted(&self) -> impl Iterator<Item = (Coding, u16)> {

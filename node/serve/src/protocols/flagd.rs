@@ -21,13 +21,16 @@ use super::Protocol;
 use crate::admission::BytePermit;
 use crate::auth;
 use crate::grpc::{
-    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode, watch,
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode,
+    encoding, watch,
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
+use crate::render::coding::Coding;
+use crate::render::streamed::Streamed;
 
 mod flag_sets;
 mod normalize;
@@ -123,7 +126,9 @@ async fn admit(
         let _ = access.checker.catch_up().await;
     }
     let limit = MessageLimit::from_headers(headers)?;
-    let feed = FlagdFeed { position: Position::after(0), flag_set: flag_set.map(str::to_owned), limit };
+    let coding = encoding::choose(headers, &[Coding::Gzip]);
+    let feed =
+        FlagdFeed { position: Position::after(0), flag_set: flag_set.map(str::to_owned), limit, coding };
     Ok((reader, consistency, feed))
 }
 
@@ -143,6 +148,7 @@ struct FlagdFeed {
     /// The `flagSetId` that the client selects.
     flag_set: Option<String>,
     limit: MessageLimit,
+    coding: Coding,
 }
 
 impl FlagdFeed {
@@ -156,6 +162,10 @@ impl Feed for FlagdFeed {
     type Message = SyncFlagsResponse;
     type Document = SharedFields;
     type Error = Status;
+
+    fn coding(&self) -> Coding {
+        self.coding
+    }
 
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
         self.update(visible).map_or(0, |served| served.document.size_bytes)
@@ -172,18 +182,24 @@ impl Feed for FlagdFeed {
         let flags = match (self.position.step(served.map(|served| served.release.version)), served) {
             (Step::Wait, _) => return Ok(None),
             (_, Some(served)) => match &self.flag_set {
-                // Boxed, so that other streams do not pay for the size of this future.
-                Some(name) => Box::pin(flag_sets::cached(&access.renderings, served, at, name)).await?,
-                None => render::cached(&access.renderings, served, at).await?,
+                Some(name) => {
+                    let render = |coding| flag_sets::cached(&access.renderings, served, at, name, coding);
+                    // Boxed, so that other streams do not pay for the size of this future.
+                    Box::pin(Streamed::render(self.coding, render)).await?
+                }
+                None => {
+                    let render = |coding| render::cached(&access.renderings, served, at, coding);
+                    Streamed::render(self.coding, render).await?
+                }
             },
             (_, None) if visible.directory().is_published(at) => {
                 return Err(Status::failed_precondition(format!(
                     "the release of {at} is not a flagd flag set: publish one with `--format flagd`"
                 )));
             }
-            (_, None) => render::empty(at),
+            (_, None) => Streamed::Plain(render::empty(at)),
         };
-        self.limit.check(&flags, "use a key from `meridian key create --target FLAG_SET`")?;
-        Ok(Some((SyncFlagsResponse::default(), SharedFields::plain(FLAGS_FIELD, flags))))
+        self.limit.check(flags.plain_bytes(), "use a key from `meridian key create --target FLAG_SET`")?;
+        Ok(Some((SyncFlagsResponse::default(), SharedFields::streamed(FLAGS_FIELD, flags))))
     }
 }

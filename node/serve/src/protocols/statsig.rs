@@ -17,7 +17,8 @@ use tonic::Status;
 
 use super::Protocol;
 use crate::grpc::{
-    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode, watch,
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, MessageLimit, SdkService, SharedFields, decode,
+    encoding, watch,
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -25,6 +26,7 @@ use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 use crate::render::coding::Coding;
+use crate::render::streamed::Streamed;
 
 mod http;
 mod id_lists;
@@ -81,7 +83,8 @@ async fn admit(
     let consistency = Consistency::from_headers(caller.headers)?;
     let reader = caller.admit(&consistency, || caller.by_key(kind, &request.sdk_key)).await?;
     let limit = MessageLimit::from_headers(caller.headers)?;
-    let feed = StatsigFeed { limit, ..StatsigFeed::new(version, request.since_time()) };
+    let coding = encoding::choose(caller.headers, &[Coding::Gzip]);
+    let feed = StatsigFeed { limit, coding, ..StatsigFeed::new(version, request.since_time()) };
     Ok((reader, consistency, feed))
 }
 
@@ -109,6 +112,7 @@ struct StatsigFeed {
     position: Position,
     served_ms: u64,
     limit: MessageLimit,
+    coding: Coding,
 }
 
 impl StatsigFeed {
@@ -118,6 +122,7 @@ impl StatsigFeed {
             position: Position::after(since_ms),
             served_ms: since_ms,
             limit: MessageLimit::default(),
+            coding: Coding::Identity,
         }
     }
 
@@ -137,6 +142,10 @@ impl Feed for StatsigFeed {
     type Document = SharedFields;
     type Error = Status;
 
+    fn coding(&self) -> Coding {
+        self.coding
+    }
+
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
         response_bytes(visible, self.position.version)
     }
@@ -153,14 +162,15 @@ impl Feed for StatsigFeed {
         let served = visible.served_as(Format::Statsig);
         let spec = match (self.step(time_for(visible, self.position.version)), served) {
             (Step::Wait, _) => return Ok(None),
-            (Step::UpToDate, _) => NO_UPDATES.into(),
+            (Step::UpToDate, _) => Streamed::Plain(NO_UPDATES.into()),
             (Step::Send, Some(served)) => {
-                self.version.project(&access.renderings, served, Coding::Identity).await?
+                let render = |coding| self.version.project(&access.renderings, served, coding);
+                Streamed::render(self.coding, render).await?
             }
-            (Step::Send, None) => self.version.empty_project(),
+            (Step::Send, None) => Streamed::Plain(self.version.empty_project()),
         };
-        self.limit.check(&spec, "poll over http")?;
-        Ok(Some((self.response(String::new()), SharedFields::plain(SPEC_FIELD, spec))))
+        self.limit.check(spec.plain_bytes(), "poll over http")?;
+        Ok(Some((self.response(String::new()), SharedFields::streamed(SPEC_FIELD, spec))))
     }
 
     fn heartbeat_interval(&self) -> Option<Duration> {

@@ -27,6 +27,8 @@ use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::delivery;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
+use crate::render::coding::Coding;
+use crate::render::streamed::Streamed;
 use crate::uptake::{ClientId, TrackedStream};
 use crate::when_woken::WhenWoken;
 
@@ -44,6 +46,12 @@ impl Attachment for Bytes {
     }
 }
 
+impl Attachment for Streamed {
+    fn is_empty(&self) -> bool {
+        self.plain_bytes() == 0
+    }
+}
+
 type Next<M, D, E> = Result<Option<(M, D)>, E>;
 
 /// Produces the messages of one protocol.
@@ -53,6 +61,11 @@ pub(crate) trait Feed: Send + 'static {
     type Document: Attachment;
 
     type Error: From<AccessError> + Send + 'static;
+
+    /// The coding that the client has offered, and in which documents may come.
+    fn coding(&self) -> Coding {
+        Coding::Identity
+    }
 
     /// Chooses the encoding of the document in this view. Called for streams only.
     fn prepare(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
-use meridian_model::document::{Encoding, OpenError};
+use meridian_model::document::OpenError;
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
@@ -124,6 +124,22 @@ impl Renderings {
         self.0.cache.get_or_insert_async(&key, make).await
     }
 
+    /// Like [`Self::get`], but the work goes on without its caller. Otherwise each client that stops waiting would
+    /// make the next one start over.
+    async fn get_detached<F>(&self, key: Key, make: impl FnOnce() -> F) -> Result<Bytes, Error>
+    where
+        F: Future<Output = Result<Bytes, Error>> + Send + 'static,
+    {
+        if let Some(rendering) = self.0.cache.get(&key) {
+            self.0.requests.fetch_add(1, Relaxed);
+            return Ok(rendering);
+        }
+        let renderings = self.clone();
+        let make = make();
+        let task = tokio::spawn(async move { renderings.get(key, make).await });
+        task.await.unwrap_or(Err(Error::Interrupted))
+    }
+
     /// The document as published.
     pub async fn plain(&self, served: &Served) -> Result<Bytes, Error> {
         if let Some(plain) = served.plain() {
@@ -157,16 +173,16 @@ impl Renderings {
         self.get(Key::Event(served.release.digest), make).await
     }
 
-    /// The published document as one zstd frame, or `None` if it is stored uncompressed.
-    pub async fn packed(&self, served: &Served) -> Result<Option<Bytes>, Error> {
-        let document = &served.document;
-        match document.encoding {
-            Encoding::Identity => Ok(None),
-            Encoding::Zstd => {
-                let load = std::future::ready(Ok(document.clone()));
-                self.coded(document.digest, Coding::Zstd, load).await.map(Some)
-            }
+    /// Like [`Self::coded`], for a document in memory.
+    pub async fn served(&self, served: &Served, coding: Coding) -> Result<Bytes, Error> {
+        if coding == Coding::Identity {
+            return self.plain(served).await;
         }
+        let make = || {
+            let document = served.document.clone();
+            run_sized(document.size_bytes, move || coding.apply(&document))
+        };
+        self.get_detached(Key::Packed(served.release.digest, coding), make).await
     }
 
     /// The release as a foreign protocol serves it. The output of `render` may depend only on the document,
@@ -181,7 +197,7 @@ impl Renderings {
     ) -> Result<Bytes, Error> {
         let Release { digest, format, time_ms, .. } = *served.release;
         let key = |coding| Key::Foreign { digest, format, time_ms, variant: variant.clone(), coding };
-        let make = async {
+        let make = || {
             let (document, cached) = (served.document.clone(), self.0.cache.get(&key(Coding::Identity)));
             // Intermediate forms are not cached, because the clients of a release rarely need several.
             let work = move || {
@@ -193,9 +209,9 @@ impl Renderings {
                 if text.is_empty() { Ok(text) } else { coding.pack(text) }
             };
             // Never inline, because a small document may have a large rendering.
-            offload(work).await.unwrap_or(Err(Error::Interrupted))
+            async { offload(work).await.unwrap_or(Err(Error::Interrupted)) }
         };
-        self.get(key(coding), make).await
+        self.get_detached(key(coding), make).await
     }
 }
 
@@ -218,6 +234,8 @@ async fn run_sized<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use futures::FutureExt as _;
+
     use super::*;
     use crate::protocols::flagd::render as flagd;
     use crate::protocols::statsig::render as statsig;
@@ -286,6 +304,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn clients_that_stop_waiting_leave_one_rendering() {
+        let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
+        let release = served(Format::Statsig, PROJECT, 5);
+        for _ in 0..100 {
+            assert!(statsig::cached(&renderings, &release, Coding::Gzip).now_or_never().is_none());
+        }
+        statsig::cached(&renderings, &release, Coding::Gzip).await.unwrap();
+        assert_eq!(renderings.counts(), (101, 1));
+    }
+
+    #[tokio::test]
     async fn statsig_rendering_depends_on_release_time() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
         let first = statsig::cached(&renderings, &served(Format::Statsig, PROJECT, 5), Coding::Identity)
@@ -311,11 +340,12 @@ mod tests {
         let release = served(Format::Flagd, r#"{"flags":{}}"#, 5);
         for environment in ["live", "test", "live"] {
             let at = EnvironmentRef::parse("shop", environment).unwrap();
-            let rendered = flagd::cached(&renderings, &release, &at).await.unwrap();
+            let rendered = flagd::cached(&renderings, &release, &at, Coding::Identity).await.unwrap();
             assert_eq!(rendered, flagd::empty(&at));
         }
         let at = EnvironmentRef::parse("shop", "live").unwrap();
-        let malformed = flagd::cached(&renderings, &served(Format::Flagd, "[]", 5), &at).await;
+        let malformed =
+            flagd::cached(&renderings, &served(Format::Flagd, "[]", 5), &at, Coding::Identity).await;
         assert!(matches!(malformed, Err(Error::Format { .. })));
     }
 

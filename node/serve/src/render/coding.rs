@@ -1,13 +1,14 @@
-//! HTTP content codings.
-
-use std::io::{self, Write as _};
+//! The codings of HTTP bodies and gRPC messages.
 
 use bytes::Bytes;
-use flate2::write::GzEncoder;
 use meridian_model::Document;
 use meridian_model::document::Encoding;
 
 use super::cache::Error;
+use super::gzip;
+
+/// A document up to this size is not compressed, because it fits into one packet.
+pub(crate) const MAX_UNCOMPRESSED_BYTES: u64 = 1 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Coding {
@@ -48,17 +49,11 @@ impl Coding {
     fn pack_at(self, gzip_level: flate2::Compression, plain: Bytes) -> Result<Bytes, Error> {
         let packed = match self {
             Self::Identity => return Ok(plain),
-            Self::Gzip => gzip(&plain, gzip_level),
+            Self::Gzip => gzip::pack(&plain, gzip_level),
             Self::Zstd => zstd::bulk::compress(&plain, 0),
         };
         packed.map(Bytes::from).map_err(Error::Pack)
     }
-}
-
-fn gzip(plain: &[u8], level: flate2::Compression) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), level);
-    encoder.write_all(plain)?;
-    encoder.finish()
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 #![allow(clippy::unwrap_used)]
 
+use std::io::Read as _;
+
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use meridian_proto::config::{GetConfigResponse, Release};
 
 use super::*;
+use crate::render::coding::Coding;
 
 fn encoded(message: &GetConfigResponse) -> Vec<u8> {
     let length = u32::try_from(message.encoded_len()).unwrap().to_be_bytes();
@@ -63,7 +66,7 @@ fn compressed_message_is_one_zstd_stream() {
         let frame = Bytes::from(zstd::bulk::compress(&document, 3).unwrap());
         let release = Some(Release { author: "a".repeat(1_000), ..Release::default() });
         let mut message = GetConfigResponse { release, ..GetConfigResponse::default() };
-        let tail = SharedFields::packed(4, frame.clone(), size as u64);
+        let tail = SharedFields::zstd(4, frame.clone(), size as u64);
         let body = SdkBody::from(GrpcFrame::new(&message, tail, BytePermit::default()));
         let received = body.collect().now_or_never().unwrap().unwrap().to_bytes();
         let (prefix, packed) = received.split_at(PREFIX_BYTES);
@@ -72,6 +75,27 @@ fn compressed_message_is_one_zstd_stream() {
         message.document = document;
         assert_eq!(zstd::decode_all(packed).unwrap(), message.encode_to_vec());
         assert!(packed.ends_with(&frame));
+    }
+}
+
+#[tokio::test]
+async fn compressed_message_is_one_gzip_member() {
+    let mut random = fastrand::Rng::with_seed(7);
+    for size in [2_000, 1 << 20] {
+        let document = Bytes::from_iter((0..size).map(|_| random.u8(b'a'..b'e')));
+        let render = |coding: Coding| std::future::ready(coding.pack_quickly(document.clone()));
+        let tail = SharedFields::streamed(4, Streamed::render(Coding::Gzip, render).await.unwrap());
+        let release = Some(Release { author: "a".repeat(1_000), ..Release::default() });
+        let message = GetConfigResponse { release, ..GetConfigResponse::default() };
+        let body = SdkBody::from(GrpcFrame::new(&message, tail, BytePermit::default()));
+        let received = body.collect().await.unwrap().to_bytes();
+        let (prefix, mut packed) = received.split_at(PREFIX_BYTES);
+        assert_eq!(prefix[0], 1);
+        assert_eq!(prefix[1..], u32::try_from(packed.len()).unwrap().to_be_bytes());
+        let mut plain = Vec::new();
+        flate2::bufread::GzDecoder::new(&mut packed).read_to_end(&mut plain).unwrap();
+        assert!(plain == GetConfigResponse { document, ..message }.encode_to_vec());
+        assert!(packed.is_empty());
     }
 }
 

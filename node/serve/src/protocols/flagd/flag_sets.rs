@@ -24,18 +24,19 @@ pub(super) async fn cached(
     served: &Served,
     at: &EnvironmentRef,
     name: &str,
+    coding: Coding,
 ) -> Result<Bytes, cache::Error> {
     let digest = Digest::of(name.as_bytes());
     // Without this step, each name that a client makes up would cost a rendering and a place in the cache.
     let known =
         renderings.foreign(served, Variant::FlagSetIds, Coding::Identity, |document| Ok(digests(document)?));
     if !known.await?.as_chunks().0.contains(&digest.0) {
-        return Ok(render::empty(at));
+        return coding.pack_quickly(render::empty(at));
     }
     let variant = Variant::FlagSet(at.clone(), digest);
     let at = at.clone();
     let name = name.to_owned();
-    let selected = renderings.foreign(served, variant, Coding::Identity, move |document| {
+    let selected = renderings.foreign(served, variant, coding, move |document| {
         Ok(render::render_part(&select(document, &name)?, document.len(), &at)?)
     });
     selected.await

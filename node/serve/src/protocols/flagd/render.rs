@@ -21,10 +21,11 @@ pub async fn cached(
     renderings: &Renderings,
     served: &Served,
     at: &EnvironmentRef,
+    coding: Coding,
 ) -> Result<Bytes, cache::Error> {
     let scope = at.clone();
     renderings
-        .foreign(served, Variant::Environment(at.clone()), Coding::Identity, move |document| {
+        .foreign(served, Variant::Environment(at.clone()), coding, move |document| {
             Ok(render(document, &scope)?)
         })
         .await

@@ -3,28 +3,26 @@
 //! A stream ends without an event, because the Node SDK counts one named `end` as a second failure, and polls for
 //! good after five in a minute.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http_body::Frame;
-use http_body_util::{BodyStream, StreamBody};
 use meridian_replication::reads::catalog::Served;
 
 use super::position::{Position, Scope};
 use super::render::{Form, Shape};
 use super::{identify, served};
-use crate::admission::MeteredBody;
-use crate::http::{Call, Refusal, event_stream};
+use crate::http::event_stream::{self, Event};
+use crate::http::negotiation::Accepted;
+use crate::http::{Call, Refusal};
 use crate::reads::access::{Access, AccessError};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Update, Watch};
 use crate::render::coding::Coding;
+use crate::render::streamed::Streamed;
 use crate::uptake::ClientId;
 
 /// The Python SDK hangs up after 30 s of silence.
@@ -44,15 +42,14 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let shape = Shape::new(Form::Event, &call.head.uri);
     let scope = Scope::new(&reader, &shape);
     let held = Position::read(scope, call.head.headers.get("last-event-id"));
-    let feed = Events { shape, scope, held, has_begun: false };
+    let coding = Accepted::from_headers(&call.head.headers).choose_for_stream();
+    let feed = Events { shape, scope, held, has_begun: false, coding };
     let watch = Watch::new(access.clone(), reader, call.from, open, &Consistency::default(), feed)
         .tracked(call.from, ClientId::default());
     let updates = stream::unfold(watch, |mut watch| async { Some((watch.next().await.ok()?, watch)) });
-    let frames = updates.flat_map(|Update { message, document, permit }| {
-        let fields = stream::iter([Ok::<_, Infallible>(Frame::data(message))]);
-        fields.chain(BodyStream::new(MeteredBody::new(document, permit)))
-    });
-    Ok(event_stream::response(Body::new(StreamBody::new(frames))))
+    let events =
+        updates.map(|Update { message, document, permit }| Event { fields: message, data: document, permit });
+    Ok(event_stream::coded(events, coding))
 }
 
 struct Events {
@@ -60,6 +57,7 @@ struct Events {
     scope: Scope,
     held: Option<Position>,
     has_begun: bool,
+    coding: Coding,
 }
 
 impl Events {
@@ -74,7 +72,7 @@ impl Events {
 impl Feed for Events {
     /// The fields before an event's data, or a comment.
     type Message = Bytes;
-    type Document = Bytes;
+    type Document = Streamed;
     type Error = Refusal;
 
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
@@ -86,16 +84,17 @@ impl Feed for Events {
         visible: &Visible<'_>,
         _: &Stamp,
         access: &Access,
-    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+    ) -> Result<Option<(Bytes, Streamed)>, Refusal> {
         let is_first = !std::mem::replace(&mut self.has_begun, true);
         let Some(served) = self.update(visible) else {
-            return Ok(is_first.then(|| (COMMENT.into(), Bytes::new())));
+            return Ok(is_first.then(|| (COMMENT.into(), Streamed::default())));
         };
         let position = Position::new(self.scope, &served.release);
         // The Python SDK is ready only after the first of these names.
         let name =
             if self.held.replace(position).is_none() { "unleash-connected" } else { "unleash-updated" };
-        let data = self.shape.cached(&access.renderings, served, Coding::Identity).await?;
+        let render = |coding| self.shape.cached(&access.renderings, served, coding);
+        let data = Streamed::render(self.coding, render).await?;
         Ok(Some((format!("event: {name}\nid: {}\n", position.written()).into(), data)))
     }
 

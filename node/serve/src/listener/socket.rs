@@ -262,6 +262,10 @@ const MAX_BUFFER_BYTES: usize = 4 * ((16 << 10) + FRAME_HEAD_BYTES);
 
 const FRAME_HEAD_BYTES: usize = 9;
 
+/// glibc copies more than this with `rep movsb`. On AMD's processors that is ten times slower if the target lies a few
+/// bytes behind the source within a page, and the head of each frame puts it there.
+const MAX_COPY_BYTES: usize = 2 << 10;
+
 /// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
 /// call costs more than the node's own work on a response.
 ///
@@ -352,7 +356,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         if inner.buffer.is_empty() {
             inner.buffer = Vec::with_capacity(inner.last_bytes.max(bytes));
         }
-        slices.iter().for_each(|slice| inner.buffer.extend_from_slice(slice));
+        for piece in slices.iter().flat_map(|slice| slice.chunks(MAX_COPY_BYTES)) {
+            inner.buffer.extend_from_slice(piece);
+        }
         Poll::Ready(Ok(bytes))
     }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Polls a future only after its own waker was used. A poll of a shared signal takes a lock that all threads want.
+use futures::{FutureExt as _, Stream, StreamExt as _};
+
+/// Polls a future or a stream only after its own waker was used. A poll of a shared signal takes a lock that all threads want.
 pub(crate) struct WhenWoken<F> {
-    future: F,
+    inner: F,
     flag: Option<Arc<WakeFlag>>,
 }
 
@@ -24,16 +26,16 @@ impl Wake for WakeFlag {
 }
 
 impl<F> WhenWoken<F> {
-    pub(crate) fn new(future: F) -> Self {
-        Self { future, flag: None }
+    pub(crate) fn new(inner: F) -> Self {
+        Self { inner, flag: None }
     }
-}
 
-impl<F: Future + Unpin> Future for WhenWoken<F> {
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let Self { future, flag } = self.get_mut();
+    fn poll_with<T>(
+        &mut self,
+        context: &Context<'_>,
+        poll: impl FnOnce(&mut F, &mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        let Self { inner, flag } = self;
         flag.take_if(|flag| !flag.task.will_wake(context.waker()));
         let flag = flag.get_or_insert_with(|| {
             Arc::new(WakeFlag { is_set: AtomicBool::new(true), task: context.waker().clone() })
@@ -42,13 +44,33 @@ impl<F: Future + Unpin> Future for WhenWoken<F> {
         if !flag.is_set.load(Ordering::Relaxed) || !flag.is_set.swap(false, Ordering::AcqRel) {
             return Poll::Pending;
         }
-        Pin::new(future).poll(&mut Context::from_waker(&flag.clone().into()))
+        let polled = poll(inner, &mut Context::from_waker(&flag.clone().into()));
+        if polled.is_ready() {
+            // A stream that gives an item has not registered the waker.
+            flag.is_set.store(true, Ordering::Relaxed);
+        }
+        polled
+    }
+}
+
+impl<F: Future + Unpin> Future for WhenWoken<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        self.get_mut().poll_with(context, F::poll_unpin)
+    }
+}
+
+impl<S: Stream + Unpin> Stream for WhenWoken<S> {
+    type Item = S::Item;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
+        self.get_mut().poll_with(context, S::poll_next_unpin)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
     use tokio::sync::oneshot;
 
     use super::*;

@@ -287,7 +287,7 @@ impl DocumentEncoder {
             return Ok(Some(EncodedDocument::Ready(SharedFields::plain(DOCUMENT_FIELD, plain.clone()))));
         }
         if self.coding == Coding::Zstd && served.document.encoding == Encoding::Zstd {
-            let frame = renderings.served(served, Coding::Zstd).await?;
+            let frame = Box::pin(renderings.served(served, Coding::Zstd)).await?;
             let tail = SharedFields::zstd(DOCUMENT_FIELD, frame, served.document.size_bytes);
             return Ok(Some(EncodedDocument::Ready(tail)));
         }

@@ -15,6 +15,7 @@ use std::task::{Context, Poll, ready};
 
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
@@ -183,7 +184,8 @@ pub(super) struct SdkBody {
 }
 
 enum Rest {
-    FrameStream(FrameStream),
+    /// HTTP/2 polls a body once more after each send.
+    FrameStream(WhenWoken<FrameStream>),
     /// Trailers with status OK.
     Status,
     Nothing,
@@ -197,7 +199,7 @@ impl From<GrpcFrame> for SdkBody {
 
 impl From<FrameStream> for SdkBody {
     fn from(messages: FrameStream) -> Self {
-        Self { reply: GrpcFrame::default(), rest: Rest::FrameStream(messages) }
+        Self { reply: GrpcFrame::default(), rest: Rest::FrameStream(WhenWoken::new(messages)) }
     }
 }
 
@@ -216,7 +218,7 @@ impl Body for SdkBody {
                 return Poll::Ready(Some(Ok(Frame::data(piece))));
             }
             let ended = match rest {
-                Rest::FrameStream(messages) => match ready!(messages.as_mut().poll_next(context)) {
+                Rest::FrameStream(messages) => match ready!(messages.poll_next_unpin(context)) {
                     Some(Ok(next)) => {
                         *reply = next;
                         continue;

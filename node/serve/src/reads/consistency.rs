@@ -310,7 +310,7 @@ impl Stamp {
         config::Freshness {
             revision: self.revision,
             fresh_as_of_ms: self.fresh_as_of_ms,
-            region: self.node.replica.catalog().region().to_string(),
+            region: self.node.replica.catalog().region().as_str().to_owned(),
             node: self.node.replica.node_id(),
             degraded: self.degraded().unwrap_or_default(),
             staleness_ms: self.staleness.map(millis),

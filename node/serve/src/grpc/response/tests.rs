@@ -2,7 +2,7 @@
 
 use std::io::Read as _;
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, stream};
 use http_body_util::BodyExt as _;
 use meridian_proto::config::{GetConfigResponse, Release};
 

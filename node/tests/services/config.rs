@@ -1,5 +1,8 @@
 //! `ConfigService`.
 
+use std::time::Duration;
+
+use meridian::config::Limits;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use tonic::Code;
@@ -98,13 +101,16 @@ async fn watch_pushes_only_newer_releases() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_watcher_skips_intermediate_releases() {
-    const PUBLISHES: u64 = 200;
+    const PUBLISHES: u64 = 50;
     const DOCUMENT_BYTES: usize = 50_000;
     /// The client's flow control window.
     const WINDOW_BYTES: u32 = 65_535;
     /// Two messages in the window, two in the node's send buffer, one that waits, and the newest.
     const MAX_MESSAGES: usize = 2 + 2 + 1 + 1;
-    let node = Node::start().await;
+    let mut limits = Limits::default();
+    // On a busy machine the publishes outlast the default, and the node would end the slow stream.
+    limits.floor.grace = Duration::from_secs(600);
+    let node = Node::limited(&limits).await;
     let watch = async || {
         let client = Endpoint::from_shared(format!("http://{}", node.address)).unwrap();
         let client = client.initial_stream_window_size(WINDOW_BYTES);

@@ -26,22 +26,25 @@ KEYS = {"statsig": "secret-of-the-statsig-shop", "flagd": "secret-of-the-flagd-s
 PUBLIC_KEYS = {"flagd": "public-key-of-the-shop", "unleash": "proxy-123"}
 
 
-def document(document_format, is_on):
-    """The flag is off, or on for the staff."""
+def document(document_format, is_on, other_flags=30):
+    """The flag is off, or on for the staff. The other flags make the document large enough for gzip."""
     name = FLAGS[document_format].name
+    always_on = [WITNESS, *(f"other-{number}" for number in range(other_flags))]
     if document_format == "statsig":
         project = StatsigProject()
         staff = project.condition("user_field", ["staff"], "any", "plan")
         project.add("feature_gates", name, False, [rule("staff", [staff], is_on)])
-        project.add("feature_gates", WITNESS, False, [rule("all", [project.everyone], True)])
+        for other in always_on:
+            project.add("feature_gates", other, False, [rule("all", [project.everyone], True)])
         return project.document
     if document_format == "flagd":
         witness = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
         targeting = {"if": [{"==": [{"var": "plan"}, "staff"]}, "on" if is_on else "off", None]}
-        return {"flags": {name: witness | {"defaultVariant": "off", "targeting": targeting}, WITNESS: witness}}
+        return {"flags": {name: witness | {"defaultVariant": "off", "targeting": targeting}} | dict.fromkeys(always_on, witness)}
     staff = {"id": 1, "constraints": [{"contextName": "plan", "operator": "IN", "values": ["staff"]}]}
     feature = {"name": name, "enabled": is_on, "strategies": [{"name": "default", "segments": [1]}]}
-    return {"version": 2, "features": [feature, {"name": WITNESS, "enabled": True, "strategies": []}], "segments": [staff]}
+    others = [{"name": other, "enabled": True, "strategies": []} for other in always_on]
+    return {"version": 2, "features": [feature, *others], "segments": [staff]}
 
 
 def user(document_format, plan):

@@ -31,6 +31,7 @@ CHECKS = [
     "specifications",
     "following",
     "counting",
+    "gzip_streams",
 ]
 CHECKS_OF_PROOF = [*CHECKS, "odd_documents"]
 CHECKS_OF_DOCUMENTS = ["equivalence", "targets"]

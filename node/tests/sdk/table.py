@@ -5,7 +5,7 @@ from driver import ROOT
 PAGE = ROOT / "docs/guide/tested-clients.md"
 BEGIN = "<!-- node/tests/sdk/table.py writes from here -->\n"
 END = "<!-- to here -->\n"
-STEPS = ["start", "change", "stop", "outage", "counted"]
+STEPS = ["start", "change", "stop", "outage", "counted", "gzip"]
 PROTOCOLS = {"statsig": "Statsig", "flagd": "flagd", "ofrep": "OFREP", "unleash": "Unleash"}
 TRANSPORTS = {"grpc": "gRPC", "streaming": "event stream", "mtls": "mutual TLS"}
 

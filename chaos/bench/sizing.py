@@ -356,17 +356,18 @@ def followers(args: argparse.Namespace, results: Results) -> None:
         one.config = {"listen": one.config["listen"]}
         return one
 
-    def sent_bytes() -> int:
-        sockets = subprocess.check_output(["ss", "--tcp", "--info", "--numeric", "src", node.endpoint], text=True)
-        return sum(map(int, re.findall(r"bytes_acked:(\d+)", sockets)))
+    def sent_bytes() -> dict[str, int]:
+        """By the address of the follower."""
+        command = ["ss", "--tcp", "--info", "--numeric", "--oneline", "--no-header", "src", node.endpoint]
+        sockets = re.findall(r"^(?:\S+ +){4}(\S+).* bytes_acked:(\d+)", subprocess.check_output(command, text=True), re.MULTILINE)
+        return {address: int(count) for address, count in sockets}
 
     for verb in "edge", "agent":
         with serving(args, has_tls=False) as (node, _), ExitStack() as stack, Clients() as clients:
             token = node.run("operator", "create", "edges", "--role", "edge")["token"]
             alone_s = cpu_seconds(node, partial(time.sleep, 5))
             watchers = []
-            for number in range(args.followers):
-                one = stack.enter_context(follower(verb, number))
+            for one in [stack.enter_context(follower(verb, number)) for number in range(args.followers)]:
                 until(one.is_ready, f"an {verb} to be ready")
                 watchers += clients.open(1, partial(watcher, one, "statsig"))
             added_s = cpu_seconds(node, partial(time.sleep, 5)) - alone_s
@@ -374,7 +375,8 @@ def followers(args: argparse.Namespace, results: Results) -> None:
             before = sent_bytes()
             stop_flag(node, "statsig", first_gate(args))
             clients.await_next(watchers)
-            results.row(f"bytes for a change: {verb}", (sent_bytes() - before) / args.followers, "B")
+            sent = [count - before[address] for address, count in sent_bytes().items() if address in before]
+            results.row(f"bytes for a change: {verb}", sent, "B")
 
 
 def slab_kb() -> float:
@@ -414,7 +416,7 @@ if __name__ == "__main__":
         sys.exit(0)
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--clients", type=int, default=3_000, help="for the cost of one client")
-    parser.add_argument("--followers", type=int, default=40, help="edges, and then agents")
+    parser.add_argument("--followers", type=int, default=20, help="edges, and then agents")
     parser.add_argument("--connections", type=int, default=50_000, help="of the full node")
     parser.add_argument("--document", type=Path, help="a Statsig project; default: a generated one")
     parts = {"memory": memory, "change": change, "processor": processor, "followers": followers, "full": full}

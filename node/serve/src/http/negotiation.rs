@@ -55,7 +55,7 @@ impl Accepted {
         best.map(|(coding, _)| coding)
     }
 
-    /// The coding of a stream of events. zstd is left out, because no SDK offers it there.
+    /// The coding of a stream of events, which is never zstd.
     pub(crate) fn choose_for_stream(&self) -> Coding {
         let [_zstd, gzip, identity] = self.0;
         if gzip > 0 && gzip >= identity { Coding::Gzip } else { Coding::Identity }

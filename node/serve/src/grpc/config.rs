@@ -287,7 +287,7 @@ impl DocumentEncoder {
             return Ok(Some(EncodedDocument::Ready(SharedFields::plain(DOCUMENT_FIELD, plain.clone()))));
         }
         if self.coding == Coding::Zstd && served.document.encoding == Encoding::Zstd {
-            let frame = Box::pin(renderings.served(served, Coding::Zstd)).await?;
+            let frame = Box::pin(renderings.coded_from_memory(served, Coding::Zstd)).await?;
             let tail = SharedFields::zstd(DOCUMENT_FIELD, frame, served.document.size_bytes);
             return Ok(Some(EncodedDocument::Ready(tail)));
         }
@@ -300,7 +300,7 @@ impl EncodedDocument {
         match self {
             Self::Ready(tail) => Ok(tail),
             Self::Plain(served) => {
-                let render = |coding| access.renderings.served(&served, coding);
+                let render = |coding| access.renderings.coded_from_memory(&served, coding);
                 // Boxed, so that small documents do not pay for the size of this future.
                 Ok(SharedFields::streamed(DOCUMENT_FIELD, Box::pin(Streamed::render(coding, render)).await?))
             }

@@ -174,7 +174,7 @@ impl Renderings {
     }
 
     /// Like [`Self::coded`], for a document in memory.
-    pub async fn served(&self, served: &Served, coding: Coding) -> Result<Bytes, Error> {
+    pub async fn coded_from_memory(&self, served: &Served, coding: Coding) -> Result<Bytes, Error> {
         if coding == Coding::Identity {
             return self.plain(served).await;
         }

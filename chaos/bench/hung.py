@@ -10,13 +10,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from nodes import HIGH_LIMITS, Node, cluster, running
+from nodes import NO_SHEDDING, Node, cluster, running
 from results import Figures, Results, in_turns, main, ratios
 
 ENVIRONMENT = "shop/live"
 KEY = "key-of-the-shop-0123456789"
 PATH = "/statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec"
-SETTINGS = HIGH_LIMITS | {"MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS": "0", "MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS": "0"}
 
 # The default of `limits.delivery_bytes`, plus 300 MB.
 MAX_GROWTH_MB = 128 + 300
@@ -113,7 +112,7 @@ def measure(node: Node, healthy: int, hung: int) -> Figures:
 
 @contextmanager
 def serving(binary: str, size_bytes: int) -> Iterator[Node]:
-    with cluster(binary, SETTINGS, size=1) as node:
+    with cluster(binary, NO_SHEDDING, size=1) as node:
         node.run("project", "create", "shop")
         node.run("env", "create", ENVIRONMENT)
         node.run("env", "set", ENVIRONMENT, "--large-documents", "on")

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from nodes import Node, cluster, document, until
+from nodes import Node, cluster, create, document, until
 from polls import project
 from results import Results, main
-from sizing import SETTINGS, Clients, Poller, bearer, config_path, create, unchanged_specs_path, watcher
+from sizing import SETTINGS, Clients, Poller, bearer, config_path, unchanged_specs_path, watcher
 
 POLLERS, POLLS_EACH = 200, 25
 WATCHERS, FEW_WATCHERS, PUBLISHES = 500, 10, 10

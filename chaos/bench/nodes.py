@@ -29,6 +29,7 @@ HIGH_LIMITS = {
     for level in ("TOTAL", "PEER", "PROJECT", "KEY")
     for limit in ("PER_S", "BURST")
 }
+NO_SHEDDING = HIGH_LIMITS | {"MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS": "0", "MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS": "0"}
 # Refusals are cheaper than responses and would hide their cost.
 UNLIMITED = {
     f"MERIDIAN_LIMITS__{key}": "0"
@@ -258,6 +259,13 @@ class Node(Server):
 
     def publish(self, project: str, text: str) -> int:
         return int(self.run("publish", f"{project}/live", "-", "--format", "json", stdin=text)["version"])
+
+
+def create(node: Node, name: str, document_format: str, text: str) -> None:
+    node.run("project", "create", name)
+    node.run("env", "create", f"{name}/live")
+    node.run("key", "create", f"{name}/live", "--import", "-", stdin=key(name))
+    node.run("publish", f"{name}/live", "-", "--format", document_format, stdin=text)
 
 
 @contextmanager

@@ -26,13 +26,12 @@ from typing import TypeVar
 
 from evaluation import features, flag_set
 from hung import DATA, GO_AWAY, HEADERS, PING, RESET, SETTINGS_FRAME, WINDOW_UPDATE, frame
-from nodes import HIGH_LIMITS, Node, cluster, document, free_ports, key, report, spawn, until
+from nodes import NO_SHEDDING, Node, cluster, create, document, free_ports, key, report, spawn, until
 from polls import GZIP, certified_directory, project, restarted
 from results import Results, main
 
 # The clients arrive all at once and share one key. Refusing them is the subject of overload.py.
-SETTINGS = HIGH_LIMITS | {"MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS": "0", "MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS": "0"}
-SETTINGS |= {f"MERIDIAN_LIMITS__{limit}": "1000000" for limit in ("CONNECTIONS", "STREAMS", "STREAMS_PER_KEY")}
+SETTINGS = NO_SHEDDING | {f"MERIDIAN_LIMITS__{limit}": "1000000" for limit in ("CONNECTIONS", "STREAMS", "STREAMS_PER_KEY")}
 # Statsig's SDKs poll at this interval.
 POLL_INTERVAL_S = 10
 TIMEOUT_S = 120
@@ -209,13 +208,6 @@ def specs_path(name: str) -> str:
 def watcher(node: Node, name: str, tls: ssl.SSLContext | None = None, *, takes_patch: bool = False) -> GrpcStream:
     message = bytes([0x30, 1]) if takes_patch else b""
     return GrpcStream(node, "/meridian.config.v1.ConfigService/WatchConfig", message, bearer(name), tls)
-
-
-def create(node: Node, name: str, document_format: str, text: str) -> None:
-    node.run("project", "create", name)
-    node.run("env", "create", f"{name}/live")
-    node.run("key", "create", f"{name}/live", "--import", "-", stdin=key(name))
-    node.run("publish", f"{name}/live", "-", "--format", document_format, stdin=text)
 
 
 def unchanged_specs_path(node: Node, name: str, tls: ssl.SSLContext | None = None) -> str:

@@ -21,13 +21,11 @@ from pathlib import Path
 from typing import Any
 
 import peers
-from nodes import HIGH_LIMITS, Node, Process, cluster, document, key, next_line, running, spawn
+from nodes import NO_SHEDDING, Node, Process, cluster, create, document, key, next_line, running, spawn
 from polls import certified_directory, project, restarted
 from results import Figures, Results, in_turns, main, ratios
 
 PROJECT = "streamed"
-# Streams arrive all at once here; shedding them is the subject of overload.py.
-SETTINGS = HIGH_LIMITS | {"MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS": "0", "MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS": "0"}
 FLAG_SET_BYTES = 432_000
 
 
@@ -121,11 +119,9 @@ class Contest:
 
 @contextmanager
 def serving(binary: str, document_format: str, text: str, size: int) -> Iterator[Node]:
-    with cluster(binary, SETTINGS, size) as node:
-        node.run("project", "create", PROJECT)
-        node.run("env", "create", f"{PROJECT}/live")
-        node.run("key", "create", f"{PROJECT}/live", "--import", "-", stdin=key(PROJECT))
-        node.run("publish", f"{PROJECT}/live", "-", "--format", document_format, stdin=text)
+    # Streams arrive all at once here; shedding them is the subject of overload.py.
+    with cluster(binary, NO_SHEDDING, size) as node:
+        create(node, PROJECT, document_format, text)
         yield node
 
 

@@ -2,8 +2,8 @@
 # Fuzzes all targets, or the named ones, for SECONDS each: chaos/fuzz/run.sh SECONDS [TARGET …]
 #
 # Starts from the seeds and from the corpus of earlier runs (libfuzzer/corpus). A failing input is left in
-# libfuzzer/artifacts/TARGET: move it to seeds/TARGET, where the tests replay it. Without cargo-fuzz or a
-# nightly compiler the script prints SKIPPED and succeeds, unless MERIDIAN_REQUIRE_FUZZ=1.
+# libfuzzer/artifacts/TARGET: move it to seeds/TARGET, where the tests replay it. Without a nightly compiler, or
+# if cargo-fuzz cannot be installed, the script prints SKIPPED and succeeds, unless MERIDIAN_REQUIRE_FUZZ=1.
 set -euo pipefail
 
 seconds=${1:?usage: $0 SECONDS [TARGET …]}
@@ -13,11 +13,16 @@ fuzz() { cargo +nightly fuzz "$1" --fuzz-dir libfuzzer "${@:2}"; }
 # See libfuzzer/Cargo.toml. `build` and `run` need the same flags, because both compile.
 cheaply=(-Z profile-hint-mostly-unused)
 
-if ! cargo +nightly fuzz --version >/dev/null 2>&1; then
-    echo "SKIPPED fuzz: get it with rustup toolchain install nightly; cargo install cargo-fuzz --locked" >&2
+skip() {
+    echo "SKIPPED fuzz: $1" >&2
     [ "${MERIDIAN_REQUIRE_FUZZ:-0}" = 1 ] && exit 1
     exit 0
-fi
+}
+
+tools=$(realpath -m ../../target/cargo-fuzz)
+export PATH=$PATH:$tools/bin
+cargo +nightly --version >/dev/null 2>&1 || skip "there is no nightly compiler (rustup toolchain install nightly)"
+cargo fuzz --version >/dev/null 2>&1 || cargo install cargo-fuzz --locked --root "$tools" || skip "cannot install cargo-fuzz"
 
 fuzz build "${cheaply[@]}"
 if [ $# = 0 ]; then targets=(seeds/*); set -- "${targets[@]#seeds/}"; fi

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Installs the package in a fresh Debian container, and runs it there under systemd.
-# Usage: install.sh path/to/meridian.deb. Needs root, debootstrap, systemd-nspawn and a Debian mirror: SKIPPED without.
+# Usage: install.sh path/to/meridian.deb. Needs root and a Debian mirror: SKIPPED without.
 set -euo pipefail
 
 package=$(realpath "${1:?say which package}")
 here=$(cd "$(dirname "$0")" && pwd)
 skip() { echo "SKIPPED installing the package: $1"; exit 0; }
 [ "$(id -u)" = 0 ] || skip "that takes root"
-for tool in debootstrap systemd-nspawn; do
-    command -v "$tool" >/dev/null 2>&1 || skip "there is no $tool (apt-get install debootstrap systemd-container)"
-done
+if ! hash debootstrap systemd-nspawn 2>/dev/null; then
+    said=$(apt-get -o DPkg::Lock::Timeout=300 install --yes --no-install-recommends debootstrap systemd-container 2>&1) ||
+        skip "cannot install debootstrap and systemd-container: ${said##*$'\n'}"
+fi
 
 work=$(mktemp -d)
 groups=()

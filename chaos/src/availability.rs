@@ -53,6 +53,13 @@ pub(crate) struct Plane {
     pub(crate) proved_by_episodes: Option<f64>,
     /// The lower of the two bounds.
     pub(crate) proved: f64,
+    /// The proved faults of the run.
+    pub(crate) faults: u64,
+    /// Those with a bad request between their start and the next fault.
+    pub(crate) harmful_faults: u64,
+    /// The lower confidence bound of the share of faults that cost no request. Unlike resampling, it stays
+    /// below 1 in a run without failures. `None` without faults.
+    pub(crate) proved_harmless_faults: Option<f64>,
     pub(crate) required: Option<f64>,
     /// Covers good requests, from their scheduled time.
     pub(crate) latency: Percentiles,
@@ -141,7 +148,10 @@ impl Plane {
         );
         let bad = valid - good.count() as u64;
         let proved_by_requests = 1.0 - confidence::highest_rate(bad, valid, CONFIDENCE);
-        let proved_by_episodes = episodes::proved(&episodes::tally(requests, episodes), seed);
+        let tallies = episodes::tally(requests, episodes);
+        let proved_by_episodes = episodes::proved(&tallies, seed);
+        let faults = episodes.len() as u64;
+        let harmful_faults = tallies[1..].iter().filter(|tally| tally.bad > 0).count() as u64;
         Self {
             valid,
             bad,
@@ -151,6 +161,10 @@ impl Plane {
             proved_by_requests,
             proved_by_episodes,
             proved: proved_by_episodes.map_or(proved_by_requests, |proved| proved.min(proved_by_requests)),
+            faults,
+            harmful_faults,
+            proved_harmless_faults: (faults > 0)
+                .then(|| 1.0 - confidence::highest_rate(harmful_faults, faults, CONFIDENCE)),
             required: required.availability,
             latency,
         }

@@ -19,7 +19,7 @@ mod event;
 mod load;
 mod recorder;
 
-pub use application::{Application, ApplicationExit, Ending, Observation, Seen};
+pub use application::{Application, ApplicationExit, Ending, Observation, Seen, StopWait};
 pub use event::{
     Attempts, Bounds, Breakdown, Change, Delivery, Demand, End, Event, Fault, FaultOutcome, Held,
     HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,

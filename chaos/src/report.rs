@@ -19,6 +19,7 @@ mod coverage;
 mod directory;
 mod html;
 mod junit;
+mod limits;
 mod markdown;
 mod text;
 mod timeline;
@@ -65,6 +66,9 @@ pub(crate) struct Report {
     pub(crate) shortfalls: Vec<String>,
     pub(crate) classes: Vec<Class>,
     pub(crate) faults: Vec<Fault>,
+    /// The chart, as SVG.
+    #[serde(skip)]
+    timeline: String,
 }
 
 pub fn run(args: &Args) -> anyhow::Result<Verdict> {
@@ -76,9 +80,15 @@ pub fn run(args: &Args) -> anyhow::Result<Verdict> {
 /// Checks the recording in a directory and writes the reports beside it.
 pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
     let recording = Recording::load(dir)?;
-    let (report, page) = Report::of(&recording);
-    let json = serde_json::to_string_pretty(&report)?;
-    Files { json, html: page, junit: junit::of(&report), markdown: markdown::of(&report) }.write(dir)?;
+    let report = Report::of(&recording);
+    let files = Files {
+        json: serde_json::to_string_pretty(&report)?,
+        html: html::page(&report),
+        junit: junit::of(&report),
+        markdown: markdown::of(&report),
+        timeline: Some(&report.timeline),
+    };
+    files.write(dir)?;
     Ok(report)
 }
 
@@ -93,8 +103,7 @@ fn with_status<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::
 }
 
 impl Report {
-    /// Returns the report and its HTML page.
-    fn of(recording: &Recording) -> (Self, String) {
+    fn of(recording: &Recording) -> Self {
         let run = &recording.run;
         let end_us = recording.end.map_or(run.duration_us, |end| end.at_us);
         let duration_s = end_us as f64 / 1e6;
@@ -149,7 +158,7 @@ impl Report {
         let shortfalls: Vec<String> = requirements.iter().filter_map(|it| it.shortfall.clone()).collect();
         let checks: Vec<Check> = findings.iter().map(|finding| finding.check.clone()).collect();
 
-        let report = Self {
+        Self {
             scenario: run.scenario.clone(),
             verdict: Verdict::of(&checks, &shortfalls),
             seed: run.seed,
@@ -168,10 +177,8 @@ impl Report {
             shortfalls,
             classes,
             faults: recording.faults.clone(),
-        };
-        let page =
-            html::page(&report, &timeline::svg(&recording.faults, &reads.valid, &publishes.valid, end_us));
-        (report, page)
+            timeline: timeline::svg(&recording.faults, &reads.valid, &publishes.valid, end_us),
+        }
     }
 
     /// Explains the verdict.

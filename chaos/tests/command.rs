@@ -117,9 +117,11 @@ fn wrong_command_gives_64_and_replaces_earlier_reports() {
             ["report.json", "report.html", "junit.xml", "summary.md"].map(|name| format!("out/{name}"));
         reports.iter().for_each(|name| _ = home.write(name, "PASS"));
         home.write("out/history.jsonl", "earlier");
+        let chart = home.write("out/timeline.svg", "earlier");
         home.chaos(&[&["run"], words, &["--report", "out"]].concat()).expect(64, said);
         assert!(reports.iter().all(|name| home.read(name).contains(said)), "{words:?}");
         assert!(home.read("out/junit.xml").contains("errors=\"1\""));
+        assert!(!chart.exists());
         assert_eq!(home.read("out/history.previous.jsonl"), "earlier");
         assert_eq!(home.chaos(&["check", "out"]).code, 2);
     }

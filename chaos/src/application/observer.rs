@@ -5,10 +5,10 @@
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::recording::{Observation, Recorder, Seen};
+use crate::recording::{Observation, Recorder, Seen, StopWait};
 use crate::scenario::COUNTER;
 
-/// Bounds the history. A sound application has one observation for each of at most 900 changes.
+/// Bounds the history. A sound application has one observation for each of at most 900 changes, and for each stop.
 const MAX_OBSERVATIONS: usize = 20_000;
 
 const MAX_DESCRIPTION_CHARACTERS: usize = 200;
@@ -30,13 +30,13 @@ impl Observer {
 
     /// Returns whether the line is an observation.
     pub(super) fn take(&mut self, line: &[u8]) -> bool {
-        let Some((seen, evaluations)) = parse(line) else { return false };
+        let Some(Line { seen, evaluations, stop_wait_ms }) = parse(line) else { return false };
         let at_us = self.recorder.now_us();
         if let Seen::Counter(counter) = seen {
             self.highest.send_modify(|highest| *highest = counter.max(*highest));
         }
         match &mut self.current {
-            Some(current) if current.seen == seen => {
+            Some(current) if current.seen == seen && stop_wait_ms.is_none() => {
                 current.evaluations = current.evaluations.saturating_add(evaluations);
             }
             _ if self.observations == MAX_OBSERVATIONS => {
@@ -46,6 +46,9 @@ impl Observer {
                 let next = Observation { application: self.application, at_us, evaluations, seen };
                 if let Some(finished) = current.replace(next) {
                     self.recorder.record(finished);
+                }
+                if let Some(took_ms) = stop_wait_ms {
+                    self.recorder.record(StopWait { application: self.application, at_us, took_ms });
                 }
                 self.observations += 1;
             }
@@ -62,8 +65,14 @@ impl Observer {
     }
 }
 
-/// Returns the result and the number of its evaluations.
-fn parse(line: &[u8]) -> Option<(Seen, u64)> {
+#[derive(Debug, PartialEq)]
+struct Line {
+    seen: Seen,
+    evaluations: u64,
+    stop_wait_ms: Option<u64>,
+}
+
+fn parse(line: &[u8]) -> Option<Line> {
     let line: Value = serde_json::from_slice(line).ok()?;
     let wrong = |text: &str| Seen::Wrong(text.chars().take(MAX_DESCRIPTION_CHARACTERS).collect());
     let seen = match (line.get(COUNTER)?, &line["wrong"]) {
@@ -75,7 +84,11 @@ fn parse(line: &[u8]) -> Option<(Seen, u64)> {
             None => wrong(&format!("the counter is {value}")),
         },
     };
-    Some((seen, line["evaluations"].as_u64().unwrap_or(1).max(1)))
+    Some(Line {
+        seen,
+        evaluations: line["evaluations"].as_u64().unwrap_or(1).max(1),
+        stop_wait_ms: line["stop_wait_ms"].as_f64().map(|ms| ms.ceil() as u64),
+    })
 }
 
 #[cfg(test)]
@@ -96,7 +109,7 @@ mod tests {
             (r#"{"level": "info"}"#, None),
             ("starting", None),
         ] {
-            assert_eq!(parse(line.as_bytes()), expected, "{line}");
+            assert_eq!(parse(line.as_bytes()).map(|it| (it.seen, it.evaluations)), expected, "{line}");
         }
     }
 
@@ -106,12 +119,14 @@ mod tests {
         let run = Run { scenario: "calm".to_owned(), ..Run::default() };
         let (recorder, writing) = recording::start(dir.path(), run).unwrap();
         let mut observer = Observer::new(0, recorder, watch::channel(0).0);
-        for counter in [1, 1].into_iter().chain(1..=MAX_OBSERVATIONS + 5) {
+        observer.take(br#"{"meridian_chaos": 1, "stop_wait_ms": 20.5}"#);
+        for counter in [1].into_iter().chain(1..=MAX_OBSERVATIONS + 5) {
             assert!(observer.take(format!("{{\"meridian_chaos\": {counter}}}").as_bytes()));
         }
         assert_eq!(observer.finish(), 5);
         writing.end().await.unwrap();
-        let observations = Recording::load(dir.path()).unwrap().observations;
+        let Recording { observations, stop_waits, .. } = Recording::load(dir.path()).unwrap();
+        assert_eq!(stop_waits.iter().map(|wait| wait.took_ms).collect::<Vec<_>>(), [21]);
         assert_eq!((observations.len(), observations[0].evaluations), (MAX_OBSERVATIONS, 3));
     }
 }

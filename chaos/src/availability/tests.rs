@@ -100,6 +100,8 @@ fn clustered_failures_use_episode_bound() {
     let by_episodes = plane.proved_by_episodes.unwrap_or_default();
     assert!(by_episodes < plane.proved_by_requests, "{plane:?}");
     assert_eq!(plane.proved, by_episodes);
+    assert_eq!((plane.harmful_faults, plane.faults), (1, 20));
+    assert_eq!(plane.proved_harmless_faults.map(percent).as_deref(), Some("78.389 %"));
 }
 
 #[test]

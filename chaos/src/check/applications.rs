@@ -1,5 +1,5 @@
 //! Each application lasts as long as the run and exits with 0. One that observes gets only published values,
-//! never its default, and each change in time.
+//! never its default, and each change and stop in time.
 //!
 //! A wait runs from the acknowledgement of a publish to the first observation of its counter or a higher one.
 //! Faults excuse nothing, because the figure is what the application experiences.
@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{Finding, seconds};
 use crate::percentiles::Percentiles;
 use crate::recording::{
-    Application, ApplicationExit, Ending, Observation, Publish, PublishOutcome, Recording, Seen,
+    Application, ApplicationExit, Ending, Observation, Publish, PublishOutcome, Recording, Seen, StopWait,
 };
 use crate::scenario::COUNTER;
 
@@ -50,6 +50,8 @@ pub(crate) struct Observed {
     /// One wait for each acknowledged change. That for an unseen change lasts until the application ended.
     pub(crate) wait: Percentiles,
     pub(crate) unseen_changes: usize,
+    /// One wait for each stop that the application has reported.
+    pub(crate) stop_wait: Percentiles,
 }
 
 /// The events of one application.
@@ -57,6 +59,7 @@ struct Life<'a> {
     application: &'a Application,
     exit: Option<&'a ApplicationExit>,
     observations: Vec<&'a Observation>,
+    stop_waits: Vec<&'a StopWait>,
     /// The publish at index *n* has the counter *n* + 1.
     publishes: Vec<&'a Publish>,
     is_whole: bool,
@@ -98,6 +101,7 @@ impl<'a> Life<'a> {
             is_whole: recording.is_whole(),
             exit: recording.application_exits.iter().find(|exit| exit.application == application.id),
             observations: recording.observations.iter().filter(is_usable).collect(),
+            stop_waits: recording.stop_waits.iter().filter(|it| it.application == application.id).collect(),
             publishes: recording
                 .publishes
                 .iter()
@@ -170,7 +174,17 @@ impl<'a> Life<'a> {
                 exit.dropped
             ));
         }
-        vec![right, present, timely]
+        [right, present, timely].into_iter().chain(self.stop_finding(*max_wait_ms)).collect()
+    }
+
+    /// Returns `None` for an application that reports no stop.
+    fn stop_finding(&self, max_wait_ms: u64) -> Option<Finding> {
+        let late = self.stop_waits.iter().filter(|wait| wait.took_ms > max_wait_ms).map(|wait| {
+            let (at, took_ms) = (seconds(wait.at_us), wait.took_ms);
+            format!("a stop came at {at}, after {took_ms} ms, where {max_wait_ms} ms are allowed")
+        });
+        let promise = format!("the application {} sees each stop in time", self.application.name);
+        (!self.stop_waits.is_empty()).then(|| Finding::new(promise, self.stop_waits.len(), late.collect()))
     }
 
     fn observed(&self) -> Observed {
@@ -188,6 +202,9 @@ impl<'a> Life<'a> {
             older_values,
             wait: Percentiles::of(waits.iter().map(|wait| Duration::from_micros(wait.took_us))),
             unseen_changes: waits.iter().filter(|wait| !wait.is_seen).count(),
+            stop_wait: Percentiles::of(
+                self.stop_waits.iter().map(|wait| Duration::from_millis(wait.took_ms)),
+            ),
         }
     }
 

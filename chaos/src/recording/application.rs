@@ -39,6 +39,16 @@ pub enum Seen {
     Wrong(String),
 }
 
+/// An application has seen a flag stopped. It measures the wait itself, because it gives the stop too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StopWait {
+    pub application: u16,
+    /// When the harness read the line.
+    pub at_us: u64,
+    pub took_ms: u64,
+}
+
 /// An application is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meridian_client::{Config, Error, Published};
 use serde::{Deserialize, Serialize};
 
-use super::{Application, ApplicationExit, Observation};
+use super::{Application, ApplicationExit, Observation, StopWait};
 use crate::document::{self, Digest};
 
 /// The time allowed after a total outage for nodes to start and elect a leader, and for clients to reconnect.
@@ -26,6 +26,7 @@ pub enum Event {
     Breakdown(Breakdown),
     Application(Application),
     Observation(Observation),
+    StopWait(StopWait),
     ApplicationExit(ApplicationExit),
     /// The last line.
     End(End),
@@ -365,4 +366,4 @@ macro_rules! into_event {
     };
 }
 into_event!(Read, Publish, Delivery, WatchLink, Attempts, Fault, Held, Breakdown);
-into_event!(Application, Observation, ApplicationExit);
+into_event!(Application, Observation, StopWait, ApplicationExit);

@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use super::{
     Application, ApplicationExit, Attempts, Breakdown, Delivery, End, Event, FILE, Fault, Held, Observation,
-    Publish, Read, Run, WatchLink,
+    Publish, Read, Run, StopWait, WatchLink,
 };
 
 /// The events of a run by kind, each kind in recorded order.
@@ -25,6 +25,7 @@ pub struct Recording {
     pub breakdowns: Vec<Breakdown>,
     pub applications: Vec<Application>,
     pub observations: Vec<Observation>,
+    pub stop_waits: Vec<StopWait>,
     pub application_exits: Vec<ApplicationExit>,
     /// `None` if the run was aborted.
     pub end: Option<End>,
@@ -66,6 +67,7 @@ impl Recording {
             Event::Breakdown(breakdown) => self.breakdowns.push(breakdown),
             Event::Application(application) => self.applications.push(application),
             Event::Observation(observation) => self.observations.push(observation),
+            Event::StopWait(wait) => self.stop_waits.push(wait),
             Event::ApplicationExit(exit) => self.application_exits.push(exit),
             Event::End(end) => self.end = Some(end),
         }

@@ -14,6 +14,7 @@ const JSON: &str = "report.json";
 const HTML: &str = "report.html";
 const JUNIT: &str = "junit.xml";
 const MARKDOWN: &str = "summary.md";
+const TIMELINE: &str = "timeline.svg";
 
 /// Keeps the history of the run before, because a mistyped command must not cost an hour's evidence.
 const PREVIOUS_HISTORY: &str = "history.previous.jsonl";
@@ -27,11 +28,13 @@ pub(crate) struct Directory {
 }
 
 /// The texts of all reports.
-pub(super) struct Files {
+pub(super) struct Files<'a> {
     pub(super) json: String,
     pub(super) html: String,
     pub(super) junit: String,
     pub(super) markdown: String,
+    /// `None` if there is no history to draw.
+    pub(super) timeline: Option<&'a str>,
 }
 
 impl Directory {
@@ -73,8 +76,15 @@ impl Directory {
     }
 }
 
-impl Files {
+impl Files<'_> {
     pub(super) fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        let chart = dir.join(TIMELINE);
+        match self.timeline {
+            Some(svg) => fs::write(&chart, svg),
+            None if chart.exists() => fs::remove_file(&chart),
+            None => Ok(()),
+        }
+        .with_context(|| format!("cannot write {}", chart.display()))?;
         // CI reads JUnit, so it is the last to turn green.
         for (name, text) in
             [(JSON, &self.json), (HTML, &self.html), (MARKDOWN, &self.markdown), (JUNIT, &self.junit)]

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::Report;
-use super::text::{APPLICATION_COLUMNS, application_cells};
+use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
+use super::{Report, limits};
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
 use crate::check::Status;
@@ -15,7 +15,7 @@ use crate::recording::FaultOutcome;
 /// Faults that are listed; `report.json` has them all.
 const MAX_LISTED_FAULTS: usize = 500;
 
-pub(super) fn page(report: &Report, timeline: &str) -> String {
+pub(super) fn page(report: &Report) -> String {
     let class = report.verdict.to_string().to_lowercase();
     let sentence = report.sentence();
     format!(
@@ -43,7 +43,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
 <div class="wide">{timeline}</div>
 {legend}
 </section>
-{classes}{findings}{faults}</main>
+{limits}{classes}{findings}{faults}</main>
 </body>
 </html>
 "#,
@@ -53,6 +53,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
         style = include_str!("style.css"),
         reasons = reasons(report),
         facts = facts(report),
+        timeline = report.timeline,
         legend = legend(),
         reads = plane("Reads", "data plane", &report.reads, &attempts(report)),
         linearizable = report
@@ -63,6 +64,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
         publishes = plane("Publishes", "control plane", &report.publishes, ""),
         watches = watches(&report.watch_gaps),
         applications = applications(report),
+        limits = limits(report),
         classes = classes(report),
         findings = findings(report),
         faults = faults(report),
@@ -140,12 +142,14 @@ fn plane(name: &str, which: &str, plane: &Plane, more: &str) -> String {
 <p>{} failed of {}</p>
 {apart}<p{mark}>Proved: at least <strong>{}</strong> <small>with 95 % confidence</small></p>
 <p>Required: {target}</p>
+<p>Faults that cost any: {}</p>
 <p>Latency: median {}, 99th percentile {}, longest {}</p>
 {more}</article>
 "#,
         count(*bad),
         count(*valid),
         percent(*proved),
+        harmful_faults(plane),
         time(latency.p50_ms),
         time(latency.p99_ms),
         time(latency.max_ms),
@@ -205,6 +209,11 @@ fn watches(gaps: &Percentiles) -> String {
         time(gaps.p50_ms),
         time(gaps.p95_ms),
     )
+}
+
+fn limits(report: &Report) -> String {
+    let items: String = limits::of(report).iter().map(|limit| format!("<li>{limit}</li>\n")).collect();
+    format!("<section>\n<h2>{}</h2>\n<ul>\n{items}</ul>\n</section>\n", limits::TITLE)
 }
 
 fn classes(report: &Report) -> String {

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::Report;
 use super::html::{count, time};
-use super::text::{APPLICATION_COLUMNS, application_cells};
+use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
+use super::{Report, limits};
 use crate::availability::percent;
 use crate::check::Status;
 use crate::output::printable;
@@ -38,9 +38,23 @@ pub(super) fn of(report: &Report) -> String {
     let planes = report.planes().filter_map(|(name, plane)| {
         let shares = [plane.availability?, plane.proved].map(percent);
         let times = [plane.latency.p50_ms, plane.latency.p99_ms].map(time);
-        Some([[name.to_owned(), count(plane.valid)], shares, times].concat())
+        let counts = [plane.valid, plane.bad].map(count);
+        Some([&[name.to_owned()][..], &counts, &shares, &[harmful_faults(plane)], &times].concat())
     });
-    text += &table(&["requests", "sent", "good", "proved", "median", "99th percentile"], planes);
+    let head = [
+        "requests",
+        "counted",
+        "failed",
+        "good",
+        "proved",
+        "faults that cost any",
+        "median",
+        "99th percentile",
+    ];
+    text += &table(&head, planes);
+    text += "*Proved* and *at least* are lower bounds with 95 % confidence.\n\n";
+    let limits: String = limits::of(report).iter().map(|limit| format!("- {limit}\n")).collect();
+    let _ = writeln!(text, "**{}:**\n\n{limits}", limits::TITLE);
     let promises = report.findings.iter().map(|finding| {
         vec![finding.status().word().to_owned(), escape(&finding.check.promise), count(finding.judged as u64)]
     });

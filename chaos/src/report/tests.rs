@@ -187,6 +187,20 @@ fn report_names_each_defect() {
         assert_eq!(junit.contains("<error "), verdict == Verdict::Inconclusive, "{junit}");
         let summary = std::fs::read_to_string(dir.path().join("summary.md")).unwrap();
         assert!(summary.starts_with(&format!("## {verdict}: made-up")) && !summary.contains(" <test>"));
+        assert!(page.contains(&std::fs::read_to_string(dir.path().join("timeline.svg")).unwrap()));
+    }
+}
+
+#[test]
+fn run_without_a_failure_still_has_a_bound_over_faults() {
+    let mut recording = Recording::default();
+    events(Defect::Nothing).into_iter().for_each(|event| recording.add(event));
+    recording.faults[0].is_outage = true;
+    let report = Report::of(&recording);
+    for text in [html::page(&report), markdown::of(&report)] {
+        assert!(text.contains("0 of 6; at least 60.696 % cost none"), "{text}");
+        assert!(text.contains("6 trials, not one for each request. Up to 39.4 % of"), "{text}");
+        assert!(text.contains("down or starting for 6 s in all. The 484 reads of that time"), "{text}");
     }
 }
 
@@ -199,7 +213,8 @@ fn untested_promise_is_called_so_everywhere_and_passes() {
     let counted =
         |at_us, reads| recording::Attempts { region: 0, at_us, reads, attempts: reads, answered: reads };
     recording.attempts = vec![counted(1, 0), counted(2, 10)];
-    let (report, page) = Report::of(&recording);
+    let report = Report::of(&recording);
+    let page = html::page(&report);
     assert_eq!(report.verdict, Verdict::Pass);
     for promise in [PROMISE, "clients send few requests twice"] {
         assert!(report.text().contains(&format!("not tested  {promise}")));
@@ -219,7 +234,8 @@ fn output_of_a_node_stays_text() {
     let mut recording = Recording::default();
     let why = "<b>&\"\u{1b}[31m\0\n```\n# title".to_owned();
     recording.breakdowns.push(recording::Breakdown { at_us: 0, why });
-    let (report, page) = Report::of(&recording);
+    let report = Report::of(&recording);
+    let page = html::page(&report);
     for markup in [page, junit::of(&report)] {
         assert!(markup.contains("&lt;b&gt;&amp;&quot;\u{fffd}[31m\u{fffd}\n"), "{markup}");
     }

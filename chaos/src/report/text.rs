@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use super::Report;
 use super::html::{count, time};
-use crate::availability::percent;
+use crate::availability::{Plane, percent};
 use crate::check::applications::Experience;
 use crate::recording::Ending;
 
-pub(super) const APPLICATION_COLUMNS: [&str; 8] = [
+pub(super) const APPLICATION_COLUMNS: [&str; 10] = [
     "region",
     "ended with",
     "evaluations",
@@ -17,6 +17,8 @@ pub(super) const APPLICATION_COLUMNS: [&str; 8] = [
     "older values",
     "median wait",
     "longest wait",
+    "stops",
+    "longest wait for a stop",
 ];
 
 const NOT_TESTED: &str = "not tested";
@@ -38,6 +40,7 @@ impl Report {
                 plane.latency.p99_ms,
                 plane.latency.max_ms,
             );
+            let _ = writeln!(text, "    faults that cost any: {}", harmful_faults(plane));
         }
         for class in &self.classes {
             let _ = writeln!(
@@ -47,12 +50,13 @@ impl Report {
             );
         }
         for application in self.applications.iter().filter(|application| application.observed.is_some()) {
-            let [region, _, evaluations, wrong, default, older, median, longest] =
+            let [region, _, evaluations, wrong, default, older, median, longest, stops, for_stop] =
                 application_cells(application);
             let _ = writeln!(
                 text,
                 "  {} in {region}: {evaluations} evaluations; {wrong} wrong, {default} default and {older} older \
-                 values; wait for a change: median {median}, longest {longest}",
+                 values; wait for a change: median {median}, longest {longest}; {stops} stops, longest \
+                 wait: {for_stop}",
                 application.name,
             );
         }
@@ -70,7 +74,7 @@ impl Report {
 }
 
 /// Returns the cells below [`APPLICATION_COLUMNS`].
-pub(super) fn application_cells(application: &Experience) -> [String; 8] {
+pub(super) fn application_cells(application: &Experience) -> [String; 10] {
     let ending = match application.ending {
         Some(Ending::Code(code)) => format!("exit code {code}"),
         Some(Ending::Signal(signal)) => format!("signal {signal}"),
@@ -79,7 +83,13 @@ pub(super) fn application_cells(application: &Experience) -> [String; 8] {
     };
     let mut counts = [NOT_TESTED; 4].map(str::to_owned);
     let mut waits = [NOT_TESTED; 2].map(str::to_owned);
+    let mut stops = 0;
+    let mut for_stop = NOT_TESTED.to_owned();
     if let Some(seen) = &application.observed {
+        stops = seen.stop_wait.count as u64;
+        if stops > 0 {
+            for_stop = time(seen.stop_wait.max_ms);
+        }
         counts = [seen.evaluations, seen.wrong_values, seen.default_values, seen.older_values].map(count);
         if seen.wait.count > 0 {
             waits = [seen.wait.p50_ms, seen.wait.max_ms].map(time);
@@ -89,5 +99,22 @@ pub(super) fn application_cells(application: &Experience) -> [String; 8] {
         }
     }
     let ([evaluations, wrong, default, older], [median, longest]) = (counts, waits);
-    [application.region.clone(), ending, evaluations, wrong, default, older, median, longest]
+    [
+        application.region.clone(),
+        ending,
+        evaluations,
+        wrong,
+        default,
+        older,
+        median,
+        longest,
+        count(stops),
+        for_stop,
+    ]
+}
+
+/// Gives the bound over whole faults, such as `0 of 324; at least 99.079 % cost none`.
+pub(super) fn harmful_faults(plane: &Plane) -> String {
+    let Some(harmless) = plane.proved_harmless_faults else { return NOT_TESTED.to_owned() };
+    format!("{} of {}; at least {} cost none", plane.harmful_faults, plane.faults, percent(harmless))
 }

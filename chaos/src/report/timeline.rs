@@ -1,4 +1,5 @@
-//! Draws failures, latency and faults over time as an SVG. The page's style sheet sets the colours.
+//! Draws failures, latency and faults over time as an SVG. It carries the page's style sheet, so that it also
+//! serves as a file of its own.
 
 use std::fmt::Write as _;
 
@@ -39,8 +40,9 @@ pub(super) fn svg(faults: &[Fault], reads: &[Request], publishes: &[Request], en
     let plane_height = FAILED_HEIGHT + LATENCY_HEIGHT + GAP;
     let bottom = TOP + 2.0 * plane_height;
     let mut svg = format!(
-        r#"<svg viewBox="0 0 1000 {:.0}" role="img" aria-label="Course of the run: failures and latency of reads and publishes, with the faults behind them">"#,
-        bottom + 22.0
+        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 1000 {:.0}" role="img" aria-label="Course of the run: failures and latency of reads and publishes, with the faults behind them"><style>{}</style>"#,
+        bottom + 22.0,
+        include_str!("style.css")
     );
     // Bands are labelled only if all labels fit.
     let longest = faults.iter().map(|fault| fault.class.len()).max().unwrap_or(0) as f64 * LETTER;

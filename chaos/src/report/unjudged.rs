@@ -61,6 +61,6 @@ impl Unjudged<'_> {
             markdown::block(self.why)
         );
         let junit = junit::of_unjudged(self.scenario, self.why);
-        Files { json: serde_json::to_string(self)?, html, junit, markdown }.write(dir)
+        Files { json: serde_json::to_string(self)?, html, junit, markdown, timeline: None }.write(dir)
     }
 }

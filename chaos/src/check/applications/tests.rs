@@ -86,6 +86,20 @@ fn observations_are_judged_against_the_publishes() {
 }
 
 #[test]
+fn stops_are_held_to_the_bound_on_a_wait() {
+    for (longest_ms, expected) in [(3_500, Kept), (3_501, Broken)] {
+        let wait = |application, took_ms| StopWait { application, at_us: 5_000_000, took_ms };
+        let recording = Recording {
+            stop_waits: vec![wait(0, longest_ms), wait(0, 80), wait(1, 9_000)],
+            ..recording(&[(100, Seen::Counter(1)), (4_000, Seen::Counter(5))])
+        };
+        assert_eq!(statuses(&recording), [Kept, Kept, Kept, Kept, expected]);
+        let stops = experiences(&recording).remove(0).observed.unwrap().stop_wait;
+        assert_eq!((stops.count, stops.max_ms.round() as u64), (2, longest_ms));
+    }
+}
+
+#[test]
 fn missing_evidence_leaves_the_run_undecided() {
     let broken_off =
         Recording { end: None, application_exits: vec![], ..recording(&[(100, Seen::Counter(9))]) };

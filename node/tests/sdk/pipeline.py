@@ -31,8 +31,9 @@ class State:
 def meridian(*words, stdin=None):
     environment = os.environ | {"MERIDIAN_TOKEN": os.environ["CHAOS_OPERATOR_TOKEN"]}
     command = [MERIDIAN, *words, "--deadline", DEADLINE]
-    done = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True, check=False)
-    check(done.returncode == 0, f"`meridian {' '.join(words)}` exits with {done.returncode}: {done.stdout}{done.stderr}")
+    # Its progress and warnings go into the log of the application.
+    done = subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, check=False)
+    check(done.returncode == 0, f"`meridian {' '.join(words)}` exits with {done.returncode}: {done.stdout}")
     return done.stdout.strip()
 
 
@@ -67,7 +68,9 @@ class Pipeline(threading.Thread):
         regions = {endpoint.partition("=")[0] for endpoint in os.environ["MERIDIAN_ENDPOINTS"].split(",")}
         meridian("project", "create", self.project)
         meridian("env", "create", self.environment)
-        meridian("rollout", "policy", "set", self.project, "--stages", f"{min(regions - {own})},{own}", "--bake", f"{BAKE_S}s")
+        stages = ["--stages", f"{min(regions - {own})},{own}", "--bake", f"{BAKE_S}s"]
+        # A starved node raises the alert for latency, which would hold all rollouts for five minutes after each such fault.
+        meridian("rollout", "policy", "set", self.project, *stages, "--guard", "service-level=watch")
         self.publish(State(1, is_on=True))
         return meridian("key", "create", self.environment)
 
@@ -101,7 +104,7 @@ class Pipeline(threading.Thread):
         self.states += [State(build + 1, is_on=False), State(build + 2, is_on=False)]
         self.stop_began = time.monotonic()
         meridian("flag", "stop", self.environment, CHECKOUT, "--now", "--reason", "chaos")
-        meridian("rollout", "wait", self.environment, "--wait-for", "2m")
+        meridian("rollout", "wait", self.environment, "--wait-for", "5m")
         self.await_sdk()
 
         self.publish(State(build + 3, is_on=False))

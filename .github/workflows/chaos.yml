@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # A change gets the short scenarios. The hour of `just chaos-full` runs each week, and on request.
+        # A change gets the short scenarios. An hour of `full` runs each week and on request, without the SDKs of `just chaos-full`.
         scenario: ${{ fromJSON(contains(fromJSON('["pull_request", "push"]'), github.event_name) && '["ci", "sdks"]' || '["full"]') }}
     env:
       SCENARIO: ${{ matrix.scenario }}

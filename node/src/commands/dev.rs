@@ -12,7 +12,6 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use meridian_ctl::OutputFormat;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 mod banner;
 mod board;
@@ -29,9 +28,6 @@ use crate::server::asked_to_stop;
 use board::{Board, Poller};
 use data_dir::DataDir;
 use processes::Nodes;
-
-/// Generous, because debug builds on a busy machine take seconds to elect their first leader.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -105,8 +101,8 @@ async fn supervise(
     output: OutputFormat,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        ready = timeout(START_TIMEOUT, seed::until_ready(dir)) => {
-            ready.context("the cluster did not become ready in time: pass --data-dir and read the logs there")??;
+        ready = seed::until_ready(dir) => {
+            ready.context("the cluster did not become ready: pass --data-dir and read the logs there")?;
         }
         exit = nodes.first_exit() => return Err(exit),
     }

@@ -20,6 +20,9 @@ use super::data_dir::{DataDir, SPARE_NAME};
 /// A node needs about five seconds to hand over leadership and close its files.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The variables that reach the nodes. A busy machine needs slower timers, or it never elects a leader.
+const INHERITED_PREFIXES: [&str; 2] = ["MERIDIAN_RAFT__", "MERIDIAN_LIMITS__"];
+
 const LOG_TAIL_BYTES: u64 = 2_000;
 
 /// The id of a running process, or how it exited.
@@ -109,10 +112,12 @@ fn spawn(config: &Path) -> io::Result<Child> {
     let log = OpenOptions::new().create(true).append(true).open(config.with_extension("log"))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("serve").arg("--config").arg(config).arg("--until-stdin-closes");
-    // The user's variables would override the generated configuration.
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
-    {
-        command.env_remove(name);
+    // The user's other variables would override the generated configuration.
+    for (name, _) in std::env::vars_os() {
+        let starts_with = |prefix: &str| name.as_encoded_bytes().starts_with(prefix.as_bytes());
+        if starts_with("MERIDIAN_") && !INHERITED_PREFIXES.into_iter().any(starts_with) {
+            command.env_remove(name);
+        }
     }
     command
         .stdin(Stdio::piped())

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use anyhow::Context as _;
 use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
 };
 use meridian_client::proto::config::{Format, GetConfigRequest};
 use meridian_client::{Client, Error};
 use meridian_proto::reason;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::START_TIMEOUT;
 use super::data_dir::DataDir;
 
 pub(super) const PROJECT: &str = "demo";
@@ -22,9 +22,12 @@ const SAMPLE: &[u8] = include_bytes!("sample.statsig.json");
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Publishes the sample, then waits without a deadline until every node is healthy and serves it.
+/// The time for each step, so that a start on a busy machine goes on as long as it makes progress.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Publishes the sample, then waits until every node is healthy and serves it.
 pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
-    let client = dir.client(&dir.sites, START_TIMEOUT)?;
+    let client = dir.client(&dir.sites, STEP_TIMEOUT)?;
     let sites_with_sample = match publish_sample(&client, &dir.record.sdk_key).await {
         // An operator has deleted the sample in an earlier run.
         Err(Error::Refused { reason, .. }) if reason == reason::NAME_RESERVED => 0,
@@ -32,14 +35,19 @@ pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
     };
     for site in dir.sites.chunks(1).take(sites_with_sample) {
         let region = dir.client(site, Duration::from_secs(1))?;
-        while region.get_config(request(0)).await.is_err() {
+        let serves = async {
+            while region.get_config(request(0)).await.is_err() {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        timeout(STEP_TIMEOUT, serves).await.context("a node does not serve the sample")?;
+    }
+    let healthy = async {
+        while !all_healthy(&client, dir.sites.len()).await {
             sleep(POLL_INTERVAL).await;
         }
-    }
-    while !all_healthy(&client, dir.sites.len()).await {
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+    };
+    timeout(STEP_TIMEOUT, healthy).await.context("a node is not healthy")
 }
 
 async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {

@@ -62,11 +62,11 @@ fn command(text: &str) -> Result<String, &'static str> {
 
 pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Result<(), Exit> {
     let at = &args.environment;
-    let Some(version) = wait::or_last(client, at, args.version).await? else {
+    let mut wait = Wait { goal: Goal::Done, limit: args.wait_for };
+    let Some(version) = wait.find_version(client, at, args.version, output).await? else {
         return wait::show_no_rollout(at, output);
     };
     let checker = Checker { client, args: &args, version, output };
-    let wait = Wait { goal: Goal::Done, limit: args.wait_for };
     // Dropping the checker kills a run that is under way.
     let waited = tokio::select! {
         waited = wait.follow(client, at, version, output) => waited?,

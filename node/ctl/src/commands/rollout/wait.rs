@@ -84,31 +84,14 @@ pub(super) async fn run(
     client: &Client,
     at: &EnvironmentName,
     version: Option<u64>,
-    wait: Wait,
+    mut wait: Wait,
     output: Output,
 ) -> Result<(), Exit> {
-    let Some(version) = or_last(client, at, version).await? else { return show_no_rollout(at, output) };
+    let Some(version) = wait.find_version(client, at, version, output).await? else {
+        return show_no_rollout(at, output);
+    };
     let waited = wait.follow(client, at, version, output).await?;
     waited.show_as(&waited, output)
-}
-
-/// The named version, or else that of the last rollout.
-pub(super) async fn or_last(
-    client: &Client,
-    at: &EnvironmentName,
-    named: Option<u64>,
-) -> Result<Option<u64>, Error> {
-    if named.is_some() {
-        return Ok(named);
-    }
-    let (project, environment) = at.parts();
-    let mut listed =
-        client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await?;
-    if listed.may_be_stale {
-        let message = "the node cannot reach a leader, so it may not know the last rollout".to_owned();
-        return Err(Error::Unavailable { message });
-    }
-    Ok(listed.environments.pop().and_then(|it| Some(it.rollout?.version)))
 }
 
 pub(super) fn show_no_rollout(at: &EnvironmentName, output: Output) -> Result<(), Exit> {
@@ -123,6 +106,35 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
+    /// The named version, or else that of the last rollout. The wait for a leader counts against the limit.
+    pub(super) async fn find_version(
+        &mut self,
+        client: &Client,
+        at: &EnvironmentName,
+        named: Option<u64>,
+        output: Output,
+    ) -> Result<Option<u64>, Error> {
+        const NO_LEADER: &str = "the node cannot reach a leader, so it may not know the last rollout";
+        if named.is_some() {
+            return Ok(named);
+        }
+        let (project, environment) = at.parts();
+        let request = ListRolloutsRequest { project, environment, ..Default::default() };
+        let began = Instant::now();
+        loop {
+            let mut listed = client.rollouts(request.clone()).await?;
+            if !listed.may_be_stale {
+                self.limit = self.limit.map(|limit| limit.saturating_sub(began.elapsed()));
+                return Ok(listed.environments.pop().and_then(|it| Some(it.rollout?.version)));
+            }
+            if began.elapsed() >= self.limit.unwrap_or(GRACE) {
+                return Err(Error::Unavailable { message: NO_LEADER.to_owned() });
+            }
+            output.note(&format!("still waiting: {NO_LEADER}"));
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Waits for the version that a change has made, and prints the result.
     pub(crate) async fn finish(
         self,

@@ -18,8 +18,8 @@ use crate::error::signal::FatalSignal;
 use crate::error::{FatalError, ReadError, StartError};
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
-    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, shared_settings, ticks,
-    undrain,
+    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, shared_settings, slow_leader,
+    ticks, undrain,
 };
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
@@ -294,6 +294,7 @@ async fn run(
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
+    tasks.spawn(slow_leader::run(coordinator.clone()));
     tasks.spawn(repair::run(coordinator.clone()));
     tasks.spawn(undrain::run(raft.clone(), catalog.clone(), peers.drills.clone()));
     if !started(Ok(Running { state: state.clone(), shutdown, runtime: tokio::runtime::Handle::current() })) {

@@ -25,6 +25,7 @@ pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
 pub(crate) mod shared_settings;
+pub(crate) mod slow_leader;
 pub(crate) mod state_version;
 #[cfg(test)]
 mod testing;

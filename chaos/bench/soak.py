@@ -1,39 +1,69 @@
-"""Looks for leaks in a node and an edge under constant churn.
+"""Looks for leaks in a node, an edge, an agent and a mirror under constant churn.
 
-The load has publishes, reads, short watches, abandoned long polls, and further edges that start, stop and are killed.
+The load has publishes, reads, short watches, abandoned long polls, and further edges that start, stop and are killed. It also
+has evaluations for ever new users, changes at a mirror's source, and stops. Each load counts its effects at the client,
+because an idle process is level too.
+
+A bounded history that is still filling looks like a leak, and an hour fills few of them. The load therefore adds little to them:
+
+- Each write adds to the log (128 MB in memory), the audit log (50,000 records), the outcomes (131,072), and the releases
+  (1,000 for each environment). Writes are small and few.
+- Each new document adds to the caches of renderings (256 MB) and of indexes (64 MB). Documents repeat.
+
+The chart shows the log and the caches beside the memory. They are not subtracted from it.
 """
 
 import argparse
 import collections
 import heapq
+import itertools
+import os
 import random
+import re
 import shutil
 import socket
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from statistics import median
 
-from nodes import CommandError, Node, cluster, document, free_ports, key, lap, repeating, report, running, unserved, until
-from results import Results, main
+import agent
+from nodes import (
+    NO_SHEDDING,
+    Node,
+    Process,
+    cluster,
+    create,
+    document,
+    free_ports,
+    key,
+    lap,
+    repeating,
+    report,
+    request,
+    running,
+    unserved,
+    until,
+)
+from results import Figures, Results, main
+from soak_flags import MAX_DELAY_S, Client, Flags, Mirror, Values, flagd_document, unleash_document
 
 PROJECTS = [f"tenant-{number}" for number in range(4)]
-# Small, because the log keeps up to 128 MB in memory, which would look like a leak.
+PUBLISHED = "pages"
+MIRRORED = agent.PROJECT
 DOCUMENT_BYTES = 2_000
-# Documents repeat, because new ones would keep filling the caches.
 DOCUMENTS = 32
-WATCHES_PER_SERVER = 20
-PUBLISH_INTERVAL_S, POLL_INTERVAL_S = 0.5, 0.01
-# The metric of each resource, its divisor, and the growth that is always allowed.
-RESOURCES = {
-    "MB of memory": ("process_resident_memory_bytes", 1e6, 8),
-    "descriptors": ("process_open_fds", 1, 16),
-    "tasks": ("meridian_runtime_tasks", 1, 16),
-    "streams": ("meridian_grpc_streams", 1, None),
-}
+MAX_PRINTED_FAILURES = 20
+# The growth that is always allowed. Other figures are only drawn.
+ALLOWANCES = {"MB of memory": 8, "descriptors": 16, "tasks": 16}
+CACHES = ("meridian_render_cache_bytes", "meridian_patch_cache_bytes", "meridian_object_cache_bytes")
+
+# One value per second, by figure and process.
+Samples = dict[str, dict[str, list[float]]]
 
 
 def level(samples: Sequence[float], allowance: float) -> tuple[float, float]:
@@ -54,53 +84,99 @@ def level(samples: Sequence[float], allowance: float) -> tuple[float, float]:
     return median(samples[-quarter:]), 1.05 * median(samples[quarter : 2 * quarter]) + allowance
 
 
+def longest_pause(effects: Sequence[int]) -> int:
+    """Returns the most seconds in a row without an effect.
+
+    >>> longest_pause([1, 2, 1]), longest_pause([0, 5, 0, 0, 5]), longest_pause([9, 0, 0, 0]), longest_pause([0, 0])
+    (0, 2, 3, 2)
+    """
+    return max((len(list(run)) for has_effect, run in itertools.groupby(effects, bool) if not has_effect), default=0)
+
+
+@dataclass
+class Load:
+    name: str
+    # Returns the number of effects that its client has seen.
+    action: Callable[[], int]
+    interval_s: float
+    # Well below the planned rate, which a busy machine does not reach.
+    min_effects_per_s: float
+    threads: int = 1
+    effects_by_second: collections.Counter[int] = field(default_factory=collections.Counter)
+
+
+@dataclass(order=True)
+class Poll:
+    last_turn: float
+    since: int
+    client: socket.socket = field(compare=False)
+
+
+class Polls:
+    """Long polls for the next version, which their clients abandon.
+
+    Their lives count in polls, not in seconds. The server's descriptors would otherwise follow the speed of the machine.
+    """
+
+    def __init__(self, server: Node, project: str) -> None:
+        self.server = server
+        self.project = project
+        self.version = 1
+        self.turn = 0
+        self.waiting: list[Poll] = []
+
+    def open_and_abandon(self) -> int:
+        client = socket.create_connection(("127.0.0.1", self.server.http))
+        path = f"/v1/projects/{self.project}/environments/live/config?since={self.version}&wait=60s"
+        client.sendall(f"GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key(self.project)}\r\n\r\n".encode())
+        self.turn += 1
+        if self.turn % 20 == 0:
+            # Waits for the server, so that polls come no faster than it accepts them.
+            request(self.server.http, "/readyz")
+        heapq.heappush(self.waiting, Poll(self.turn + random.uniform(0, 300), self.version, client))
+        abandoned = 0
+        while self.waiting[0].last_turn < self.turn:
+            poll = heapq.heappop(self.waiting)
+            with poll.client, suppress(BlockingIOError):
+                response = poll.client.recv(1_000, socket.MSG_DONTWAIT)
+                version = re.match(rb"HTTP/1.1 200 .*meridian-version: (\d+)\r", response, re.DOTALL)
+                assert version and int(version[1]) > poll.since, f"a long poll ended without a newer version: {response!r}"
+                self.version = max(self.version, int(version[1]))
+            abandoned += 1
+        return abandoned
+
+
 class Churn:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.edge_token = node.run("operator", "create", "edges", "--role", "edge")["token"]
-        self.counts = collections.Counter[str]()
-        self.failures = collections.deque[str](maxlen=20)
+        self.publishes = itertools.count()
+        self.guests = itertools.count()
         self.over = threading.Event()
 
-    def count(self, what: str, action: Callable[[], None]) -> None:
-        if self.over.is_set():
-            return
-        try:
-            action()
-            self.counts[what] += 1
-        except (AssertionError, CommandError, OSError) as error:
-            self.failures.append(f"{what}: {error!r}")
-
     def edge(self, name: str) -> Node:
-        edge = Node(self.node.binary, self.node.data_dir.with_name(name), "edge", free_ports(3), {})
+        edge = Node(self.node.binary, self.node.data_dir.with_name(name), "edge", free_ports(3), NO_SHEDDING)
         edge.config["upstream"] = {"endpoints": [self.node.endpoint], "token": self.edge_token}
         return edge
 
-    def publish(self) -> None:
-        turn = self.counts["publishes"]
+    def publish(self) -> int:
+        turn = next(self.publishes)
         self.node.publish(PROJECTS[turn % len(PROJECTS)], document(DOCUMENT_BYTES, turn % DOCUMENTS))
+        return 1
 
-    def watch(self, server: Node) -> None:
-        with server.watch(random.choice(PROJECTS)) as watch:
+    def watch(self, server: Node, projects: Sequence[str]) -> int:
+        """Returns the number of pushes, which follow the first version."""
+        with server.watch(random.choice(projects)) as watch:
+            # On a busy machine, watches would otherwise start faster than they connect.
+            until(lambda: watch.versions() or watch.problems(), "the first version", MAX_DELAY_S, interval_s=0.25)
             self.over.wait(random.uniform(0.5, 10))
             versions, problems = watch.versions(), watch.problems()
         assert not problems and versions == sorted(set(versions)), (problems[:1], versions)
-        self.counts["pushes"] += len(versions)
+        return len(versions[1:])
 
-    def poll(self, server: Node, waiting: list[tuple[float, socket.socket]]) -> None:
-        """Opens a long poll for a project that never changes, and abandons the polls whose time is over."""
-        client = socket.create_connection(("127.0.0.1", server.http))
-        path = "/v1/projects/quiet/environments/live/config?since=1&wait=60s"
-        client.sendall(f"GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key('quiet')}\r\n\r\n".encode())
-        heapq.heappush(waiting, (time.monotonic() + random.uniform(0.01, 3), client))
-        while waiting and waiting[0][0] < time.monotonic():
-            with heapq.heappop(waiting)[1] as client, suppress(BlockingIOError):
-                response = client.recv(200, socket.MSG_DONTWAIT)
-                raise AssertionError(f"a long poll was answered or closed: {response!r}")
-
-    def guest_edge(self) -> None:
+    def guest_edge(self) -> int:
         """Runs an edge on an empty or a used directory, then stops or kills it."""
-        turn, edge = self.counts["edges"], self.edge("guest")
+        turn, edge = next(self.guests), self.edge("guest")
         if turn % 3 == 0:
             shutil.rmtree(edge.data_dir, ignore_errors=True)
         with edge:
@@ -109,64 +185,168 @@ class Churn:
             self.over.wait(random.uniform(1, 6))
             if turn % 2 == 0:
                 edge.stop()
+        return 1
+
+    @contextmanager
+    def readers(self, name: str, server: Node, projects: Sequence[str], polled: str, watches: int) -> Iterator[list[Load]]:
+        with running(server.flood(projects[0], rate=200, in_flight=20, interactive=True)) as flood:
+            yield [
+                Load(f"{name}: reads", partial(served_reads, flood), 5, 50),
+                Load(f"{name}: abandoned polls", Polls(server, polled).open_and_abandon, 0.01, 50),
+                Load(f"{name}: pushes to watches", partial(self.watch, server, projects), 0.5, watches / 20, threads=watches),
+            ]
+
+
+def served_reads(flood: Process) -> int:
+    (reads,) = lap([flood])
+    # Unsent reads mean a busy machine, not a failure of the server.
+    assert unserved(reads) == reads["unsent"], (reads["refusals"], reads["failed"])
+    return int(reads["served"]["count"])
+
+
+def flag_loads(source: Node, servers: dict[str, Node]) -> list[Load]:
+    """An operator publishes flagd's flags at the node, and Unleash's at the mirror's source. The agent serves only the latter."""
+    node = servers["node"]
+
+    def publish_flagd(on: Values) -> None:
+        node.run("publish", f"{PUBLISHED}/live", "-", "--format", "flagd", stdin=flagd_document(on))
+
+    def publish_unleash(on: Values) -> None:
+        source.run("publish", f"{MIRRORED}/live", "-", "--format", "unleash", stdin=unleash_document(on))
+
+    ofrep = {name: Client(servers[name], public_key(PUBLISHED), "flagd") for name in ("node", "edge")}
+    frontend = {name: Client(servers[name], public_key(MIRRORED), "unleash") for name in ("node", "edge")}
+    frontend["agent"] = Client(servers["agent"], key(MIRRORED), "unleash")
+    published = Flags(node, PUBLISHED, publish_flagd, list(ofrep.values()))
+    mirrored = Flags(node, MIRRORED, publish_unleash, list(frontend.values()))
+    return [
+        Load("published flags, stops and liftings that reached all clients", published.change, 3, 0.1),
+        Load("mirrored flags, stops and liftings that reached all clients", mirrored.change, 3, 0.1),
+        *(Load(f"{name}: evaluations by OFREP", partial(published.evaluate, it), 0.2, 10) for name, it in ofrep.items()),
+        *(Load(f"{name}: evaluations by Unleash", partial(mirrored.evaluate, it), 0.2, 10) for name, it in frontend.items()),
+    ]
+
+
+def public_key(project: str) -> str:
+    return key(project, 1)
 
 
 def soak(args: argparse.Namespace, results: Results) -> None:
     seconds = round(60 * args.minutes)
-    with cluster(args.binary, {}, size=1) as node:
-        node.create([*PROJECTS, "quiet"], DOCUMENT_BYTES)
-        churn = Churn(node)
-        with churn.edge("edge") as edge:
-            until(edge.is_ready, "the edge")
-            samples = sample_under_load(churn, {"node": node, "edge": edge}, seconds)
-            edge.stop()
-        node.stop()
-    for resource, (_, _, allowance) in RESOURCES.items():
-        results.chart("soak.svg", resource, samples[resource])
-        for name, values in samples[resource].items():
-            if allowance:
-                last, limit = level(values, allowance)
-                results.row(f"{name}: {resource} in the last quarter", last, at_most=limit)
-    due = {"publishes": seconds / PUBLISH_INTERVAL_S, "abandoned polls": 2 * seconds / POLL_INTERVAL_S, "edges": seconds / 20}
-    for what in (*due, "reads", "watches", "pushes"):
-        results.row(what, churn.counts[what], at_least=due.get(what, 2) / 2, excuse="too little load")
-    for failure in churn.failures:
-        print(failure)
-    results.row("failures", len(churn.failures), at_most=0)
-    results.details |= {"samples": samples, "failures": list(churn.failures)}
-
-
-def sample_under_load(churn: Churn, servers: dict[str, Node], seconds: int) -> dict[str, dict[str, list[float]]]:
-    """Returns one value per second, by resource and server."""
-    samples = {resource: {name: list[float]() for name in servers} for resource in RESOURCES}
     with ExitStack() as stack:
+        # A node on a busy machine would shed load, and each refusal is a failure here.
+        node = stack.enter_context(cluster(args.binary, NO_SHEDDING, size=1))
+        source = stack.enter_context(cluster(args.binary, NO_SHEDDING, size=1))
+        node.create([*PROJECTS, "quiet"], DOCUMENT_BYTES)
+        create(node, PUBLISHED, "flagd", flagd_document(Values()))
+        create(source, MIRRORED, "unleash", unleash_document(Values()))
+        node.run("project", "create", MIRRORED)
+        mirror = Mirror(args.binary, node.endpoint)
+        stack.enter_context(mirror.following(source, MIRRORED))
+        node.run("key", "create", f"{MIRRORED}/live", "--import", "-", stdin=key(MIRRORED))
+        for project in PUBLISHED, MIRRORED:
+            node.run("key", "create", f"{project}/live", "--public", "--import", "-", stdin=public_key(project))
 
-        def repeat(what: str, action: Callable[[], None], interval_s: float) -> None:
-            stack.enter_context(repeating(partial(churn.count, what, action), interval_s))
+        churn = Churn(node)
+        edge = stack.enter_context(churn.edge("edge"))
+        sidecar = stack.enter_context(agent.agent([node]))
+        until(lambda: edge.is_ready() and sidecar.is_ready(), "the edge and the agent")
+        servers = {"node": node, "edge": edge, "agent": sidecar}
+        with (
+            churn.readers("node", node, PROJECTS, polled="quiet", watches=20) as at_node,
+            churn.readers("edge", edge, PROJECTS, polled="quiet", watches=20) as at_edge,
+            churn.readers("agent", sidecar, [MIRRORED], polled=MIRRORED, watches=5) as at_agent,
+        ):
+            loads = [Load("publishes", churn.publish, 0.5, 1), Load("guest edges", churn.guest_edge, 1, 1 / 40)]
+            loads += [*flag_loads(source, servers), *at_node, *at_edge, *at_agent]
+            with applied(loads, churn.over) as failures:
+                samples = sample(servers, mirror, seconds)
+        for server in sidecar, edge, node:
+            server.stop()
+    judge_resources(results, samples)
+    judge_loads(results, loads, seconds)
+    results.row("failures", len(failures), at_most=0)
+    # Includes the child processes, because all have ended.
+    results.row("cores that the servers and the load used", sum(os.times()[:4]) / seconds)
+    results.details |= {"samples": samples, "failures": failures[:MAX_PRINTED_FAILURES]}
 
-        readers = []
-        repeat("publishes", churn.publish, PUBLISH_INTERVAL_S)
-        repeat("edges", churn.guest_edge, 1)
-        for server in servers.values():
-            readers.append(stack.enter_context(running(server.flood(PROJECTS[0], rate=200, interactive=True))))
-            repeat("abandoned polls", partial(churn.poll, server, []), POLL_INTERVAL_S)
-            for _ in range(WATCHES_PER_SERVER):
-                repeat("watches", partial(churn.watch, server), 0.5)
-        stack.callback(churn.over.set)
-        began = time.monotonic()
-        for second in range(1, seconds + 1):
-            time.sleep(max(0, began + second - time.monotonic()))
-            for name, server in servers.items():
-                server.check_alive()
-                metrics = server.metrics()
-                for resource, (metric, divisor, _) in RESOURCES.items():
-                    samples[resource][name].append(metrics[metric] / divisor)
-        for reads in lap(readers):
-            churn.counts["reads"] += reads["served"]["count"]
-            # Unsent reads mean a busy load generator, not a failure of the server.
-            if unserved(reads) > reads["unsent"]:
-                churn.failures.append(f"reads: {reads['refusals']} {reads['failed']}")
+
+@contextmanager
+def applied(loads: Sequence[Load], over: threading.Event) -> Iterator[list[str]]:
+    """Runs the loads during the block, and sets `over` at its end. Yields the list of their failures."""
+    failures = list[str]()
+    counting = threading.Lock()
+    began = time.monotonic()
+
+    def act(load: Load) -> None:
+        if over.is_set():
+            return
+        try:
+            effects = load.action()
+        except Exception as error:  # noqa: BLE001 (an exception would end the load's thread)
+            failures.append(f"after {time.monotonic() - began:.0f} s, {load.name}: {error!r}")
+            if len(failures) <= MAX_PRINTED_FAILURES:
+                print(failures[-1], flush=True)
+        else:
+            with counting:
+                load.effects_by_second[int(time.monotonic() - began)] += effects
+
+    with ExitStack() as stack:
+        for load in loads:
+            for _ in range(load.threads):
+                stack.enter_context(repeating(partial(act, load), load.interval_s))
+        stack.callback(over.set)
+        yield failures
+
+
+def sample(servers: dict[str, Node], mirror: Mirror, seconds: int) -> Samples:
+    samples: Samples = collections.defaultdict(lambda: collections.defaultdict(list))
+    began = time.monotonic()
+    for second in range(1, seconds + 1):
+        time.sleep(max(0, began + second - time.monotonic()))
+        processes = {name: figures(server) for name, server in servers.items()}
+        mirror.check_alive()
+        # A mirror has no metrics, so its tasks show only in its memory.
+        processes["mirror"] = {"MB of memory": mirror.memory_mb(), "descriptors": mirror.descriptors()}
+        for name, values in processes.items():
+            for figure, value in values.items():
+                samples[figure][name].append(value)
     return samples
+
+
+def figures(server: Node) -> Figures:
+    server.check_alive()
+    metrics = server.metrics()
+    return {
+        "MB of memory": metrics["process_resident_memory_bytes"] / 1e6,
+        # Only a node has a log.
+        "MB of log": metrics.get("meridian_log_bytes", 0) / 1e6,
+        "MB in caches": sum(value for name, value in metrics.items() if name.startswith(CACHES)) / 1e6,
+        "descriptors": metrics["process_open_fds"],
+        "tasks": metrics["meridian_runtime_tasks"],
+        "streams": metrics["meridian_grpc_streams"],
+    }
+
+
+def judge_resources(results: Results, samples: Samples) -> None:
+    for figure, series in samples.items():
+        results.chart("soak.svg", figure, series)
+    for figure, allowance in ALLOWANCES.items():
+        for name, values in samples[figure].items():
+            last, limit = level(values, allowance)
+            results.row(f"{name}: {figure} in the last quarter", last, at_most=limit)
+
+
+def judge_loads(results: Results, loads: Sequence[Load], seconds: int) -> None:
+    """A slow load makes the run inconclusive. A load that has no effect for a minute fails it."""
+    pauses = {}
+    for load in loads:
+        effects = [load.effects_by_second[second] for second in range(seconds)]
+        pauses[load.name] = longest_pause(effects)
+        excuse = "too little load" if any(effects) else ""
+        results.row(load.name, sum(effects), at_least=load.min_effects_per_s * seconds, excuse=excuse)
+    idlest = max(pauses, key=pauses.__getitem__)
+    results.row(f"most seconds without an effect ({idlest})", pauses[idlest], at_most=MAX_DELAY_S)
 
 
 if __name__ == "__main__":

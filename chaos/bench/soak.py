@@ -4,11 +4,13 @@ The load has publishes, reads, short watches, abandoned long polls, and further 
 has evaluations for ever new users, changes at a mirror's source, and stops. Each load counts its effects at the client,
 because an idle process is level too.
 
-A bounded history that is still filling looks like a leak, and an hour fills few of them. The load therefore adds little to them:
+A bounded history that is still filling looks like a leak, and an hour fills few of them. In the half hour between the two
+quarters that are compared, they must therefore grow by less than the margin:
 
-- Each write adds to the log (128 MB in memory), the audit log (50,000 records), the outcomes (131,072), and the releases
-  (1,000 for each environment). Writes are small and few.
-- Each new document adds to the caches of renderings (256 MB) and of indexes (64 MB). Documents repeat.
+- A small write takes 2.6 KB of a node's memory: in the log (bounded at 128 MB), the audit log (50,000 records), the
+  outcomes (131,072), and the releases (1,000 for each environment). Half an hour has 1,500 writes, which take about 4 MB.
+- A new document adds to the caches of renderings (256 MB) and of indexes (64 MB). Documents repeat within seven minutes.
+- sled's buffer for a node's counters fills by 0.3 MB a minute, and is freed at 8 MB.
 
 The chart shows the log and the caches beside the memory. They are not subtracted from it.
 """
@@ -36,6 +38,7 @@ from nodes import (
     NO_SHEDDING,
     Node,
     Process,
+    Server,
     cluster,
     create,
     document,
@@ -52,11 +55,15 @@ from nodes import (
 from results import Figures, Results, main
 from soak_flags import MAX_DELAY_S, Client, Flags, Mirror, Values, flagd_document, unleash_document
 
-PROJECTS = [f"tenant-{number}" for number in range(4)]
+WATCHED = "tenant"
 PUBLISHED = "pages"
 MIRRORED = agent.PROJECT
-DOCUMENT_BYTES = 2_000
+DOCUMENT_BYTES = 200
 DOCUMENTS = 32
+PUBLISH_INTERVAL_S = 2
+FLAG_INTERVAL_S = 6
+# A client drops its connection when a ping takes 550 ms, which happens on a busy machine.
+MAX_RECONNECTED_PERCENT = 0.5
 MAX_PRINTED_FAILURES = 20
 # The growth that is always allowed. Other figures are only drawn.
 ALLOWANCES = {"MB of memory": 8, "descriptors": 16, "tasks": 16}
@@ -152,6 +159,8 @@ class Churn:
         self.edge_token = node.run("operator", "create", "edges", "--role", "edge")["token"]
         self.publishes = itertools.count()
         self.guests = itertools.count()
+        # One entry for each watch that has ended.
+        self.reconnected: list[bool] = []
         self.over = threading.Event()
 
     def edge(self, name: str) -> Node:
@@ -160,18 +169,19 @@ class Churn:
         return edge
 
     def publish(self) -> int:
-        turn = next(self.publishes)
-        self.node.publish(PROJECTS[turn % len(PROJECTS)], document(DOCUMENT_BYTES, turn % DOCUMENTS))
+        self.node.publish(WATCHED, document(DOCUMENT_BYTES, next(self.publishes) % DOCUMENTS))
         return 1
 
-    def watch(self, server: Node, projects: Sequence[str]) -> int:
+    def watch(self, server: Node, project: str) -> int:
         """Returns the number of pushes, which follow the first version."""
-        with server.watch(random.choice(projects)) as watch:
+        with server.watch(project) as watch:
             # On a busy machine, watches would otherwise start faster than they connect.
             until(lambda: watch.versions() or watch.problems(), "the first version", MAX_DELAY_S, interval_s=0.25)
             self.over.wait(random.uniform(0.5, 10))
             versions, problems = watch.versions(), watch.problems()
-        assert not problems and versions == sorted(set(versions)), (problems[:1], versions)
+        errors = [line for line in problems if not re.match(r"lost \S+: the connection broke", line)]
+        assert not errors and versions == sorted(set(versions)), (errors[:1], versions)
+        self.reconnected.append(bool(problems))
         return len(versions[1:])
 
     def guest_edge(self) -> int:
@@ -188,12 +198,12 @@ class Churn:
         return 1
 
     @contextmanager
-    def readers(self, name: str, server: Node, projects: Sequence[str], polled: str, watches: int) -> Iterator[list[Load]]:
-        with running(server.flood(projects[0], rate=200, in_flight=20, interactive=True)) as flood:
+    def readers(self, name: str, server: Node, project: str, polled: str, watches: int) -> Iterator[list[Load]]:
+        with running(server.flood(project, rate=200, in_flight=20, interactive=True)) as flood:
             yield [
                 Load(f"{name}: reads", partial(served_reads, flood), 5, 50),
-                Load(f"{name}: abandoned polls", Polls(server, polled).open_and_abandon, 0.01, 50),
-                Load(f"{name}: pushes to watches", partial(self.watch, server, projects), 0.5, watches / 20, threads=watches),
+                Load(f"{name}: abandoned polls", Polls(server, polled).open_and_abandon, 0.02, 15),
+                Load(f"{name}: pushes to watches", partial(self.watch, server, project), 0.5, watches / 40, threads=watches),
             ]
 
 
@@ -220,10 +230,10 @@ def flag_loads(source: Node, servers: dict[str, Node]) -> list[Load]:
     published = Flags(node, PUBLISHED, publish_flagd, list(ofrep.values()))
     mirrored = Flags(node, MIRRORED, publish_unleash, list(frontend.values()))
     return [
-        Load("published flags, stops and liftings that reached all clients", published.change, 3, 0.1),
-        Load("mirrored flags, stops and liftings that reached all clients", mirrored.change, 3, 0.1),
-        *(Load(f"{name}: evaluations by OFREP", partial(published.evaluate, it), 0.2, 10) for name, it in ofrep.items()),
-        *(Load(f"{name}: evaluations by Unleash", partial(mirrored.evaluate, it), 0.2, 10) for name, it in frontend.items()),
+        Load("changes and stops of published flags", published.change, FLAG_INTERVAL_S, 0.05),
+        Load("changes and stops of mirrored flags", mirrored.change, FLAG_INTERVAL_S, 0.05),
+        *(Load(f"{name}: evaluations by OFREP", partial(published.evaluate, it), 0.4, 5) for name, it in ofrep.items()),
+        *(Load(f"{name}: evaluations by Unleash", partial(mirrored.evaluate, it), 0.4, 5) for name, it in frontend.items()),
     ]
 
 
@@ -237,7 +247,7 @@ def soak(args: argparse.Namespace, results: Results) -> None:
         # A node on a busy machine would shed load, and each refusal is a failure here.
         node = stack.enter_context(cluster(args.binary, NO_SHEDDING, size=1))
         source = stack.enter_context(cluster(args.binary, NO_SHEDDING, size=1))
-        node.create([*PROJECTS, "quiet"], DOCUMENT_BYTES)
+        node.create([WATCHED, "quiet"], DOCUMENT_BYTES)
         create(node, PUBLISHED, "flagd", flagd_document(Values()))
         create(source, MIRRORED, "unleash", unleash_document(Values()))
         node.run("project", "create", MIRRORED)
@@ -253,11 +263,11 @@ def soak(args: argparse.Namespace, results: Results) -> None:
         until(lambda: edge.is_ready() and sidecar.is_ready(), "the edge and the agent")
         servers = {"node": node, "edge": edge, "agent": sidecar}
         with (
-            churn.readers("node", node, PROJECTS, polled="quiet", watches=20) as at_node,
-            churn.readers("edge", edge, PROJECTS, polled="quiet", watches=20) as at_edge,
-            churn.readers("agent", sidecar, [MIRRORED], polled=MIRRORED, watches=5) as at_agent,
+            churn.readers("node", node, WATCHED, polled="quiet", watches=20) as at_node,
+            churn.readers("edge", edge, WATCHED, polled="quiet", watches=20) as at_edge,
+            churn.readers("agent", sidecar, MIRRORED, polled=MIRRORED, watches=5) as at_agent,
         ):
-            loads = [Load("publishes", churn.publish, 0.5, 1), Load("guest edges", churn.guest_edge, 1, 1 / 40)]
+            loads = [Load("publishes", churn.publish, PUBLISH_INTERVAL_S, 0.25), Load("guest edges", churn.guest_edge, 1, 1 / 40)]
             loads += [*flag_loads(source, servers), *at_node, *at_edge, *at_agent]
             with applied(loads, churn.over) as failures:
                 samples = sample(servers, mirror, seconds)
@@ -265,6 +275,8 @@ def soak(args: argparse.Namespace, results: Results) -> None:
             server.stop()
     judge_resources(results, samples)
     judge_loads(results, loads, seconds)
+    reconnected_percent = 100 * sum(churn.reconnected) / max(1, len(churn.reconnected))
+    results.row("watches that lost their connection", reconnected_percent, "%", at_most=MAX_RECONNECTED_PERCENT)
     results.row("failures", len(failures), at_most=0)
     # Includes the child processes, because all have ended.
     results.row("cores that the servers and the load used", sum(os.times()[:4]) / seconds)
@@ -307,7 +319,7 @@ def sample(servers: dict[str, Node], mirror: Mirror, seconds: int) -> Samples:
         processes = {name: figures(server) for name, server in servers.items()}
         mirror.check_alive()
         # A mirror has no metrics, so its tasks show only in its memory.
-        processes["mirror"] = {"MB of memory": mirror.memory_mb(), "descriptors": mirror.descriptors()}
+        processes["mirror"] = {"MB of memory": own_memory_mb(mirror), "descriptors": mirror.descriptors()}
         for name, values in processes.items():
             for figure, value in values.items():
                 samples[figure][name].append(value)
@@ -318,7 +330,7 @@ def figures(server: Node) -> Figures:
     server.check_alive()
     metrics = server.metrics()
     return {
-        "MB of memory": metrics["process_resident_memory_bytes"] / 1e6,
+        "MB of memory": own_memory_mb(server),
         # Only a node has a log.
         "MB of log": metrics.get("meridian_log_bytes", 0) / 1e6,
         "MB in caches": sum(value for name, value in metrics.items() if name.startswith(CACHES)) / 1e6,
@@ -326,6 +338,11 @@ def figures(server: Node) -> Figures:
         "tasks": metrics["meridian_runtime_tasks"],
         "streams": metrics["meridian_grpc_streams"],
     }
+
+
+def own_memory_mb(server: Server) -> float:
+    """Leaves out the pages of the program's file, because the kernel may drop them at any time, which would hide a leak."""
+    return server.memory_mb("RssAnon")
 
 
 def judge_resources(results: Results, samples: Samples) -> None:

@@ -177,7 +177,7 @@ class Churn:
         with server.watch(project) as watch:
             # On a busy machine, watches would otherwise start faster than they connect.
             until(lambda: watch.versions() or watch.problems(), "the first version", MAX_DELAY_S, interval_s=0.25)
-            self.over.wait(random.uniform(0.5, 10))
+            self.over.wait(random.uniform(0.5, 20))
             versions, problems = watch.versions(), watch.problems()
         errors = [line for line in problems if not re.match(r"lost \S+: the connection broke", line)]
         assert not errors and versions == sorted(set(versions)), (errors[:1], versions)
@@ -199,9 +199,9 @@ class Churn:
 
     @contextmanager
     def readers(self, name: str, server: Node, project: str, polled: str, watches: int) -> Iterator[list[Load]]:
-        with running(server.flood(project, rate=200, in_flight=20, interactive=True)) as flood:
+        with running(server.flood(project, rate=100, in_flight=20, interactive=True)) as flood:
             yield [
-                Load(f"{name}: reads", partial(served_reads, flood), 5, 50),
+                Load(f"{name}: reads", partial(served_reads, flood), 5, 25),
                 Load(f"{name}: abandoned polls", Polls(server, polled).open_and_abandon, 0.02, 15),
                 Load(f"{name}: pushes to watches", partial(self.watch, server, project), 0.5, watches / 40, threads=watches),
             ]

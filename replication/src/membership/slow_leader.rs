@@ -13,10 +13,9 @@ use crate::time::ticker;
 
 /// One late answer may be a pause. A leader that is cut off gets none, and must not hand over, because its successor
 /// would raise the term in the minority.
-const LATE_ANSWERS: u32 = 3;
+const LATE_ANSWERS: u32 = 2;
 
-/// So many looks in a row must have found a lease earlier in the term. A leader that is slow from its start stays,
-/// because all links may be slow, and then each election fails too.
+/// A leader holds its lease if so many looks in a row find it. A slow leader has it for a single look at times.
 const HELD_LOOKS: u32 = 3;
 
 /// More than this explains late answers, because heartbeats queue behind it. A successor would meet the same.
@@ -35,22 +34,21 @@ struct Look {
 struct Tenure {
     term: u64,
     held_looks: u32,
-    has_held: bool,
-    /// Since the last look that found a lease.
-    late_answers: u32,
+    /// Since the leader last held its lease. `None` if it never has: such a leader stays, because all links may be
+    /// slow, and then each election fails too.
+    late_answers: Option<u32>,
 }
 
 impl Tenure {
     fn is_slow_after(&mut self, look: Look) -> bool {
-        if look.has_lease {
-            self.held_looks = self.held_looks.saturating_add(1);
-            self.has_held |= self.held_looks >= HELD_LOOKS;
-            self.late_answers = 0;
-        } else {
-            self.held_looks = 0;
-            self.late_answers = self.late_answers.saturating_add(look.is_answered.into());
+        self.held_looks = if look.has_lease { self.held_looks.saturating_add(1) } else { 0 };
+        if self.held_looks >= HELD_LOOKS {
+            self.late_answers = Some(0);
         }
-        self.has_held && self.late_answers >= LATE_ANSWERS
+        let Some(late_answers) = &mut self.late_answers else { return false };
+        let is_late = look.is_answered && !look.has_lease;
+        *late_answers = late_answers.saturating_add(is_late.into());
+        is_late && *late_answers >= LATE_ANSWERS
     }
 }
 
@@ -71,7 +69,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         });
         let is_slow = look.is_some_and(|look| tenure.is_slow_after(look));
         if is_slow && hand_over(&cluster).await.is_some() {
-            tenure.has_held = false;
+            tenure.late_answers = None;
         }
     }
 }
@@ -99,10 +97,10 @@ mod tests {
     #[test]
     fn only_repeated_late_answers_after_a_good_start_are_slow() {
         for (looks, expected) in [
-            ("hhhlll", true),
-            ("hhh.l..l..l", true),
-            ("hhhll", false),
-            ("hhhllhll", false),
+            ("hhhll", true),
+            ("hhh.l..l", true),
+            ("hhhlh..l", true),
+            ("hhhlhhhl", false),
             ("hhhl..........", false),
             ("lllhhlhhllll", false),
         ] {

@@ -8,7 +8,7 @@ kept=$PWD/target/ci
 rm -rf "$kept"
 mkdir -p "$kept"
 declare -A commands running
-again=() table=() passed=0 failed=0
+again=() table=() passed=0 failed=0 repeated_steps=0
 
 # timed NAME MINUTES COMMAND…: leaves the exit code and the seconds in a file.
 timed() {
@@ -61,6 +61,7 @@ conclude() {
         # The summary names the cause, because a long log may be cut before the first attempt.
         cause=$(grep --ignore-case --extended-regexp 'failed|error:|"ok": false' "$kept/$name" | tail -n 1 | cut -c -300) || true
         printf '\n== %s, once more and alone\n' "$name"
+        repeated_steps=$((repeated_steps + 1))
         eval "timed ${commands[$name]}" | tee --append "$kept/$name"
         if has_passed "$name" ", repeated"; then outcome=FLAKY; else outcome=FAILED failed=$((failed + 1)); fi
         echo "$outcome $name${cause:+: $cause}" | tee "$kept/$name.outcome"
@@ -68,11 +69,13 @@ conclude() {
     exit $((failed > 0))
 }
 
-# Ends what still runs, and says what took how long, and what was not tested.
+# Ends what still runs, and says what took how long, what was not tested, and how much was repeated.
 summary() {
-    local pid remarks
+    local pid remarks repeated_tests
     for pid in $(jobs -p); do pkill --parent "$pid" || true; done
     remarks=$(grep --no-filename --extended-regexp '^(SKIPPED|FLAKY|FAILED) ' "$kept"/* | sort --unique || true)
-    printf '%s\n' "" "== $SECONDS s in all" "${table[@]}" "$remarks" "$passed passed, $failed failed" | tee "$kept/summary"
+    repeated_tests=$(grep --no-filename --no-messages '^== once more, alone: ' "$kept"/* | wc -l) || true
+    printf '%s\n' "" "== $SECONDS s in all" "${table[@]}" "$remarks" \
+        "repeated tests: $repeated_tests, repeated steps: $repeated_steps" "$passed passed, $failed failed" | tee "$kept/summary"
 }
 trap summary EXIT

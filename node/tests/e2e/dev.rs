@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, signal, until};
+use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, reserve_ports, signal, until};
 
 #[test]
 fn dev_stop_leaves_no_process_or_file() {
@@ -40,7 +40,7 @@ fn dev_with_data_dir_resumes_cluster() {
     first.meridian(&["project", "create", "mine"]).ok();
     assert_eq!(first.stop().code(), Some(0));
 
-    let second = Cluster::start(&["--data-dir", kept.to_str().unwrap()]);
+    let second = Cluster::start_at(0, &["--data-dir", kept.to_str().unwrap()]);
     assert_eq!(second.grpc, first.grpc);
     assert_eq!((&second.sdk_key, &second.operator_token), (&first.sdk_key, &first.operator_token));
     assert!(second.meridian(&["project", "list"]).ok().contains("mine"));
@@ -92,7 +92,7 @@ fn dev_fourth_region_and_spare_node_join_as_learners() {
     assert_eq!(roles(), ["voter", "voter", "voter", "learner"]);
     assert!(cluster.meridian_at(&cluster.grpc["d"], &["get", "demo/production"]).ok().contains("checkout"));
 
-    let _more = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
+    let _more = cluster.start_spare();
     until("the spare node joins", || roles().len() == 5);
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
 }
@@ -110,7 +110,7 @@ fn dev_invalid_flags_are_refused_with_remedy() {
     meridian(&["dev", "--base-port", "0", "--data-dir", file.to_str().unwrap()])
         .fails(1, &[file.to_str().unwrap(), "another --data-dir"]);
 
-    let ports = meridian::commands::dev::Ports::free(3).unwrap();
+    let ports = reserve_ports(4);
     let taken = ports.of_region(2).http;
     let _held = TcpListener::bind(taken).unwrap();
     meridian(&["dev", "--base-port", &ports.base().to_string()])
@@ -135,7 +135,7 @@ fn dev_with_mutual_tls_admits_clients_and_spare_node() {
     let line = ["status", "--endpoints", cluster.solo(), "--token", &cluster.operator_token, "--deadline=2s"];
     assert_ne!(meridian(&line).code, 0, "the node accepted plaintext");
 
-    let _spare = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
+    let _spare = cluster.start_spare();
     until("the spare node is healthy", || {
         let status = cluster.meridian(&["status", "--output", "json"]).json();
         let nodes = status["nodes"].as_array().unwrap();

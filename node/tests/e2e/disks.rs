@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use meridian_ctl::exit;
 
-use super::support::{ManualCluster, Node, OPERATOR_TOKEN, PATIENT_TIMERS, http_get_with, until};
+use super::support::{ManualCluster, Node, OPERATOR_TOKEN, http_get_with, until};
 
 /// Killed on drop.
 struct Tool(Child);
@@ -172,8 +172,7 @@ fn failed_sync_restarts_raft_and_loses_no_publish() {
 
 #[test]
 fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
-    let cluster = ManualCluster::new(3).start_with(&PATIENT_TIMERS);
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(3, "1");
     let stalls: Option<Vec<_>> = cluster.nodes.iter().map(|node| inject(node, "delay_enter=60s")).collect();
     let Some(stalls) = stalls else { return println!("SKIPPED: strace cannot attach") };
     until("status names the disks", || cluster.meridian(&["status"]).ok().matches("is slow").count() == 3);
@@ -185,13 +184,18 @@ fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
 
 #[test]
 fn slow_sync_of_a_new_log_file_keeps_the_leader() {
-    publish_on_slow_disks(&ManualCluster::new(3).start_with(&PATIENT_TIMERS), "4s", 1);
+    publish_on_slow_disks(&ManualCluster::new(3).start(), "4s", 1);
 }
 
 #[test]
 #[ignore = "takes minutes: `just slow-disks`"]
 fn gigabyte_on_slow_disks_keeps_the_leader() {
-    publish_on_slow_disks(&ManualCluster::new(3).start(), "2s", 16);
+    let default_timers = [
+        ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "75"),
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "250"),
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "350"),
+    ];
+    publish_on_slow_disks(&ManualCluster::new(3).start_with(&default_timers), "2s", 16);
 }
 
 /// Publishes until each node has filled so many files of its log, of 64 MiB each.

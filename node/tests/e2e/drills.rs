@@ -1,14 +1,15 @@
 //! `meridian drill` on a running cluster.
 
+use std::fs;
+
+use rustix::process::Signal;
 use serde_json::Value;
 
-use super::support::{ManualCluster, http_get, until};
+use super::support::{ManualCluster, http_get, signal, until};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
 fn cluster() -> ManualCluster {
-    // Long timeouts, because a spurious election before a transfer lets it return to the planned leader.
-    let cluster = ManualCluster::new(3).start_with(&[("MERIDIAN_RAFT__PROFILE", "wan")]);
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(3, "1");
     cluster.meridian(&["env", "create", "shop/drill"]).ok();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster
@@ -41,7 +42,7 @@ fn drills_fail_no_read_and_are_journaled() {
     assert_ne!(report["leader_before"], report["leader_after"], "{report:#}");
 
     let leader = (cluster.leader() + 1).to_string();
-    let report = drill(&cluster, &["peer-cut", &leader, "--for", "3s"]);
+    let report = drill(&cluster, &["peer-cut", &leader, "--for", "6s"]);
     assert_ne!(report["leader_after"].to_string(), leader, "{report:#}");
 
     drill(&cluster, &["region-drain", "r1", "--for", "1s"]);
@@ -87,8 +88,7 @@ fn drill_fault_expires_when_command_is_killed() {
 
 #[test]
 fn drill_in_unsafe_state_is_refused() {
-    let full = [("MERIDIAN_LIMITS__TOTAL_PER_S", "1"), ("MERIDIAN_LIMITS__TOTAL_BURST", "1")];
-    let mut cluster = ManualCluster::new(3).start_with(&full);
+    let mut cluster = ManualCluster::new(3).start();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nothing is published"]);
     cluster.seed_release("1");
@@ -96,10 +96,13 @@ fn drill_in_unsafe_state_is_refused() {
     let line = ["drill", "leader-transfer", "--yes", "--publish", "shop/live"];
     cluster.meridian(&line).fails(1, &["a release that no drill published", "env create"]);
 
-    for _ in 0..20 {
-        http_get(&cluster.nodes[0].listen.http.to_string(), "/v1/projects/shop/environments/live/config");
-    }
+    // The limit comes only now, because it also refuses the probes of the other nodes, and that spends the budget.
+    let full = &cluster.nodes[0];
+    let config = fs::read_to_string(&full.config).unwrap();
+    fs::write(&full.config, config + "[limits]\ntotal_per_s = 1\ntotal_burst = 1\n").unwrap();
+    signal(full.pid(), Signal::HUP);
     until("the refusals are counted", || {
+        http_get(&full.listen.http.to_string(), "/v1/projects/shop/environments/live/config");
         let failed = cluster.status()[0]["answers"]["failed"].as_u64();
         failed >= Some(10)
     });

@@ -35,8 +35,6 @@ fn cluster() -> (ManualCluster, String) {
         ("MERIDIAN_LOG__LEVEL", "info,meridian=trace"),
         ("MERIDIAN_TELEMETRY__ONE_IN", "1"),
         ("MERIDIAN_TELEMETRY__LOG_REQUESTS", "true"),
-        // A busy machine must not fail the test.
-        ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", "0"),
     ];
     let cluster = ManualCluster::new(1).start_with(&settings);
     cluster.seed_release("1");

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use meridian::commands::dev::Ports;
-
-use crate::support::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN, http_exchange, meridian, until};
+use crate::support::{
+    JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN, http_exchange, meridian, reserve_ports, until,
+};
 
 #[test]
 fn sdk_listener_serves_reads_and_refuses_operators_and_edges() {
-    let ports = Ports::free(1).unwrap();
+    let ports = reserve_ports(1);
     let public = ports.of_region(0).grpc.to_string();
     let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_LISTEN__SDK_GRPC", &public)]);
     cluster.seed_release("1");

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use meridian::commands::dev::Ports;
 use serde_json::Value;
 
-use crate::support::{CommandOutput, Process, SOON, eventually, meridian_with, until};
+use crate::support::{CommandOutput, Process, SOON, eventually, meridian_with, reserve_ports, until};
 
 /// The machines are `10.1.0.5` to `10.6.0.5`.
 const MACHINES: usize = 6;
@@ -14,8 +14,8 @@ const MACHINES: usize = 6;
 const INIT: &str = "meridian init ./cluster --cluster-id acme --profile wan --join-token --output json \
     --node 1=us-east/a@10.1.0.5 --node 2=eu-west/a@10.2.0.5 --node 3=ap-south/a@10.3.0.5";
 
-/// Added to the founders' `[raft]`, so that a busy machine causes no elections. `PATIENT_TIMERS` cannot serve here,
-/// because they are variables, and `init --add` copies the settings from a file.
+/// Added to the founders' `[raft]`, so that a busy machine causes no elections. Variables cannot serve here,
+/// because `init --add` copies the settings from a file.
 const SLOW_TIMERS: &str =
     "[raft]\nheartbeat_interval_ms = 400\nelection_timeout_min_ms = 2000\nelection_timeout_max_ms = 2500";
 
@@ -30,7 +30,7 @@ struct Shell {
 impl Shell {
     /// Founds and starts a cluster of three regions.
     fn founded() -> Self {
-        let (ports, directory) = (Ports::free(MACHINES).unwrap(), tempfile::tempdir().unwrap());
+        let (ports, directory) = (reserve_ports(MACHINES), tempfile::tempdir().unwrap());
         let mut shell = Self { ports, variables: Vec::new(), daemons: Vec::new(), directory };
         let made = shell.run(INIT).json();
         let text = |key: &str| made[key].as_str().unwrap().to_owned();

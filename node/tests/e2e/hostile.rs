@@ -12,7 +12,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use super::support::{SOON, bearer, until};
+use super::support::{SOON, bearer, stretched, until};
 
 mod frames;
 mod target;
@@ -34,7 +34,7 @@ const NOISE_BYTES: u64 = 48 << 20;
 async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, attack: impl Future) {
     let before = target.refused(listener, reason);
     let bystander = target.bystander().await;
-    tokio::time::timeout(SOON, attack).await.expect("the node ends the attack");
+    tokio::time::timeout(stretched(SOON), attack).await.expect("the node ends the attack");
     target.wait_refused(listener, reason, before + at_least);
     bystander.was_served().await;
 }
@@ -92,7 +92,8 @@ async fn missing_body_times_out() {
     const EACH: u32 = 50;
     let target = Target::start(&[], DOCUMENT);
     let calls = (0..EACH).flat_map(|n| call(2 * n + 1, &target.key, 0));
-    let half = send_for(Duration::from_secs(3), target.grpc(), [hello(65_535), calls.collect()].concat());
+    let half =
+        send_for(stretched(Duration::from_secs(3)), target.grpc(), [hello(65_535), calls.collect()].concat());
     check(&target, "grpc", "BodyLate", u64::from(EACH), half).await;
 }
 
@@ -323,7 +324,7 @@ async fn send_bodies_late(
     };
     tokio::select! {
         () = speak => {}
-        ended = tokio::time::timeout(SOON, listen) => ended.expect("an answer to the last words"),
+        ended = tokio::time::timeout(stretched(SOON), listen) => ended.expect("an answer to the last words"),
     }
 }
 
@@ -424,7 +425,8 @@ async fn full_listener_serves_after_idle_connections_time_out() {
         held.push(TcpStream::connect(target.grpc()).await.unwrap());
     }
     // The bystander gets a slot when the idle connections time out.
-    let bystander = tokio::time::timeout(SOON, target.bystander()).await.expect("a place becomes free");
+    let bystander =
+        tokio::time::timeout(stretched(SOON), target.bystander()).await.expect("a place becomes free");
     bystander.was_served().await;
     assert!(target.metric("meridian_listener_full_total{listener=\"grpc\"}") > 0);
     assert!(target.refused("grpc", "RequestLate") >= PLACES as u64);

@@ -6,7 +6,8 @@ use meridian::commands::dev::Ports;
 use serde_json::Value;
 
 use crate::support::{
-    CommandOutput, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with,
+    CommandOutput, PATIENT_TIMERS, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with,
+    reserve_ports,
 };
 
 /// A running cluster that `init` configured.
@@ -24,7 +25,7 @@ impl InitCluster {
 
     pub(crate) fn start_in(regions: [&str; 3], options: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let ports = Ports::free(3).unwrap();
+        let ports = reserve_ports(3);
         let place = directory.path().join("cluster");
         let site = |(index, region)| {
             format!("--node={}={region}/a@127.0.0.1:{}", index + 1, ports.of_region(index).grpc.port())
@@ -36,7 +37,7 @@ impl InitCluster {
         let configs = output["nodes"].as_array().unwrap().iter().map(|node| node["config"].as_str().unwrap());
         let start = |config| {
             meridian(&["check-config", config]).ok();
-            Process::start(["serve", "--config", config, "--until-stdin-closes"])
+            Process::start_with(&PATIENT_TIMERS, ["serve", "--config", config, "--until-stdin-closes"])
         };
         let processes = configs.map(start).collect();
         Self { output, ports, processes, _directory: directory }

@@ -2,14 +2,13 @@
 
 use std::fs;
 
-use super::support::{JOIN_TOKEN, ManualCluster, PATIENT_TIMERS, SOON, eventually, until};
+use super::support::{JOIN_TOKEN, ManualCluster, SOON, eventually, until};
 
 const PROCEDURE: &str = "`meridian help replace-a-lost-node`";
 
 #[test]
 fn lost_voter_is_replaced_at_its_address_without_force() {
-    let mut cluster = ManualCluster::new(3).start_with(&PATIENT_TIMERS);
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let lost = (cluster.leader() + 1) % 3;
     let lost_id = cluster.nodes[lost].id.to_string();
     let removal = format!("`meridian member remove {lost_id}`");
@@ -38,7 +37,7 @@ fn lost_voter_is_replaced_at_its_address_without_force() {
     });
     removed.says(&["2 voters remain", PROCEDURE]);
     cluster.meridian(&remove).ok();
-    successor.start_with(&PATIENT_TIMERS);
+    successor.start();
     until("three nodes vote", || cluster.status().iter().filter(|node| node["role"] == "voter").count() == 3);
     cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
     cluster.meridian(&["member", "add", &listen.peer.to_string()]).says(&["is a voter already"]);

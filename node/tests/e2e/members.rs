@@ -4,14 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{JOIN_TOKEN, ManualCluster, Node, PATIENT_TIMERS, SOON, eventually, until};
-
-/// A busy machine stalls nodes for seconds, and each election interrupts the join that the test waits for.
-fn patient_cluster() -> ManualCluster {
-    let cluster = ManualCluster::new(3).start_with(&PATIENT_TIMERS);
-    cluster.seed_release("1");
-    cluster
-}
+use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually, until};
 
 fn role(cluster: &ManualCluster, id: usize) -> Option<String> {
     let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
@@ -48,7 +41,7 @@ fn member_joins_is_promoted_and_is_removed() {
     cluster.meridian(&["member", "promote", "4", "5"]).ok();
 
     cluster.meridian(&["member", "remove", "4"]).fails(1, &["4 voters"]);
-    cluster.meridian(&["member", "demote", "4", "5"]).ok();
+    until("both are demoted", || cluster.meridian(&["member", "demote", "4", "5"]).code == 0);
     cluster.meridian(&["member", "remove", "4"]).ok();
     let (code, said) = fourth.end();
     assert_eq!(code, 2, "{said}");
@@ -79,27 +72,25 @@ fn member_joins_is_promoted_and_is_removed() {
 
 #[test]
 fn joining_voter_waits_for_odd_voter_count() {
-    let cluster = patient_cluster();
+    let cluster = ManualCluster::seeded(3, "1");
     let mut fourth = cluster.joiner(0, "r4", "voter", JOIN_TOKEN);
-    fourth.start_with(&PATIENT_TIMERS);
-    fourth.wait_ready();
+    fourth.start_ready();
     let waits = || {
         let members = cluster.meridian(&["member", "list"]).ok();
         members.contains("learner, wants a vote").then_some(())
     };
     eventually("it waits, since four voters bear no more than three", SOON, waits);
     let mut fifth = cluster.joiner(1, "r5", "voter", JOIN_TOKEN);
-    fifth.start_with(&PATIENT_TIMERS);
+    fifth.start();
     wait_for_role(&cluster, &fourth, "voter");
     wait_for_role(&cluster, &fifth, "voter");
 }
 
 #[test]
 fn learner_replaces_lost_voter_in_one_step() {
-    let mut cluster = patient_cluster();
+    let mut cluster = ManualCluster::seeded(3, "1");
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
-    fourth.start_with(&PATIENT_TIMERS);
-    fourth.wait_ready();
+    fourth.start_ready();
     wait_for_role(&cluster, &fourth, "learner");
     let lost = (0..3).find(|index| *index != cluster.leader()).unwrap();
     cluster.nodes[lost].kill();

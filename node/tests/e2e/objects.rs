@@ -1,9 +1,11 @@
 //! `meridian object` and `meridian flag`.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::support::{Cluster, CommandOutput, ManualCluster, file, shared, until};
+use super::support::{Cluster, CommandOutput, ManualCluster, file, shared, stretched, until};
 
 struct Environment<'a>(&'a Cluster, String);
 
@@ -229,6 +231,7 @@ fn writers_lose_nothing_and_one_rival_wins_while_leaders_die() {
     const WRITERS: usize = 4;
     const RIVALS: usize = 3;
     let mut cluster = ManualCluster::seeded(3, r#"{"shared":0}"#);
+    let deadline = format!("{}s", stretched(Duration::from_secs(25)).as_secs());
     let (mut expected, mut version) = (json!({}), 1);
     for _ in 0..3 {
         let names = (0..WRITERS).map(|writer| format!("w{writer}")).chain(vec!["shared".to_owned(); RIVALS]);
@@ -247,7 +250,7 @@ fn writers_lose_nothing_and_one_rival_wins_while_leaders_die() {
                 "--request-id",
                 id,
                 "--deadline",
-                "25s",
+                &deadline,
             ]
         }));
         let leader = cluster.leader();

@@ -56,7 +56,7 @@ fn publish_read_watch_and_rollback_work_across_regions() {
     assert_eq!((&heard["version"], &heard["document"]["limit"]), (&json!(2), &json!(2)));
     assert_eq!(watch.wait(SOON).code(), Some(0));
 
-    let got = run(&["get", "shop/live", "--output", "json"]).json();
+    let got = run(&["get", "shop/live", "--at-least-version", "2", "--output", "json"]).json();
     for field in ["version", "digest", "fresh_as_of", "region", "document"] {
         assert!(!got[field].is_null(), "{field} is missing: {got}");
     }
@@ -66,7 +66,7 @@ fn publish_read_watch_and_rollback_work_across_regions() {
 
     let back = run(&["rollback", "shop/live", "--to", "1", "--output", "json"]).json();
     assert_eq!((&back["version"], &back["rollback_of"]), (&json!(3), &json!(1)));
-    assert_eq!(run(&["get", "shop/live"]).ok(), first);
+    assert_eq!(run(&["get", "shop/live", "--at-least-version", "3"]).ok(), first);
     assert_eq!(run(&["get", "shop/live", "--version", "2"]).ok(), second);
     let history = run(&["history", "shop/live", "--output", "json"]).json();
     let releases = history["releases"].as_array().unwrap();

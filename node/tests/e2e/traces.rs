@@ -132,8 +132,8 @@ fn misbehaves(collector: &str, reason: &str) {
     const REQUESTS: usize = 4_000;
     /// Normal variation of resident memory.
     const NOISE_BYTES: f64 = 64e6;
-    // Samples every request, and sheds none on a busy machine.
-    let variables = [("MERIDIAN_TELEMETRY__ONE_IN", "1"), ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", "0")];
+    // Samples every request.
+    let variables = [("MERIDIAN_TELEMETRY__ONE_IN", "1")];
     let cluster = cluster(1, collector, &variables);
     let node = &cluster.nodes[0];
     let number = |name: &str| node.metric(name);

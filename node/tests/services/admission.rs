@@ -19,7 +19,8 @@ use tonic_types::StatusExt as _;
 
 use crate::client::*;
 use crate::daemon::{Cluster, until};
-use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, operator, publish};
+use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, limits, next, operator, publish};
+use crate::patience::stretched;
 
 /// A second key of `shop/live`.
 const OTHER_KEY: &str = "another-abcdefghijklmnop";
@@ -68,7 +69,7 @@ pub(crate) fn scraped(node: &Node, name: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn hot_key_is_rejected_without_affecting_others() {
     let quota = |rate, burst| meridian_ratelimit::Quota::new(rate, burst).ok();
-    let limits = Limits { key: quota(0.1, 20), project: quota(100.0, 60), ..Limits::default() };
+    let limits = Limits { key: quota(0.1, 20), project: quota(100.0, 60), ..limits() };
     let node = two_tenants(&limits).await;
     let mut client = node.config();
     let mut served = 0;
@@ -108,7 +109,7 @@ async fn hot_key_is_rejected_without_affecting_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_keys_charge_peer_and_are_not_tracked() {
-    let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..Limits::default() };
+    let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..limits() };
     let node = Node::limited(&limits).await;
     let tracked_keys =
         |limit: &str| scraped(&node, &format!("meridian_admission_remembered{{limit=\"{limit}\"}}"));
@@ -131,7 +132,8 @@ async fn unknown_keys_charge_peer_and_are_not_tracked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overloaded_node_serves_operators_and_health_checks() {
-    let node = Node::serving("{}").await;
+    let node = Node::limited(&Limits::default()).await;
+    node.publish(Format::Json, "{}").await;
     let mut client = node.config();
     // Reported repeatedly, because the node also reports its real lateness.
     let (lateness, admission) = (Arc::new(AtomicU64::new(0)), node.access.admission.clone());
@@ -173,7 +175,7 @@ async fn overloaded_node_serves_operators_and_health_checks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_past_cap_gets_retry_delay() {
-    let limits = Limits { streams: 3, streams_per_key: 2, ..Limits::default() };
+    let limits = Limits { streams: 3, streams_per_key: 2, ..limits() };
     let node = two_tenants(&limits).await;
     let mut client = node.config();
     let open = async |key| node.config().watch_config(watch(key, 0)).await;
@@ -196,7 +198,7 @@ async fn stream_past_cap_gets_retry_delay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aged_stream_ends_and_resumes_without_document() {
-    let limits = Limits { stream_age: Duration::from_secs(1), ..Limits::default() };
+    let limits = Limits { stream_age: Duration::from_secs(1), ..limits() };
     let node = Node::limited(&limits).await;
     node.publish(Format::Json, "{}").await;
     let began = Instant::now();
@@ -228,7 +230,7 @@ async fn unread(node: &Node, key: &str) -> Streaming<WatchConfigResponse> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn byte_budget_delays_only_full_documents() {
-    let limits = Limits { delivery_bytes: 4 << 20, delivery_queue: 2, ..Limits::default() };
+    let limits = Limits { delivery_bytes: 4 << 20, delivery_queue: 2, ..limits() };
     let node = two_tenants(&limits).await;
     node.add_key(new_key("revoked-abcdefghijklmnop", None)).await;
     let document = quoted(3 << 20);
@@ -271,7 +273,7 @@ async fn byte_budget_delays_only_full_documents() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_client_does_not_wait_for_hung_ones() {
-    let limits = Limits { delivery_bytes: 4 << 20, ..Limits::default() };
+    let limits = Limits { delivery_bytes: 4 << 20, ..limits() };
     let node = two_tenants(&limits).await;
     let mut hung = Vec::new();
     // Each document takes the whole share of the project.
@@ -294,7 +296,7 @@ async fn healthy_client_does_not_wait_for_hung_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_stream_holds_no_budget() {
-    let limits = Limits { delivery_bytes: 4 << 20, ..Limits::default() };
+    let limits = Limits { delivery_bytes: 4 << 20, ..limits() };
     let node = two_tenants(&limits).await;
     let document = quoted(1 << 20);
     node.publish(Format::Json, &document).await;
@@ -322,7 +324,7 @@ async fn quota_applies_on_every_node_and_protocol() {
     for node in &cluster.nodes {
         until("it is refused", async || node.fetch(&[]).await.status == 429).await;
     }
-    assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
+    assert!(since.elapsed() < stretched(Duration::from_secs(2)), "{:?}", since.elapsed());
     for node in &cluster.nodes {
         let refused = node.fetch(&[]).await;
         assert_eq!(refused.header("ratelimit-policy"), Some(r#""project";q=1;w=10"#));

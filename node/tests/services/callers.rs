@@ -16,7 +16,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{Node, OPERATOR, bearing, next, publish};
+use crate::node::{Node, OPERATOR, bearing, limits, next, publish};
 
 /// Sends the head of a dry run on a connection of its own.
 async fn open(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendStream<Bytes>) {
@@ -131,7 +131,7 @@ async fn message_of_countless_items_is_refused_undecoded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_watch_ends_with_its_age() {
-    let node = Node::limited(&Limits { stream_age: Duration::from_millis(300), ..Limits::default() }).await;
+    let node = Node::limited(&Limits { stream_age: Duration::from_millis(300), ..limits() }).await;
     let watch = HealthClient::new(node.channel()).watch(HealthCheckRequest::default()).await;
     let mut watch = watch.unwrap().into_inner();
     let ended = loop {

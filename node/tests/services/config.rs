@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use meridian::config::Limits;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
 use crate::client::*;
-use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, refusal};
+use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, limits, next, refusal};
 
 fn get(project: &str, environment: &str, since_version: u64) -> GetConfigRequest {
     let (project, environment) = (project.to_owned(), environment.to_owned());
@@ -107,7 +106,7 @@ async fn slow_watcher_skips_intermediate_releases() {
     const WINDOW_BYTES: u32 = 65_535;
     /// Two messages in the window, two in the node's send buffer, one that waits, and the newest.
     const MAX_MESSAGES: usize = 2 + 2 + 1 + 1;
-    let mut limits = Limits::default();
+    let mut limits = limits();
     // On a busy machine the publishes outlast the default, and the node would end the slow stream.
     limits.floor.grace = Duration::from_secs(600);
     let node = Node::limited(&limits).await;

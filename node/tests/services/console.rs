@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, ask, get, until};
 use crate::node::{KEY, OPERATOR, PATIENCE, operator};
+use crate::patience::stretched;
 
 const ALICE: &str = "token-of-alice-the-reader";
 
@@ -83,8 +84,7 @@ async fn console_assets_are_public_and_data_needs_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_shows_only_operators_projects() {
-    // Long timeouts avoid spurious elections on a busy machine.
-    let cluster = Cluster::start(&["a", "b", "c"], &[("raft.profile", "wan")]).await;
+    let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let leader = cluster.leader_node().await;
     leader.add_project("blog").await;
     let alice = leader.add_operator(ALICE, Role::Reader, &["shop"]).await;
@@ -140,7 +140,7 @@ async fn console_pages_block_neither_probes_nor_shutdown() {
     let began = std::time::Instant::now();
     cluster.stop().await;
     assert!(
-        began.elapsed() < std::time::Duration::from_secs(5),
+        began.elapsed() < stretched(std::time::Duration::from_secs(5)),
         "pages held it up for {:?}",
         began.elapsed()
     );

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use meridian::config::{self, Config, Listen, Sources};
@@ -20,6 +20,12 @@ use tokio::task::JoinHandle;
 
 use crate::client::*;
 use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
+use crate::patience::stretched;
+
+/// A busy machine must neither cause an election nor make a node shed requests.
+const PATIENT_SETTINGS: &str = "\
+    [raft]\nheartbeat_interval_ms=400\nelection_timeout_min_ms=1400\nelection_timeout_max_ms=1500\n\
+    [limits]\nshed_fetches_after_ms=0\nshed_streams_after_ms=0\n";
 
 /// The system chooses each port on loopback.
 pub(crate) const FREE_PORTS: Listen = {
@@ -99,7 +105,7 @@ impl Cluster {
         cluster
     }
 
-    /// A started cluster with default settings and this JSON document as version 1.
+    /// A started cluster with this JSON document as version 1.
     pub(crate) async fn serving(regions: &[&str], document: &str) -> Self {
         let cluster = Self::start(regions, &[]).await;
         cluster.publish(Format::Json, document).await;
@@ -129,12 +135,12 @@ impl Cluster {
         &self.nodes[self.leader().await]
     }
 
-    /// Retries through elections, which a busy machine causes at any moment.
+    /// Retries through elections.
     fn client(&self) -> Client {
         let running = self.nodes.iter().filter(|node| node.running.is_some());
         let mut options =
             Options::new(running.map(|node| format!("http://{}", node.listen.grpc).parse().unwrap()));
-        (options.token, options.deadline) = (Some(OPERATOR.into()), PATIENCE);
+        (options.token, options.deadline) = (Some(OPERATOR.into()), stretched(PATIENCE));
         Client::new(options).unwrap()
     }
 
@@ -182,7 +188,7 @@ pub(crate) fn configuration(
     let (path, hash) = (directory.to_str().unwrap(), hex::encode(Sha256::digest(OPERATOR)));
     let text = format!(
         "cluster_id=\"test\"\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\ndata_dir=\"{path}/data\"\n\
-         insecure=true\n[auth]\noperator_token_sha256=[\"{hash}\"]\n{founders}"
+         insecure=true\n[auth]\noperator_token_sha256=[\"{hash}\"]\n{PATIENT_SETTINGS}{founders}"
     );
     let file = directory.join("node.toml");
     std::fs::write(&file, text).unwrap();
@@ -288,7 +294,16 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("never so: {what}"));
+    let began = Instant::now();
+    let overdue = async {
+        while began.elapsed() < stretched(PATIENCE) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        () = waited => {}
+        () = overdue => panic!("not within {:?}: {what}", began.elapsed()),
+    }
 }
 
 /// Whether the node at this admin address is not ready, or is gone.

@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{KEY, Node, PATIENCE};
+use crate::node::{KEY, Node, PATIENCE, limits};
 
 pub(crate) fn get(node: &Node, path: &str) -> RequestBuilder {
     let url = format!("http://{}/v1/projects/shop/environments/live/{path}", node.http);
@@ -231,7 +231,7 @@ async fn invalid_poll_parameter_is_refused_with_reason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_long_polls_free_their_slots() {
     const CLIENTS: usize = 500;
-    let limits = Limits { streams: CLIENTS, peer: None, ..Limits::default() };
+    let limits = Limits { streams: CLIENTS, peer: None, ..limits() };
     let node = Node::limited(&limits).await;
     node.publish(Format::Json, "[1]").await;
     let request = format!(
@@ -328,7 +328,7 @@ async fn stalled_sse_client_is_disconnected() {
         bytes_per_s: 1 << 20,
         grace: Duration::from_secs(1),
     };
-    let node = Node::limited(&Limits { floor, ..Limits::default() }).await;
+    let node = Node::limited(&Limits { floor, ..limits() }).await;
     let mut client = tokio::net::TcpStream::connect(node.http).await.unwrap();
     let request = format!(
         "GET /v1/projects/shop/environments/live/config/stream HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {KEY}\r\n\r\n"

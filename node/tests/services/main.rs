@@ -31,6 +31,8 @@ mod objects;
 mod openapi;
 mod operators;
 mod patches;
+#[path = "../../../replication/tests/cluster/patience.rs"]
+mod patience;
 mod regions;
 mod reports;
 mod review;

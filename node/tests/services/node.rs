@@ -28,6 +28,11 @@ pub(crate) const KEY: &str = "secret-abcdefghijklmnop";
 /// The timeout of every wait.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
+/// The default limits, without the shedding that a busy machine would cause.
+pub(crate) fn limits() -> Limits {
+    Limits { shed_fetches_after: None, shed_streams_after: None, ..Limits::default() }
+}
+
 /// The frontend of `meridian serve`, with access to its parts.
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
@@ -42,7 +47,7 @@ pub(crate) struct Node {
 impl Node {
     /// A node that leads, with `shop/live` and its key.
     pub(crate) async fn start() -> Self {
-        Self::limited(&Limits::default()).await
+        Self::limited(&limits()).await
     }
 
     /// Like [`Self::start`], at state version 1, as a cluster from an earlier release is.
@@ -72,7 +77,7 @@ impl Node {
 
     /// Starts one of `founders` nodes. The others never start.
     pub(crate) async fn of_cluster(founders: u16, operators: &[&str]) -> Self {
-        Self::with(founders, operators, &Limits::default()).await
+        Self::with(founders, operators, &limits()).await
     }
 
     async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {

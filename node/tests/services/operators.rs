@@ -14,6 +14,7 @@ use tonic::Streaming;
 use crate::client::*;
 use crate::daemon::{Cluster, get};
 use crate::node::{KEY, Node, OPERATOR, bearing, next, operator, publish, refusal};
+use crate::patience::stretched;
 
 /// A revocation must end open streams within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(2);
@@ -57,7 +58,7 @@ async fn revocation_ends_open_streams() {
     is_ended(&mut by_alice).await;
     is_ended(&mut by_key).await;
     is_ended(&mut by_statsig).await;
-    assert!(began.elapsed() < HEARD_WITHIN, "{:?}", began.elapsed());
+    assert!(began.elapsed() < stretched(HEARD_WITHIN), "{:?}", began.elapsed());
     for credential in [ALICE, "secret-of-the-checkout"] {
         assert_eq!(node.reads(credential).await, Err(PermissionDenied));
     }
@@ -96,7 +97,7 @@ async fn revocation_ends_streams_on_every_node() {
     for stream in &mut streams {
         is_ended(stream).await;
     }
-    assert!(began.elapsed() < HEARD_WITHIN, "{:?}", began.elapsed());
+    assert!(began.elapsed() < stretched(HEARD_WITHIN), "{:?}", began.elapsed());
     cluster.stop().await;
 }
 

@@ -68,7 +68,7 @@ async fn publish_repeated_after_state_version_rose_gets_first_outcome() {
 /// The other nodes may have a newer release.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_quorum_does_not_call_document_served() {
-    let mut cluster = Cluster::start(&["a", "b", "c"], &[("raft.profile", "wan")]).await;
+    let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     cluster.publish(Format::Json, "1").await;
     let leader = cluster.leader().await;
     let others = cluster.nodes.iter_mut().enumerate().filter(|(index, _)| *index != leader);

@@ -20,8 +20,7 @@ async fn level(node: &Daemon, slo: &str, region: &str, project: Option<&str>) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_node_reports_service_levels_of_all_regions() {
-    let mut cluster =
-        Cluster::start(&["a", "b", "c"], &[("raft.profile", "wan"), ("slo.propagation_ms", "60000")]).await;
+    let mut cluster = Cluster::start(&["a", "b", "c"], &[("slo.propagation_ms", "60000")]).await;
     until("a release is counted, and reads of it", async || {
         let mut leader = cluster.leader_node().await.admin();
         // Leadership may have moved.

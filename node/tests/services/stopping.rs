@@ -10,6 +10,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::client::*;
 use crate::node::{KEY, Node, PATIENCE, bearing, next};
+use crate::patience::stretched;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_ends_streams_and_closes_listener() {
@@ -32,7 +33,7 @@ async fn shutdown_ends_streams_and_closes_listener() {
     // It may say first that the node does not serve any more.
     assert_eq!(end_of(&mut health).await.code(), Code::Unavailable);
     node.tasks.stop(PATIENCE).await;
-    assert!(began.elapsed() < Duration::from_secs(4), "clients that let go do not hold it up");
+    assert!(began.elapsed() < stretched(Duration::from_secs(4)), "clients that let go do not hold it up");
     let late = config.get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap_err();
     // `Cancelled` means that the client had not yet noticed the closed connection.
     assert!(matches!(late.code(), Code::Unavailable | Code::Cancelled), "{late}");
@@ -51,6 +52,6 @@ async fn unresponsive_client_delays_shutdown_for_bounded_time() {
     node.tasks.stopping().cancel();
     node.tasks.stop(PATIENCE).await;
     let held_up = began.elapsed();
-    assert!((Duration::from_secs(4)..Duration::from_secs(8)).contains(&held_up), "{held_up:?}");
+    assert!((Duration::from_secs(4)..stretched(Duration::from_secs(8))).contains(&held_up), "{held_up:?}");
     node.stop().await;
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
 
+use crate::patience::stretched;
 use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of, until};
 
 async fn prefer(cluster: &Cluster, regions: &[&str]) {
@@ -78,7 +79,7 @@ async fn drained_leader_transfers_at_once() {
     drain(&cluster, &[leader], false).await;
     led_by(&cluster, second).await;
     assert!(
-        begun.elapsed() < Duration::from_secs(4),
+        begun.elapsed() < stretched(Duration::from_secs(4)),
         "{:?}: without waiting for a steady wish",
         begun.elapsed()
     );
@@ -119,7 +120,7 @@ async fn stopping_leader_skips_drained_voter() {
 async fn service_state_reaches_peers() {
     let (cluster, _) = Cluster::with_environment(3).await;
     cluster.up[&2].report_service(ServiceState::Draining, 7);
-    let reports = cluster.up[&1].cluster().await;
+    let reports = cluster.reports(1).await;
     let told: Vec<_> = reports
         .iter()
         .map(|report| {

@@ -6,9 +6,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Mutation, Outcome, RequestId};
-use meridian_replication::{FatalError, Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
+use meridian_replication::{
+    FatalError, Founder, Handle, Join, NodeReport, NodeStatus, Options, PeerTls, Timing, start,
+};
 use tempfile::TempDir;
 use uuid::Uuid;
+
+use crate::patience::stretched;
 
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -91,11 +95,11 @@ impl Cluster {
             founders: self.founders.clone(),
             join,
             data_dir: self.disk(id).to_owned(),
-            // Tests share two cores with each other.
+            // A busy machine must not cause an election.
             timing: Timing {
-                heartbeat_interval_ms: 100,
-                election_timeout_min_ms: 600,
-                election_timeout_max_ms: 900,
+                heartbeat_interval_ms: 400,
+                election_timeout_min_ms: 1_400,
+                election_timeout_max_ms: 1_500,
             },
             operator_token_sha256: Vec::new(),
             software_version: "test".to_owned(),
@@ -205,6 +209,14 @@ impl Cluster {
         .await
     }
 
+    /// What this node reports of all nodes, once each of them has answered it in time.
+    pub async fn reports(&self, id: u64) -> Vec<NodeReport> {
+        eventually("all nodes answer", async || {
+            Some(self.up[&id].cluster().await).filter(|reports| reports.iter().all(|it| it.status.is_ok()))
+        })
+        .await
+    }
+
     /// I3: equal index, equal tally.
     pub async fn agree(&self) {
         eventually("all nodes have the same tally at the same index", async || {
@@ -265,12 +277,12 @@ pub fn web() -> EnvironmentRef {
 }
 
 pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
+    let began = Instant::now();
     loop {
         if let Some(found) = probe().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");
+        assert!(began.elapsed() < stretched(DEADLINE), "not within {:?}: {what}", began.elapsed());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

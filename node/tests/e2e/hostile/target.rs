@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 
-use crate::support::{ManualCluster, SOON, bearer, eventually};
+use crate::support::{ManualCluster, SOON, bearer, eventually, stretched};
 
 /// A separate address, so that the per-address limits of the attack do not apply.
 const BYSTANDER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
@@ -21,12 +21,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SEND_INTERVAL: Duration = Duration::from_millis(20);
 
-const SHORT_TIMEOUTS: [(&str, &str); 4] = [
-    ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "1000"),
-    ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "1000"),
-    ("MERIDIAN_LIMITS__FLOOR_GRACE_MS", "1000"),
-    ("MERIDIAN_LOG__LEVEL", "info"),
-];
+/// Ends an attack soon, and leaves the bystander time for its handshake.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The highest threshold for shedding that a node accepts.
+const MAX_SHED_LAG: Duration = Duration::from_millis(400);
 
 pub(super) struct Target {
     cluster: ManualCluster,
@@ -43,10 +42,19 @@ impl Target {
     }
 
     pub(super) fn start_bare(settings: &[(&str, &str)]) -> Self {
-        Self {
-            cluster: ManualCluster::new(1).start_with(&[&SHORT_TIMEOUTS, settings].concat()),
-            key: String::new(),
-        }
+        let timeout_ms = stretched(SHORT_TIMEOUT).as_millis().to_string();
+        // An attack must not make the node shed the bystander. On an idle machine these are the defaults.
+        let [fetches_ms, streams_ms] = [100, 250]
+            .map(|ms| stretched(Duration::from_millis(ms)).min(MAX_SHED_LAG).as_millis().to_string());
+        let common = [
+            ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", &*timeout_ms),
+            ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", &timeout_ms),
+            ("MERIDIAN_LIMITS__FLOOR_GRACE_MS", &timeout_ms),
+            ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", &fetches_ms),
+            ("MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS", &streams_ms),
+            ("MERIDIAN_LOG__LEVEL", "info"),
+        ];
+        Self { cluster: ManualCluster::new(1).start_with(&[&common, settings].concat()), key: String::new() }
     }
 
     pub(super) fn grpc(&self) -> SocketAddr {
@@ -100,12 +108,13 @@ impl Target {
         let enough = CancellationToken::new();
         let asked = enough.clone();
         let reading = tokio::spawn(async move {
+            let patience = stretched(RESPONSE_TIMEOUT);
             let mut served = 0_u64;
             let mut slowest = Duration::ZERO;
             loop {
                 let began = Instant::now();
                 let request = bearer(&key, GetConfigRequest::default());
-                let answer = tokio::time::timeout(RESPONSE_TIMEOUT, client.get_config(request)).await;
+                let answer = tokio::time::timeout(patience, client.get_config(request)).await;
                 answer.expect("an answer in time").expect("a config");
                 slowest = slowest.max(began.elapsed());
                 served += 1;

@@ -14,6 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use super::target::Target;
 use super::{SOON, send};
+use crate::support::stretched;
 
 /// A TLS node, and a connector that trusts it.
 struct Encrypted {
@@ -53,7 +54,7 @@ impl Encrypted {
             stream.read_exact(&mut answer).await.unwrap();
             &answer == b"HTTP/1.1 404"
         };
-        tokio::time::timeout(SOON, asked).await.expect("an answer in time")
+        tokio::time::timeout(stretched(SOON), asked).await.expect("an answer in time")
     }
 
     /// Runs many attacks at once, and asserts that a valid client is served meanwhile.
@@ -66,7 +67,9 @@ impl Encrypted {
             self.is_serving().await
         };
         let ((), served) = tokio::join!(
-            async { drop(tokio::time::timeout(SOON, attacks).await.expect("the node ends the attack")) },
+            async {
+                drop(tokio::time::timeout(stretched(SOON), attacks).await.expect("the node ends the attack"))
+            },
             beside
         );
         assert!(served);

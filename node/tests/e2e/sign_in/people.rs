@@ -7,9 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::issuer::{AUDIENCE, Issuer, SUBJECT, encode, parameter};
 use super::{Browser, FROM_THE_PAGE, PAGE, login, own_cluster, trust, with_token, words};
-use crate::support::{
-    Cluster, ManualCluster, PATIENT_TIMERS, Process, SOON, eventually, http_get, meridian_with, until,
-};
+use crate::support::{Cluster, ManualCluster, Process, SOON, eventually, http_get, meridian_with, until};
 
 /// `meridian login --browser`, while it waits for the browser.
 struct Waiting {
@@ -157,8 +155,7 @@ fn person_reads_by_every_rule_and_changes_only_by_the_highest() {
 
 #[test]
 fn people_sign_in_before_an_upgrade_is_finished() {
-    let cluster = ManualCluster::new(3)
-        .start_with(&[&PATIENT_TIMERS[..], &[("MERIDIAN_MAX_STATE_VERSION", "4")]].concat());
+    let cluster = ManualCluster::new(3).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "4")]);
     let issuer = Issuer::start();
     for line in [
         "project create shop",

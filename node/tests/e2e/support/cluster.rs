@@ -6,9 +6,12 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use super::SOON;
 use super::command::{CommandOutput, meridian_with};
 use super::process::Process;
+use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, reserve_ports};
+
+/// Nine regions and the spare node.
+const MAX_NODES: usize = 10;
 
 /// The TLS variables of a client, with the key of each file in the output of `dev` and `init`.
 pub(crate) const TLS_FILES: [(&str, &str); 3] = [
@@ -24,7 +27,7 @@ pub(crate) struct Cluster {
     pub(crate) grpc: BTreeMap<String, String>,
     pub(crate) http: BTreeMap<String, String>,
     pub(crate) admin: BTreeMap<String, String>,
-    pub(crate) one_more_config: String,
+    one_more_config: String,
     pub(crate) pids: BTreeMap<String, u32>,
     pub(crate) sdk_key: String,
     pub(crate) operator_token: String,
@@ -43,8 +46,14 @@ pub(crate) fn shared() -> &'static Cluster {
 impl Cluster {
     /// Starts a cluster on free ports and waits until it is ready.
     pub(crate) fn start(options: &[&str]) -> Self {
-        let common = ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"];
-        let mut dev = Process::start(common.into_iter().chain(options.iter().copied()));
+        Self::start_at(reserve_ports(MAX_NODES).base(), options)
+    }
+
+    pub(crate) fn start_at(base_port: u16, options: &[&str]) -> Self {
+        let base_port = base_port.to_string();
+        let common = ["dev", "--base-port", &base_port, "--output", "json", "--until-stdin-closes"];
+        let variables = [&PATIENT_TIMERS[..], &NO_SHEDDING].concat();
+        let mut dev = Process::start_with(&variables, common.into_iter().chain(options.iter().copied()));
         let Some(line) = dev.line() else { panic!("dev did not start: {}", dev.stderr(SOON)) };
         let ready: Value = serde_json::from_str(&line).unwrap();
         let by_region = |key: &str| serde_json::from_value(ready[key].clone()).unwrap();
@@ -62,6 +71,14 @@ impl Cluster {
             banner: ready,
             dev,
         }
+    }
+
+    /// Starts the node that `meridian dev` has only configured.
+    pub(crate) fn start_spare(&self) -> Process {
+        Process::start_with(
+            &PATIENT_TIMERS,
+            ["serve", "--config", &self.one_more_config, "--until-stdin-closes"],
+        )
     }
 
     /// Runs a command as the operator; any node may answer.
@@ -126,8 +143,13 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Stops gracefully, because a kill would leave the temporary directory behind.
+    /// Prints the nodes' logs if the test has failed. Stops gracefully, because a kill would leave the temporary
+    /// directory behind.
     fn drop(&mut self) {
+        for region in self.pids.keys().filter(|_| std::thread::panicking()) {
+            let log = std::fs::read_to_string(format!("{}/{region}.log", self.data_dir));
+            println!("the node of {region} said:\n{}", log.unwrap_or_default());
+        }
         self.dev.stop_quietly(SOON);
     }
 }

@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use super::process::command;
+use super::process::command_with;
 
 #[derive(Debug)]
 pub(crate) struct CommandOutput {
@@ -20,8 +20,7 @@ pub(crate) fn meridian(line: &[&str]) -> CommandOutput {
 }
 
 pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> CommandOutput {
-    let Output { status, stdout, stderr } =
-        command().args(line).envs(variables.iter().copied()).output().unwrap();
+    let Output { status, stdout, stderr } = command_with(variables).args(line).output().unwrap();
     CommandOutput {
         line: line.join(" "),
         code: status.code().expect("no signal ended it"),

@@ -16,21 +16,17 @@ use tempfile::TempDir;
 use super::command::{CommandOutput, meridian_with};
 use super::process::{Process, signal};
 use super::wire::http_get;
-use super::{SOON, eventually};
+use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, eventually, reserve_ports, stretched};
 
 pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
 
 pub(crate) const JOIN_TOKEN: &str = "join-the-cluster-of-the-tests";
 
-/// A busy machine must not cause an election. A follower campaigns after 3 s of silence at most.
-pub(crate) const PATIENT_TIMERS: [(&str, &str); 3] = [
-    ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
-    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
-    ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
-];
-
 /// Port blocks reserved for nodes and edges that a test adds.
 const SPARE: usize = 2;
+
+/// Outlasts several elections.
+const PUBLISH_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Short, to keep tests fast.
 const FRESHNESS: &str = "degraded_after_ms = 2000\nbound_ms = 4000\n";
@@ -68,7 +64,7 @@ impl ManualCluster {
     /// Configures nodes that list `strangers` as their first founders.
     pub(crate) fn of_cluster(cluster_id: &str, count: usize, strangers: &[Listen]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let ports = Ports::free(count + SPARE).unwrap();
+        let ports = reserve_ports(count + SPARE);
         let own = (0..count).map(|index| ports.of_region(index));
         let listens: Vec<Listen> = strangers.iter().copied().chain(own).collect();
         let mut founders = String::new();
@@ -208,7 +204,7 @@ impl ManualCluster {
 
     /// Publishes to `shop/live`.
     pub(crate) fn publish(&self, document: &str) -> CommandOutput {
-        self.publish_within(document, "20s")
+        self.publish_within(document, &format!("{}s", stretched(PUBLISH_DEADLINE).as_secs()))
     }
 
     pub(crate) fn publish_within(&self, document: &str, deadline: &str) -> CommandOutput {
@@ -257,16 +253,19 @@ impl Node {
 
     pub(crate) fn start_with(&mut self, variables: &[(&str, &str)]) {
         assert!(self.process.is_none(), "it runs already");
-        self.process = Some(Process::start_with(variables, self.arguments()));
+        self.process = Some(self.spawn_with(variables));
     }
 
     /// Another process with the same configuration.
     pub(crate) fn spawn(&self) -> Process {
-        Process::start(self.arguments())
+        self.spawn_with(&[])
     }
 
-    fn arguments(&self) -> impl Iterator<Item = &str> {
-        self.arguments.iter().map(String::as_str)
+    fn spawn_with(&self, variables: &[(&str, &str)]) -> Process {
+        let is_member = self.id != 0;
+        let timers: &[_] = if is_member { &PATIENT_TIMERS } else { &[] };
+        let variables = [timers, &NO_SHEDDING, variables].concat();
+        Process::start_with(&variables, self.arguments.iter().map(String::as_str))
     }
 
     /// Starts a node that must exit by itself, and returns its exit code and output.

@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use super::{SOON, eventually, pause};
+use super::{SOON, eventually, pause, stretched};
+
+/// The default of `--deadline`.
+const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Killed on drop.
 pub(crate) struct Process {
@@ -29,9 +32,8 @@ impl Process {
         variables: &[(&str, &str)],
         arguments: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        let mut child = command()
+        let mut child = command_with(variables)
             .args(arguments)
-            .envs(variables.iter().copied())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -109,7 +111,7 @@ impl Process {
     pub(crate) fn stop_quietly(&mut self, within: Duration) {
         self.close_stdin();
         let began = Instant::now();
-        while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < within {
+        while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < stretched(within) {
             pause();
         }
     }
@@ -140,6 +142,16 @@ pub(crate) fn command() -> Command {
         command.env_remove(name);
     }
     command.env("XDG_CONFIG_HOME", "/dev/null");
+    command
+}
+
+/// A command that calls nodes waits longer for them on an overloaded machine.
+pub(super) fn command_with(variables: &[(&str, &str)]) -> Command {
+    let mut command = command();
+    if variables.iter().any(|(name, _)| *name == "MERIDIAN_ENDPOINTS") {
+        command.env("MERIDIAN_DEADLINE", format!("{}s", stretched(COMMAND_DEADLINE).as_secs()));
+    }
+    command.envs(variables.iter().copied());
     command
 }
 

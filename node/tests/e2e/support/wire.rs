@@ -4,6 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
+use super::stretched;
+
 /// Keeps a silent listener from hanging a test.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -55,7 +57,7 @@ pub(crate) fn send_garbage(address: &str, garbage: &[u8]) {
 
 fn connect(address: &str) -> Option<TcpStream> {
     let stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
-    stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(stretched(RESPONSE_TIMEOUT))).unwrap();
+    stream.set_write_timeout(Some(stretched(RESPONSE_TIMEOUT))).unwrap();
     Some(stream)
 }

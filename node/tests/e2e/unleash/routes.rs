@@ -13,11 +13,7 @@ use crate::support::{Node, OPERATOR_TOKEN, file, http_exchange, until};
 fn ask(node: &Node, what: &str, key: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let headers = [&*format!("authorization: {key}"), &format!("content-length: {}", body.len())];
-    let mut text = String::new();
-    until("the node sheds no load", || {
-        text = http_exchange(&node.listen.http.to_string(), what, &headers, &body).unwrap();
-        &text[9..12] != "429"
-    });
+    let text = http_exchange(&node.listen.http.to_string(), what, &headers, &body).unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
 }

@@ -1,0 +1,28 @@
+//! Ports for nodes. A test keeps its ports while its nodes are down or not yet started.
+
+use std::ops::Range;
+use std::sync::{LazyLock, Mutex};
+
+use meridian::commands::dev::Ports;
+
+/// Below the ports that the system chooses. It has more than all tests together take.
+const RANGE: Range<u16> = 10_240..30_000;
+
+const PORTS_PER_NODE: u16 = 10;
+
+/// Hands out consecutive blocks. [`Ports::free`] picks at random, and may take the ports of a node that is down.
+pub(crate) fn reserve_ports(nodes: usize) -> Ports {
+    // A random start keeps two runs on one machine apart.
+    static NEXT: LazyLock<Mutex<u16>> = LazyLock::new(|| Mutex::new(fastrand::u16(RANGE)));
+    let width = PORTS_PER_NODE * u16::try_from(nodes).unwrap();
+    let mut next = NEXT.lock().unwrap();
+    for _ in RANGE.step_by(width.into()) {
+        let base = if *next + width > RANGE.end { RANGE.start } else { *next };
+        *next = base + width;
+        let ports = Ports::new(base, nodes).unwrap();
+        if ports.check_free().is_ok() {
+            return ports;
+        }
+    }
+    panic!("no block of ports in {RANGE:?} is free");
+}

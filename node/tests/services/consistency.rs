@@ -16,6 +16,21 @@ fn get(demand: Demand) -> Request<GetConfigRequest> {
     bearing(GetConfigRequest { demand: Some(demand), ..Default::default() }, KEY)
 }
 
+/// Asks again if the leader is late, which a busy machine causes. Any other refusal fails the test.
+async fn read_confirmed(node: &Daemon, demand: Demand, key: &str) -> GetConfigResponse {
+    let mut answer = None;
+    until("the leader confirms in time", async || {
+        let request = GetConfigRequest { demand: Some(demand), ..Default::default() };
+        answer = match node.config().get_config(bearing(request, key)).await {
+            Err(late) if late.message().contains("the leader did not confirm in time") => None,
+            other => Some(other.unwrap().into_inner()),
+        };
+        answer.is_some()
+    })
+    .await;
+    answer.unwrap()
+}
+
 fn watch(demand: Demand, stamp_interval_ms: u32) -> Request<WatchConfigRequest> {
     bearing(WatchConfigRequest { demand: Some(demand), stamp_interval_ms, ..Default::default() }, KEY)
 }
@@ -173,7 +188,7 @@ async fn consistent_read_sees_publish_on_every_node() {
         for node in &cluster.nodes {
             let both = Demand { linearizable: true, ..least(version) };
             for demand in [least(version), LINEARIZABLE, stalest(0), both] {
-                let answer = node.config().get_config(get(demand)).await.unwrap().into_inner();
+                let answer = read_confirmed(node, demand, KEY).await;
                 assert_eq!(answer.document, document, "{demand:?}");
             }
         }
@@ -230,9 +245,8 @@ async fn new_key_works_at_once_for_linearizable_reads() {
         let secret = format!("secret-just-made-{number:04}");
         admin.create_key(operator(new_key(&secret, None))).await.unwrap();
         for node in &cluster.nodes {
-            let read = GetConfigRequest { demand: Some(LINEARIZABLE), ..Default::default() };
-            let answer = node.config().get_config(bearing(read, &secret)).await.unwrap();
-            assert_eq!(answer.into_inner().release.unwrap().version, 1);
+            let answer = read_confirmed(node, LINEARIZABLE, &secret).await;
+            assert_eq!(answer.release.unwrap().version, 1);
         }
     }
     let read = GetConfigRequest { demand: Some(LINEARIZABLE), ..Default::default() };

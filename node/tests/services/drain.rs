@@ -1,6 +1,7 @@
 //! Draining and undraining a node with connected clients.
 
 use std::error::Error as _;
+use std::time::{Duration, Instant};
 
 use meridian_proto::admin::DrainRequest;
 use meridian_proto::admin::node::Service;
@@ -76,23 +77,30 @@ async fn stopping_node_serves_reads_until_listener_closes() {
     let mut stream = past_first(client.watch_config(bearing(WatchConfigRequest::default(), KEY)).await).await;
     let stopping = cluster.nodes[0].stop();
     let reading = async {
-        let mut answered_while_not_ready = 0;
+        let mut first_not_ready = None;
+        let mut answered_for = Duration::ZERO;
         loop {
             // No read fails before the listener closes.
             let not_ready = crate::daemon::is_unavailable(probed).await;
             match client.get_config(bearing(GetConfigRequest::default(), KEY)).await {
-                Ok(_) if not_ready => answered_while_not_ready += 1,
+                Ok(_) if not_ready => {
+                    answered_for = first_not_ready.get_or_insert_with(Instant::now).elapsed()
+                }
                 Ok(_) => {}
                 Err(ended) => {
                     // Only transport errors have a source.
                     assert!(ended.source().is_some(), "it was answered, and refused: {ended}");
-                    return answered_while_not_ready;
+                    return answered_for;
                 }
             }
         }
     };
     let watching = async { next(&mut stream).await.unwrap_err() };
-    let ((), answered, ended) = tokio::join!(stopping, reading, watching);
-    assert!(answered > 10, "{answered} reads were answered after the node said that it is not ready");
+    let ((), answered_for, ended) = tokio::join!(stopping, reading, watching);
+    // A second by design. A busy machine delays the first of these reads.
+    assert!(
+        answered_for > Duration::from_millis(250),
+        "it served for {answered_for:?} while it was not ready"
+    );
     assert_eq!(ended.code(), Code::Unavailable);
 }

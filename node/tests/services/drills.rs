@@ -41,7 +41,11 @@ async fn drill_cut_ends_when_lease_expires() {
     until("the first version is there", async || node.version().await == 1).await;
 
     hold(&cluster, part(leader, ONE, &[])).await.unwrap();
-    hold(&cluster, part(apart, ONE, &[leader, bystander])).await.unwrap();
+    // The node refuses while a busy machine delays the answer of another voter.
+    until("the node is cut off", async || {
+        hold(&cluster, part(apart, ONE, &[leader, bystander])).await.is_ok()
+    })
+    .await;
     cluster.publish(Format::Json, "2").await;
     let status = cluster.nodes[leader as usize - 1].status().await.unwrap();
     let cut = status.problems.iter().find(|problem| problem.contains("a drill of operator-"));

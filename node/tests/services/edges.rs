@@ -54,6 +54,8 @@ impl Edge {
             ("upstream.endpoints", &endpoints.join(",")),
             ("upstream.token", EDGES),
             ("freshness.degraded_after_ms", "2000"),
+            ("limits.shed_fetches_after_ms", "0"),
+            ("limits.shed_streams_after_ms", "0"),
         ]
         .iter()
         .chain(settings)

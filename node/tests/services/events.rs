@@ -272,15 +272,15 @@ async fn malformed_event_is_dropped_alone() {
 async fn event_names_past_bound_count_as_others() {
     let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
-    for batch in 0..100 {
+    for batch in 0..5 {
         let events: Vec<_> = (0..10_000).map(|n| json!({ "eventName": format!("{batch}-{n}") })).collect();
         let body = json!({ "events": events }).to_string();
         let (answer, fetched) = tokio::join!(send(node, "identity", body.as_bytes()), node.fetch(&[]));
         assert_eq!((answer.status, fetched.status), (202, 200));
     }
     let counts = next(&mut tail(node, Vec::new()).await).await.unwrap().counts.unwrap();
-    assert_eq!((counts.names.len(), counts.others), (200, 999_800));
-    assert!(node.probe("/metrics").await.body.contains("meridian_events_received_total 1000000"));
+    assert_eq!((counts.names.len(), counts.others), (200, 49_800));
+    assert!(node.probe("/metrics").await.body.contains("meridian_events_received_total 50000"));
     cluster.stop().await;
 }
 

@@ -53,7 +53,7 @@ pub(crate) fn eventually<T>(what: &str, within: Duration, mut look: impl FnMut()
             return seen;
         }
         assert!(began.elapsed() < stretched(within), "not within {:?}: {what}", began.elapsed());
-        pause();
+        pause(began);
     }
 }
 
@@ -62,7 +62,8 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     eventually(what, SOON, || holds().then_some(()));
 }
 
+/// Grows with the wait, because many polls start a command, which takes the processor from the nodes.
 #[expect(clippy::disallowed_methods, reason = "other processes give no notice")]
-fn pause() {
-    std::thread::sleep(Duration::from_millis(20));
+fn pause(began: Instant) {
+    std::thread::sleep((began.elapsed() / 8).clamp(Duration::from_millis(20), Duration::from_millis(250)));
 }

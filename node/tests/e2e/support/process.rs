@@ -112,7 +112,7 @@ impl Process {
         self.close_stdin();
         let began = Instant::now();
         while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < stretched(within) {
-            pause();
+            pause(began);
         }
     }
 

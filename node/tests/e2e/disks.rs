@@ -184,7 +184,12 @@ fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
 
 #[test]
 fn slow_sync_of_a_new_log_file_keeps_the_leader() {
-    publish_on_slow_disks(&ManualCluster::new(3).start(), "4s", 1);
+    // strace slows a node on a busy machine by seconds. A follower campaigns after 6 s, which each delay still exceeds.
+    let timers = [
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "2900"),
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "3000"),
+    ];
+    publish_on_slow_disks(&ManualCluster::new(3).start_with(&timers), "7s", 1);
 }
 
 #[test]

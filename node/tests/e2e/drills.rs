@@ -61,12 +61,10 @@ fn drills_fail_no_read_and_are_journaled() {
 #[test]
 fn drill_fault_expires_when_command_is_killed() {
     let cluster = cluster();
-    let start = |line: &[&str]| cluster.spawn(&[&["drill"], line, &["--yes", "--for", "5m"]].concat());
     let follower = (cluster.leader() + 1) % 3;
     let id = (follower + 1).to_string();
 
-    let mut cut = start(&["peer-cut", &id]);
-    until("the cut is told", || {
+    let mut cut = cluster.start_drill(&["peer-cut", &id], || {
         let status = cluster.meridian(&["status"]).stdout;
         status.contains(&format!("cuts node {id} off from node"))
     });
@@ -78,8 +76,7 @@ fn drill_fault_expires_when_command_is_killed() {
     until("every node's part is over", || cluster.status().iter().all(|node| node["drill"].is_null()));
 
     let service = || cluster.status()[follower]["service"].clone();
-    let mut drain = start(&["region-drain", &format!("r{id}")]);
-    until("the region is out of service", || service() == "drained");
+    let mut drain = cluster.start_drill(&["region-drain", &format!("r{id}")], || service() == "drained");
     drain.kill();
     until("the region is back", || service() == "serving");
     let journal = cluster.meridian(&["journal", "--limit", "1"]).ok();

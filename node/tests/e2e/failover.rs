@@ -26,8 +26,8 @@ fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
     readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 1));
 
     let id = (apart + 1).to_string();
-    let mut drill = cluster.spawn(&["drill", "peer-cut", &id, "--yes", "--for", "5m"]);
-    cluster.nodes[apart].wait_counted("meridian_drill_cut_peers");
+    let is_cut = || cluster.nodes[apart].metric("meridian_drill_cut_peers") > Some(0.0);
+    let mut drill = cluster.start_drill(&["peer-cut", &id], is_cut);
     cluster.publish("2").ok();
     readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 2));
     let at_edge = ["get", "shop/live", "--token", &key, "--at-least-version", "2"];

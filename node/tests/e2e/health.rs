@@ -69,7 +69,7 @@ fn node_joining_drained_region_is_live_and_drained() {
 fn node_joining_during_abandoned_drill_returns_to_service() {
     let cluster = ManualCluster::seeded(3, "1");
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
-    let mut drill = cluster.spawn(&["drill", "region-drain", "r2", "--yes", "--for", "2m"]);
+    let mut drill = cluster.start_drill(&["region-drain", "r2"], || !cluster.nodes[1].is_ready());
     cluster.nodes[1].wait_unready("drain");
     let joined = join_drained(&cluster);
     drill.kill();

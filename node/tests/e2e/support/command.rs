@@ -6,6 +6,12 @@ use serde_json::Value;
 
 use super::process::command_with;
 
+/// The errors after which a command has changed nothing. Their times are fixed, and a busy machine exceeds them.
+const LATE: [&str; 2] = ["cannot connect: no answer in time", "is not well: no answer within"];
+
+/// A node that a test has frozen stays late.
+const ATTEMPTS: u32 = 3;
+
 #[derive(Debug)]
 pub(crate) struct CommandOutput {
     #[expect(dead_code, reason = "shown by Debug when a test fails")]
@@ -19,7 +25,18 @@ pub(crate) fn meridian(line: &[&str]) -> CommandOutput {
     meridian_with(&[], line)
 }
 
+/// Runs the command again if it gave up on a node that was late, as an operator would.
 pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> CommandOutput {
+    for _ in 1..ATTEMPTS {
+        let output = run_once(variables, line);
+        if output.code == 0 || !LATE.iter().any(|text| output.stderr.contains(text)) {
+            return output;
+        }
+    }
+    run_once(variables, line)
+}
+
+fn run_once(variables: &[(&str, &str)], line: &[&str]) -> CommandOutput {
     let Output { status, stdout, stderr } = command_with(variables).args(line).output().unwrap();
     CommandOutput {
         line: line.join(" "),

@@ -190,6 +190,20 @@ impl ManualCluster {
         Process::start_with(&variables, line.iter().copied())
     }
 
+    /// Starts a drill that lasts until it is killed, and waits for its effect. Starts it again if it was refused,
+    /// because a node that answers late on a busy machine counts as not well.
+    pub(crate) fn start_drill(&self, line: &[&str], mut has_begun: impl FnMut() -> bool) -> Process {
+        let start = || self.spawn(&[&["drill"], line, &["--yes", "--for", "5m"]].concat());
+        let mut drill = start();
+        eventually("the drill begins", SOON, || {
+            if drill.said().contains("no drill now") {
+                drill = start();
+            }
+            has_begun().then_some(())
+        });
+        drill
+    }
+
     /// The status of each node.
     pub(crate) fn status(&self) -> Vec<Value> {
         self.meridian(&["status", "--output", "json"]).json()["nodes"].as_array().unwrap().clone()

@@ -120,7 +120,7 @@ PARTS = [
             f"flaky-{number}",
             [*RUST_TESTS, "chaos/*.rs", "chaos/*.toml", "chaos/fuzz/seeds", ".ci/suite.py"],
             "flaky 2",
-            evidence=r"^test result: ok",
+            evidence=r"^run 1 of",
         )
         for number in range(1, 6)
     ),

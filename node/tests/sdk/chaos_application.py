@@ -55,7 +55,8 @@ def behind_agent(stack, driver, key, port):
     cache = stack.enter_context(tempfile.TemporaryDirectory())
     command = [MERIDIAN, "agent", "--cache-dir", cache, "--base-port", str(port), "--region", os.environ["CHAOS_REGION"]]
     agent = stack.enter_context(subprocess.Popen(command, env=os.environ | {"MERIDIAN_SDK_KEY": key, "MERIDIAN_TOKEN": key}))
-    stack.callback(agent.terminate)
+    # The drains of two agents would outlast the 5 s that an application has for its end.
+    stack.callback(agent.kill)
     health = [MERIDIAN, "health", "ready", "--admin", f"127.0.0.1:{port + 3}"]
     wait_for(lambda: subprocess.run(health, capture_output=True, check=False).returncode, 0, "the health of the agent")
     return Flags(driver.start(Source(key=key, grpc=f"127.0.0.1:{port}"), "grpc"))

@@ -18,8 +18,11 @@ from driver import wait_for
 MERIDIAN = os.environ.get("CHAOS_MERIDIAN")
 BUILD, CHECKOUT = "build", "checkout"
 BAKE_S = 2
-# The command repeats its request for so long. No command is run again, so a cluster that stays away fails the pipeline.
-DEADLINE = "60s"
+# A cluster that stays away for so long fails the pipeline.
+DEADLINE_S = 60
+# The exit code of a command that has changed nothing. It comes at once while all nodes refuse connections.
+UNAVAILABLE = 7
+RETRY_PAUSE_S = 0.5
 
 
 @dataclass(frozen=True)
@@ -29,10 +32,16 @@ class State:
 
 
 def meridian(*words, stdin=None):
+    """Runs a command again only if it has changed nothing, as the reference of errors advises."""
     environment = os.environ | {"MERIDIAN_TOKEN": os.environ["CHAOS_OPERATOR_TOKEN"]}
-    command = [MERIDIAN, *words, "--deadline", DEADLINE]
-    # Its progress and warnings go into the log of the application.
-    done = subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, check=False)
+    command = [MERIDIAN, *words, "--deadline", f"{DEADLINE_S}s"]
+    deadline = time.monotonic() + DEADLINE_S
+    while True:
+        # Its progress and warnings go into the log of the application.
+        done = subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, check=False)
+        if done.returncode != UNAVAILABLE or time.monotonic() > deadline:
+            break
+        time.sleep(RETRY_PAUSE_S)
     check(done.returncode == 0, f"`meridian {' '.join(words)}` exits with {done.returncode}: {done.stdout}")
     return done.stdout.strip()
 

@@ -3,12 +3,16 @@
 //! One request is in flight at a time. A caller that arrives meanwhile waits for the next request, because
 //! the pending response may predate its call. A node therefore sends at most one request per round trip,
 //! however many readers it has.
+//!
+//! A request outlives the caller that sends it. That caller has waited longest, so it may have less time left than
+//! a round trip takes. If the request ended with it, the same would happen to each caller of a steady queue.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
-use tokio::time::timeout_at;
+use tokio::time::timeout;
 
 /// The node could not prove that its view is complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +41,7 @@ pub(crate) struct Barriers {
     /// Numbers the calls.
     arrivals: AtomicU64,
     /// Locked while a request is in flight.
-    last: Mutex<Option<Shared>>,
+    last: Arc<Mutex<Option<Shared>>>,
 }
 
 #[derive(Debug)]
@@ -49,34 +53,42 @@ struct Shared {
 
 impl Barriers {
     /// Returns the response to a request that was sent after this call began, by this caller or another.
-    pub(crate) async fn share(
+    /// The caller waits for at most `limit`, and a request that it sends takes at most as long.
+    pub(crate) async fn share<F>(
         &self,
-        deadline: Instant,
-        ask: impl AsyncFnOnce() -> Result<ReadPoint, BarrierError>,
-    ) -> Result<ReadPoint, BarrierError> {
+        limit: Duration,
+        ask: impl FnOnce() -> F,
+    ) -> Result<ReadPoint, BarrierError>
+    where
+        F: Future<Output = Result<ReadPoint, BarrierError>> + Send + 'static,
+    {
         let number = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
-        let last = timeout_at(deadline.into(), self.last.lock()).await;
-        let mut last = last.map_err(|_| BarrierError::TimedOut)?;
-        if let Some(shared) = last.as_ref().filter(|shared| shared.covers >= number) {
-            return shared.answer.clone();
-        }
-        let covers = self.arrivals.load(Ordering::SeqCst);
-        let answer = timeout_at(deadline.into(), ask()).await.unwrap_or(Err(BarrierError::TimedOut));
-        // A timeout is not shared, because other callers may have later deadlines.
-        if answer != Err(BarrierError::TimedOut) {
-            *last = Some(Shared { covers, answer: answer.clone() });
-        }
-        answer
+        let answer = async {
+            let mut last = self.last.clone().lock_owned().await;
+            if let Some(shared) = last.as_ref().filter(|shared| shared.covers >= number) {
+                return shared.answer.clone();
+            }
+            let covers = self.arrivals.load(Ordering::SeqCst);
+            let request = timeout(limit, ask());
+            let task = tokio::spawn(async move {
+                let answer = request.await.unwrap_or(Err(BarrierError::TimedOut));
+                // A timeout is not shared, because other callers may have later deadlines.
+                if answer != Err(BarrierError::TimedOut) {
+                    *last = Some(Shared { covers, answer: answer.clone() });
+                }
+                answer
+            });
+            task.await.unwrap_or(Err(BarrierError::Stopping))
+        };
+        timeout(limit, answer).await.unwrap_or(Err(BarrierError::TimedOut))
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::sync::Arc;
-    use std::time::Duration;
-
     use tokio::sync::Semaphore;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -95,11 +107,11 @@ mod tests {
 
         /// Returns the number of the request that answered this call.
         async fn call(&self, timeout: Duration) -> Result<u64, BarrierError> {
-            let deadline = Instant::now() + timeout;
-            let answer = self.barriers.share(deadline, async || {
+            let rig = self.clone();
+            let answer = self.barriers.share(timeout, || async move {
                 let asked_at = Instant::now();
-                let index = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-                self.answers.acquire().await.unwrap().forget();
+                let index = rig.asked.fetch_add(1, Ordering::SeqCst) + 1;
+                rig.answers.acquire().await.unwrap().forget();
                 Ok(ReadPoint { index, asked_at })
             });
             Ok(answer.await?.index)
@@ -148,5 +160,27 @@ mod tests {
         for call in waiting {
             assert_eq!(call.await.unwrap(), Ok(2));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn barrier_queue_recovers_after_silent_leader() {
+        let ms = Duration::from_millis;
+        let barriers = Arc::new(Barriers::default());
+        let leader_returns = tokio::time::Instant::now() + ms(2_000);
+        let ask = move || async move {
+            let is_silent = tokio::time::Instant::now() < leader_returns;
+            sleep(if is_silent { LONG } else { ms(100) }).await;
+            Ok(ReadPoint { index: 1, asked_at: Instant::now() })
+        };
+        // The callers follow each other more closely than a round trip takes.
+        let mut calls = Vec::new();
+        for _ in 0..200 {
+            let barriers = barriers.clone();
+            calls.push(tokio::spawn(async move { barriers.share(ms(500), ask).await.is_ok() }));
+            sleep(ms(20)).await;
+        }
+        let answered = futures::future::try_join_all(calls).await.unwrap();
+        assert!(!answered[..75].contains(&true), "these end before the leader returns");
+        assert!(!answered[110..].contains(&false), "these begin 200 ms or more after it");
     }
 }

@@ -104,13 +104,12 @@ impl Prover {
     /// See [`crate::Replica::barrier`].
     pub(crate) async fn barrier(&self, timeout: Duration) -> Result<u64, BarrierError> {
         let deadline = Instant::now() + timeout;
-        let request = async || {
+        let request = || {
             let asked_at = Instant::now();
-            let timeout = deadline.saturating_duration_since(asked_at);
-            let proof = (self.source)(ProofRequest { confirm: true, timeout, oldest_edge: None }).await?;
-            Ok(ReadPoint { index: proof.revision, asked_at })
+            let proof = (self.source)(ProofRequest { confirm: true, timeout, oldest_edge: None });
+            async move { Ok(ReadPoint { index: proof.await?.revision, asked_at }) }
         };
-        let point = self.barriers.share(deadline, request).await?;
+        let point = self.barriers.share(timeout, request).await?;
         let reached = timeout_at(deadline.into(), self.catalog.reached(point.index)).await;
         reached.map_err(|_| BarrierError::TimedOut)?;
         self.freshness.prove(point.asked_at, Duration::ZERO);

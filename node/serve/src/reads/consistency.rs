@@ -196,7 +196,10 @@ impl ConsistencyChecker {
             return Ok(began + left);
         }
         let Err(why) = self.replica.barrier(CATCH_UP_TIMEOUT).await else { return Ok(began + limit) };
+        let now = Instant::now();
         let known = match self.replica.staleness() {
+            // Another proof has arrived during the wait.
+            Some(staleness) if staleness <= limit => return Ok(now + limit.saturating_sub(staleness)),
             Some(staleness) => format!("this node may have missed the last {} ms", staleness.as_millis()),
             None => "this node has heard from no leader since it started".to_owned(),
         };

@@ -104,7 +104,7 @@ impl Client {
                 .and_then(|version| version.to_str().ok()?.parse::<u64>().ok());
             Ok::<_, tonic::Status>(response.map(|response| (response, coming)))
         };
-        let mode = ReadMode::Hedged { is_consistent: message.demand.is_some() };
+        let mode = ReadMode::Hedged { demand: message.demand };
         let (response, coming) = self.caller.read(mode, message, send).await?;
         Ok((response.try_into()?, coming))
     }
@@ -128,9 +128,9 @@ impl Client {
     }
 
     async fn ask(&self, message: GetConfigRequest) -> Result<GetConfigResponse, Error> {
-        let is_consistent = message.demand.is_some();
+        let mode = ReadMode::Hedged { demand: message.demand };
         let send = |stubs: Stubs, request| async move { stubs.config().get_config(request).await };
-        self.caller.read(ReadMode::Hedged { is_consistent }, message, send).await
+        self.caller.read(mode, message, send).await
     }
 
     /// Follows the config of an environment from `since_version` (0: from the one served now). See [`Watch`].

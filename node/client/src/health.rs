@@ -4,6 +4,9 @@
 //! a pause ends that doubles with each consecutive failure. Then one trial request goes to it.
 //!
 //! *Silence* is only a suspicion: requests are unanswered for longer than usual. Any response ends it.
+//!
+//! A *stale* node has refused a read because it hears from no leader. Its circuit stays closed, because it
+//! still serves the reads that accept its staleness.
 
 use std::time::Duration;
 
@@ -19,6 +22,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// A trial without a result blocks the next trial for this long.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Clients return to a node within this time after it is fresh again.
+const STALE_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The assumed latency before any response: somewhat more than a round trip across an ocean.
 const UNKNOWN_P95: Duration = Duration::from_millis(100);
@@ -51,6 +57,12 @@ pub(crate) struct Health {
     waiting_since: Option<Instant>,
     heard_at: Option<Instant>,
     failure: Option<Failure>,
+    stale: Option<Stale>,
+}
+
+struct Stale {
+    staleness: Duration,
+    next_trial: Instant,
 }
 
 struct Failure {
@@ -121,6 +133,28 @@ impl Health {
         }
     }
 
+    pub(crate) fn refused_as_stale(&mut self, now: Instant, staleness: Duration) {
+        self.stale = Some(Stale { staleness, next_trial: now + STALE_TRIAL_INTERVAL });
+    }
+
+    /// Records that the node has served a read with this limit.
+    pub(crate) fn met(&mut self, max_staleness: Duration) {
+        self.stale.take_if(|stale| stale.staleness > max_staleness);
+    }
+
+    /// Whether a read with this limit should ask other nodes first. Once in each interval it claims a trial
+    /// instead, and returns false.
+    pub(crate) fn skips_as_stale(&mut self, now: Instant, max_staleness: Duration) -> bool {
+        let Some(stale) = self.stale.as_mut().filter(|stale| stale.staleness > max_staleness) else {
+            return false;
+        };
+        let is_trial = now >= stale.next_trial;
+        if is_trial {
+            stale.next_trial = now + STALE_TRIAL_INTERVAL;
+        }
+        !is_trial
+    }
+
     pub(crate) fn is_silent(&self, now: Instant) -> bool {
         let patience = (self.p95() * 3).clamp(SILENT_AFTER[0], SILENT_AFTER[1]);
         self.waiting_since.is_some_and(|since| now.duration_since(since) > patience)
@@ -164,6 +198,19 @@ mod tests {
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn stale_node_gets_one_trial_each_interval_until_it_is_fresh() {
+        let (mut health, start) = (Health::default(), Instant::now());
+        let (tight, loose) = (ms(5_000), ms(60_000));
+        health.refused_as_stale(start, ms(6_000));
+        health.met(loose);
+        assert!(!health.skips_as_stale(start, loose));
+        let skips = [0, 999, 1_000, 1_001, 2_000].map(|at| health.skips_as_stale(start + ms(at), tight));
+        assert_eq!(skips, [true, true, false, true, false]);
+        health.met(tight);
+        assert!(!health.skips_as_stale(start + ms(2_001), tight));
     }
 
     #[test]

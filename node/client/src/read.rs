@@ -7,7 +7,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
+use meridian_proto::config::Demand;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -30,8 +32,20 @@ pub(crate) enum ReadMode {
     Hedged {
         /// With a consistency requirement, an unknown environment or key does not end the read, because the
         /// node may be lagging.
-        is_consistent: bool,
+        demand: Option<Demand>,
     },
+}
+
+impl ReadMode {
+    /// A linearizable read accepts no staleness.
+    fn max_staleness(self) -> Option<Duration> {
+        let Self::Hedged { demand: Some(demand) } = self else { return None };
+        if demand.linearizable {
+            Some(Duration::ZERO)
+        } else {
+            demand.max_staleness_ms.map(Duration::from_millis)
+        }
+    }
 }
 
 impl Caller {
@@ -77,6 +91,9 @@ impl Caller {
                 return Err(call.into_read_error());
             }
             let mut peers = round.peers;
+            if let Some(max_staleness) = mode.max_staleness() {
+                put_stale_behind(&mut peers, max_staleness);
+            }
             let mut reached = false;
             while let Some(peer) = peers.pop_front() {
                 if let Some(pause) = self.throttle.pause(Instant::now())
@@ -95,7 +112,11 @@ impl Caller {
                 let until = call.attempt_ends();
                 let start = |peer: Arc<Peer>| {
                     let (caller, request, asked) = (self.clone(), request.clone(), peer.clone());
-                    let task = tokio::spawn(async move { caller.attempt(&asked, until, &request).await });
+                    let task = tokio::spawn(async move {
+                        let response = caller.attempt(&asked, until, &request).await;
+                        record_staleness(&asked, mode, &response);
+                        response
+                    });
                     Attempt { peer, task }
                 };
                 let failures = match self.race(mode, start, peer, &mut peers).await {
@@ -120,7 +141,7 @@ impl Caller {
                 if let Some(error) = end {
                     return Err(error);
                 }
-                let goes_on = mode == ReadMode::Hedged { is_consistent: true } && any_is_healthy(&peers);
+                let goes_on = matches!(mode, ReadMode::Hedged { demand: Some(_) }) && any_is_healthy(&peers);
                 if call.is_denied() && !goes_on || call.is_over() {
                     return Err(call.into_read_error());
                 }
@@ -246,6 +267,32 @@ fn record_refusals(failures: Failures, response: AnyResponse) -> AnyResponse {
         }
     }
     response
+}
+
+fn record_staleness(peer: &Peer, mode: ReadMode, response: &Result<AnyResponse, AttemptError>) {
+    let Some(max_staleness) = mode.max_staleness() else { return };
+    match response {
+        Ok(_) => peer.health().met(max_staleness),
+        Err(AttemptError::Stale(stale))
+            if let Some(freshness) = &stale.freshness
+                && !freshness.degraded.is_empty() =>
+        {
+            let staleness = freshness.staleness_ms.map_or(Duration::MAX, Duration::from_millis);
+            peer.health().refused_as_stale(Instant::now(), staleness);
+        }
+        Err(_) => {}
+    }
+}
+
+/// Moves the stale nodes at the front behind the other healthy ones. Each read would otherwise need a hedge or a
+/// retry, and the budgets allow those only for a part of the reads.
+fn put_stale_behind(peers: &mut VecDeque<Arc<Peer>>, max_staleness: Duration) {
+    let now = Instant::now();
+    let healthy_count = peers.iter().take_while(|peer| peer.is_healthy(now)).count();
+    let healthy = &mut peers.make_contiguous()[..healthy_count];
+    let stale_count =
+        healthy.iter().take_while(|peer| peer.health().skips_as_stale(now, max_staleness)).count();
+    healthy.rotate_left(stale_count);
 }
 
 fn any_is_healthy(peers: &VecDeque<Arc<Peer>>) -> bool {

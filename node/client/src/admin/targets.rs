@@ -85,7 +85,7 @@ impl Client {
     /// What a key with these targets reads.
     pub fn payload(&self, message: GetPayloadRequest) -> Answer<'_, Config> {
         Box::pin(async move {
-            let mode = ReadMode::Hedged { is_consistent: message.demand.is_some() };
+            let mode = ReadMode::Hedged { demand: message.demand };
             let send = |stubs: Stubs, request| async move {
                 stubs.admin().get_payload(request).await.map_err(explain)
             };

@@ -262,6 +262,14 @@ pub(crate) fn stale(version: u64) -> Status {
     detailed(Code::FailedPrecondition, "meridian.config.v1.Stale", &stale)
 }
 
+/// The refusal of a node that has heard from no leader for this time.
+pub(crate) fn cut_off(staleness_ms: u64) -> Status {
+    let degraded = "has heard from no leader".to_owned();
+    let freshness = Freshness { staleness_ms: Some(staleness_ms), degraded, ..Freshness::default() };
+    let stale = Stale { freshness: Some(freshness), ..Stale::default() };
+    detailed(Code::FailedPrecondition, "meridian.config.v1.Stale", &stale)
+}
+
 pub(crate) fn refused(code: Code, reason: &str) -> Status {
     let refusal = Refusal { reason: reason.to_owned(), ..Refusal::default() };
     detailed(code, "meridian.admin.v1.Refusal", &refusal)

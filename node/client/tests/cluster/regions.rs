@@ -6,7 +6,7 @@ use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options, Resolver};
 
-use crate::fake::{Act, Node, client, closed_port, dying, eventually, stale};
+use crate::fake::{Act, Node, client, closed_port, cut_off, dying, eventually, stale};
 use crate::proxy::Proxy;
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
@@ -178,6 +178,26 @@ async fn consistent_read_skips_stale_node() {
     let Error::Stale { message, version, freshness } = error else { panic!("{error:?}") };
     assert_eq!((version, freshness.fresh_as_of_ms), (5, 5_000), "the best one seen");
     assert_eq!(message, format!("{}: only at 3; {}: only at 5", a.endpoint, b.endpoint));
+}
+
+#[tokio::test]
+async fn reads_beyond_the_retry_budget_pass_a_cut_off_node() {
+    let (own, other) = (Node::start(Act::Say(cut_off(6_000))).await, Node::start(Act::Serve).await);
+    let client = client([own.endpoint.clone(), other.endpoint.clone()]);
+    let read = |max_staleness_ms| {
+        let demand = Demand { max_staleness_ms: Some(max_staleness_ms), ..Demand::default() };
+        client.get_config(GetConfigRequest { demand: Some(demand), ..GetConfigRequest::default() })
+    };
+    for _ in 0..500 {
+        read(5_000).await.unwrap();
+    }
+    assert_eq!(client.counts().held_back, 0, "{:?}", client.counts());
+
+    own.will(Act::Serve);
+    read(60_000).await.unwrap();
+    let accepts_its_staleness = |demand: &Demand| demand.max_staleness_ms == Some(60_000);
+    eventually("a read that accepts it asks the node", || own.demands().iter().any(accepts_its_staleness))
+        .await;
 }
 
 #[tokio::test]

@@ -1,5 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use meridian_replication::{Proof, ProofSource, edge};
+use tokio::time::sleep;
+
 use super::*;
 
 #[test]
@@ -57,4 +62,28 @@ fn stamp_is_degraded_when_stale_or_unconfirmed() {
     check(Some(5_001), Some("for 5 s"));
     check(Some(86_400_000), Some("for 86400 s"));
     check(None, Some("since it started, and holds what there was at 2000-02-29 12:34:56 UTC: newer"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn proof_that_arrives_during_a_failed_barrier_counts() {
+    // The upstream answers only the request of the first read, which does not cover the second.
+    let is_silent = AtomicBool::new(false);
+    let proofs: ProofSource = Box::new(move |_| {
+        let delay = if is_silent.swap(true, Ordering::SeqCst) { Duration::MAX } else { CATCH_UP_TIMEOUT / 2 };
+        Box::pin(async move {
+            sleep(delay).await;
+            Ok(Proof { revision: 0, staleness: Duration::ZERO, leader_clock_ms: 0 })
+        })
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let name = "test".parse().unwrap();
+    let (edge, _) = edge::open(dir.path(), &name, &name, proofs).unwrap();
+    let replica = Arc::new(edge);
+    let stamper = Stamper::new(replica.clone(), Freshness::default());
+    let checker = ConsistencyChecker::new(replica, stamper, Metrics::register(&mut Registry::default()));
+    let at = EnvironmentRef::parse("shop", "live").unwrap();
+    let read = || checker.max_staleness(Duration::from_secs(600), &at);
+    let (first, second) = tokio::join!(read(), read());
+    first.unwrap();
+    second.unwrap();
 }

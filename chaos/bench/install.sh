@@ -5,7 +5,8 @@ set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 peers=$PWD/target/peers
 
-lacks() { ! PATH=$peers/bin:$PATH command -v "$1" >/dev/null; }
+# `command -v` would also find a function of that name.
+lacks() { ! PATH=$peers/bin:$PATH type -P "$1" >/dev/null; }
 
 from_debian() { if lacks "$1"; then apt-get install --quiet --yes --no-install-recommends "$1"; fi; }
 

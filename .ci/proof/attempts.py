@@ -1,6 +1,7 @@
 """Keeps each attempt at a part in a tracked file, so that parts can run on different days and machines."""
 
 import json
+from collections import Counter
 from dataclasses import asdict, dataclass, fields
 from enum import StrEnum
 from pathlib import Path
@@ -36,10 +37,20 @@ def load() -> dict[str, list[Attempt]]:
     if not FILE.exists():
         return {}
     try:
-        stored = json.loads(FILE.read_bytes())
-        return {name: [parse(attempt) for attempt in attempts] for name, attempts in stored.items()}
+        stored = json.loads(FILE.read_bytes(), object_pairs_hook=refuse_repeated_keys)
+        # A merge of two machines' results can put an older pass after a failure.
+        return {name: sorted(map(parse, attempts), key=lambda attempt: attempt.began) for name, attempts in stored.items()}
     except (ValueError, TypeError, AttributeError) as error:
-        raise ProofError(f"{FILE} is damaged ({error}): restore it from git, or delete it to repeat all parts") from error
+        advice = "mend it, and after a merge keep the attempts of both sides; or delete it to repeat all parts"
+        raise ProofError(f"{FILE} is damaged ({error}): {advice}") from error
+
+
+def refuse_repeated_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """The parser would keep only the last value, which can hide a failure."""
+    for key, count in Counter(key for key, _ in pairs).items():
+        if count > 1:
+            raise ValueError(f"`{key}` stands {count} times in one object")
+    return dict(pairs)
 
 
 def record(name: str, attempt: Attempt) -> None:

@@ -2,6 +2,7 @@
 
 import fnmatch
 import hashlib
+import os
 import re
 import subprocess
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from parts import Part
 DEFINITIONS = {"justfile", ".ci/proof/parts.py"}
 # Recipes that people also use for a quick try take the released profile.
 JUST = ["just", "--color", "never", "--set", "profile", "dist"]
+BUILD_VARIABLE = re.compile(r"\w*RUSTFLAGS|CARGO_PROFILE_\w+")
 
 
 class ProofError(Exception):
@@ -31,6 +33,7 @@ class Checkout:
     def __init__(self) -> None:
         self.commit = output_of("git", "rev-parse", "--short=12", "HEAD").strip()
         self.compiler = output_of("rustc", "--version")
+        self.build_variables = sorted(f"{name}={value}" for name, value in os.environ.items() if BUILD_VARIABLE.fullmatch(name))
         self.blobs: dict[str, str] = {}
         for entry in output_of("git", "ls-files", "--stage", "-z").split("\0")[:-1]:
             blob, path = entry.split("\t", 1)
@@ -43,7 +46,7 @@ class Checkout:
     def inputs_of(self, part: Part) -> Inputs:
         paths = sorted(self.select(part.inputs))
         contents = [f"{self.blobs.get(path)} {path}" for path in paths]
-        digest = hashlib.sha256("\n".join([self.compiler, commands_of(part.words), *contents]).encode())
+        digest = hashlib.sha256("\n".join([self.compiler, *self.build_variables, commands_of(part.words), *contents]).encode())
         return Inputs(fingerprint=digest.hexdigest()[:16], uncommitted=sorted(self.uncommitted & {*paths, *DEFINITIONS}))
 
     def written_at_ns(self, part: Part) -> dict[str, int]:

@@ -165,6 +165,8 @@ def main(names: list[str], *, only_table: bool) -> int:
     known = {part.name: part for part in PARTS}
     parts = [known[name] for name in names if name in known] if names else PARTS
     recipes = [name for name in names if name not in known]
+    if recipes and only_table:
+        raise ProofError(f"`{recipes[0]}` is not a part, so it has no result: `just proof --table` lists the parts")
     # A wrong name must not wait behind an hour of other parts.
     for recipe in recipes:
         commands_of(recipe.split() or [recipe])

@@ -1,5 +1,6 @@
 """Tests the proof with cheap parts in a temporary repository, and checks the real list of parts."""
 
+import json
 import os
 import re
 import shutil
@@ -55,6 +56,7 @@ class Machinery(unittest.TestCase):
         for path, text in FILES.items():
             self.write(path, text)
         (self.root / "target/tools/bin/rustc").chmod(0o755)
+        self.environment = {"PATH": os.environ["PATH"]}
         self.git("init")
         self.commit(".ci/proof/parts.py", CHEAP_PARTS)
 
@@ -77,8 +79,7 @@ class Machinery(unittest.TestCase):
     def start(self, *words: str) -> subprocess.Popen[str]:
         self.write("target/ran", "")
         command = [sys.executable, str(self.root / ".ci/proof/proof.py"), *words]
-        environment = {"PATH": os.environ["PATH"]}
-        return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        return subprocess.Popen(command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def expect(self, *words: str, code: int = 0, ran: str = "", shows: str = "") -> None:
         with self.start(*words) as proof:
@@ -130,6 +131,16 @@ class Machinery(unittest.TestCase):
         self.expect(ran="first")
         self.write("target/tools/bin/rustc", "#!/bin/sh\necho rustc 2\n")
         self.expect(ran="first second")
+        self.environment["RUSTFLAGS"] = "-C opt-level=0"
+        self.expect(ran="first second")
+
+    def test_latest_attempt_counts_in_any_order_of_the_file(self) -> None:
+        self.expect("first", ran="first")
+        self.write("target/first.sh", "exit 1")
+        self.expect("first", code=1, ran="first")
+        attempts = json.loads((self.root / RESULTS).read_text())["first"]
+        self.write(RESULTS, json.dumps({"first": attempts[::-1]}))
+        self.expect("--table", code=1, shows="^FAILED +first .* attempt 2, after passed$")
 
     def test_results_hold_in_another_clone(self) -> None:
         self.expect(ran="first second")
@@ -186,9 +197,10 @@ class Machinery(unittest.TestCase):
 
     def test_unknown_name_runs_nothing(self) -> None:
         self.expect("first", "third", code=1, shows="`third` is not a part")
+        self.expect("--table", "second 1", code=1, shows="`second 1` is not a part")
 
     def test_damaged_results_are_refused_and_kept(self) -> None:
-        for text in ["", '{"first": [', "[]", '{"first": 1}', '{"first": [{"outcome": "passed"}]}']:
+        for text in ["", '{"first": [', "[]", '{"first": 1}', '{"first": [{"outcome": "passed"}]}', '{"first": [], "first": []}']:
             self.write(RESULTS, text)
             self.expect(code=1, shows=f"^error: {RESULTS} is damaged")
             self.assertEqual((self.root / RESULTS).read_text(), text)

@@ -8,7 +8,9 @@ require cargo jq
 repository=$(git -C "$here" rev-parse --show-toplevel)
 commit=$(git -C "$repository" rev-parse HEAD)
 cd "$work"
-# The directory keeps the compiled dependencies for the next run.
+# The directory keeps the compiled dependencies for the next run. Cargo would also take our own crates from there,
+# although they are those of another commit.
+rm -rf "$target"/cargo-install/dist/.fingerprint/meridian-*
 cargo install --git "file://$repository" --rev "$commit" meridian --locked --profile dist \
     --root "$work/root" --target-dir "$target/cargo-install"
 binary=$work/root/bin/meridian

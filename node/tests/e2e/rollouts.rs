@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::support::{Cluster, CommandOutput, Process, file, shared, signal, until};
+use super::support::{Cluster, CommandOutput, Process, SOON, eventually, file, shared, signal, until};
 
 const REGIONS: [&str; 3] = ["ap-south", "eu-west", "us-east"];
 
@@ -71,8 +71,11 @@ impl<'a> Case<'a> {
         REGIONS.map(|region| self.get(region).json()["v"].as_u64().unwrap())
     }
 
+    /// Waits, because the node that answers may lack the publish that began the rollout.
     fn rollout(&self) -> Value {
-        self.run("rollout status ENV --output json").json()["rollouts"][0].take()
+        eventually("the node has the rollout", SOON, || {
+            self.run("rollout status ENV --output json").json()["rollouts"].get(0).cloned()
+        })
     }
 
     fn advance(&self) {
@@ -212,11 +215,12 @@ fn wait_follows_rollout_across_switch() {
     let waiting = case.publish_and_wait(&json!({ "v": 2, "a": { "enabled": true } }));
     case.run("flag disable ENV a --now --reason INC-1 --wait-for 30s").ok();
     assert_has(&case.run("rollout status ENV").ok(), "version 2 (now 4)");
-    assert_eq!(
-        case.run("rollout wait ENV --until regions --wait-for 1s").code,
-        11,
-        "version 3 lacks the change"
-    );
+    let unavailable = 7;
+    let code = eventually("a node answers within the second", SOON, || {
+        Some(case.run("rollout wait ENV --until regions --wait-for 1s").code)
+            .filter(|code| *code != unavailable)
+    });
+    assert_eq!(code, 11, "version 3 lacks the change");
     (0..3).for_each(|_| case.advance());
     case.publish(3, "").ok();
     let (code, said) = waiting.finish();

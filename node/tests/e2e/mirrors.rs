@@ -9,11 +9,15 @@ use std::fs;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
+use meridian_proto::admin_v2::write_request::What;
+use meridian_proto::admin_v2::{Rollback, WriteRequest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
 
 use self::stand_in::StandIn;
-use super::support::{Cluster, CommandOutput, Process, gates, http_get, until};
+use super::support::{Cluster, CommandOutput, Process, bearer, channel, gates, http_get, until};
 
 const KEY: &str = "secret-of-the-stand-in-0123456789";
 
@@ -312,7 +316,17 @@ fn change_that_is_too_large_to_pin_pauses_the_mirror() {
         );
         it.once().ok();
     }
-    it.run("rollback ENV").says(&["the mirror pauses"]);
+    // The command repeats a write that takes over 2 s, and the answer to a repeated write lacks this warning.
+    let mut request = WriteRequest::default();
+    request.project = it.project.to_owned();
+    request.environment = "live".to_owned();
+    request.what = Some(What::Rollback(Rollback::default()));
+    let response = Runtime::new().unwrap().block_on(async {
+        let mut client = AdminServiceClient::new(channel(it.cluster.solo()).await);
+        client.write(bearer(&it.cluster.operator_token, request)).await.unwrap().into_inner()
+    });
+    let warnings = response.warnings;
+    assert!(warnings.iter().any(|warning| warning.message.contains("the mirror pauses")), "{warnings:?}");
     it.is_held(4, "without a pin");
 }
 

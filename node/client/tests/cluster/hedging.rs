@@ -54,10 +54,12 @@ async fn hedge_uses_recovered_node() {
         assert!(Instant::now() < deadline, "the client never reconnects");
         assert_eq!(read_at_once(&client, 1).await, [true]);
     }
+    // A busy machine has made some of the reads above slow enough for a hedge.
+    let hedges_before = client.counts().hedges;
     near.will(Act::Hang);
     assert_eq!(read_at_once(&client, READS).await, [true; READS]);
     let counts = client.counts();
-    assert_eq!((counts.hedges, counts.retries), (READS as u64, 0), "{counts:?}");
+    assert_eq!((counts.hedges - hedges_before, counts.retries), (READS as u64, 0), "{counts:?}");
 }
 
 #[tokio::test]

@@ -44,7 +44,8 @@ def document(document_format, is_on, other_flags=30):
     staff = {"id": 1, "constraints": [{"contextName": "plan", "operator": "IN", "values": ["staff"]}]}
     feature = {"name": name, "enabled": is_on, "strategies": [{"name": "default", "segments": [1]}]}
     others = [{"name": other, "enabled": True, "strategies": []} for other in always_on]
-    return {"version": 2, "features": [feature, *others], "segments": [staff]}
+    # Unleash Edge hides a feature that has no project.
+    return {"version": 2, "features": [it | {"project": "default"} for it in [feature, *others]], "segments": [staff]}
 
 
 def user(document_format, plan):

@@ -103,7 +103,11 @@ def random_projects(document_format, seed, flag_count, user_count, has_operator=
     users = [in_vendors_form(document_format, user) for user in random_rules.users(dice, abilities["attributes"][0], user_count)]
 
     def project(name, flags, users):
-        return Project(name, document_format, trials("write", format=document_format, flags=flags), users, flags)
+        document = trials("write", format=document_format, flags=flags)
+        # Unleash Edge hides a feature that has no project.
+        for feature in document.get("features", []):
+            feature["project"] = "default"
+        return Project(name, document_format, document, users, flags)
 
     flags = list(random_rules.Generator(dice, abilities).flags(flag_count))
     operators = list(random_rules.Generator(dice, abilities).flag_for_each_operator())

@@ -39,11 +39,14 @@ def mirror_follows(node, edge):
     mirror.sync()
     node.meridian("flag", "disable", "demo/unleash", "feature/checkout")
 
+    def switches(content):
+        return {feature["name"]: feature["enabled"] for feature in content["features"]}
+
     def mirrored():
         mirror.sync()
-        return {feature["name"]: feature["enabled"] for feature in mirror.document()["features"]}
+        return switches(mirror.document())
 
-    wait_for(mirrored, {"checkout": False, "witness": True}, "the mirror of Edge")
+    wait_for(mirrored, switches(document("unleash", False)), "the mirror of Edge")
 
 
 def revoked_key_is_refused(node, edge):

@@ -31,6 +31,7 @@ PACKAGING = [*HARNESS, "node/packaging/bootstrap.sh"]
 DEB = [*CHAOS, "node/packaging/bootstrap.sh", "node/packaging/deb.sh", "node/packaging/debian", "node/packaging/systemd"]
 IMAGE = ["node/packaging/Dockerfile*", "node/packaging/proof/images.sh", "node/packaging/proof/stand-ins"]
 SIMULATION = [*CHAOS, "chaos/sim"]
+SIMULATED_FAULTS = [*SIMULATION, "!chaos/sim/src/writes", "!chaos/sim/src/writes.rs"]
 
 VERDICT = r"^PASS$"
 # A benchmark prints each figure after a column of 68 characters.
@@ -111,8 +112,8 @@ PARTS = [
     Part("guards-replay", [*PRODUCT, "node/control/src"]),
     Part("cargo-install", [*HARNESS, "node/packaging/proof/cargo_install.sh"]),
     Part("macos-check", [*PRODUCT, "node/packaging/macos.sh"]),
-    Part("sim-soak", SIMULATION, "sim-soak --seeds 600"),
-    Part("sim-crashes", SIMULATION, "sim-crashes --seeds 20"),
+    Part("sim-soak", SIMULATED_FAULTS, "sim-soak --seeds 600"),
+    Part("sim-crashes", SIMULATED_FAULTS, "sim-crashes --seeds 20"),
     Part("sim-writes", SIMULATION, "sim-writes --seeds 300"),
     Part("fuzz", [*PRODUCT, "chaos/fuzz"], "fuzz 45"),
     *(

@@ -105,6 +105,7 @@ impl Model {
         });
         self.queue.retain(|queued| off.iter().all(|field| field.object != queued.field.object));
         if self.stage.is_some() {
+            self.carried.push(self.newest());
             self.history.insert(version - 1, settled.clone());
         }
         self.settle(settled);

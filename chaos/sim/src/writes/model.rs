@@ -22,8 +22,10 @@ pub(super) struct Model {
     pub(super) history: BTreeMap<u64, Values>,
     /// The document of the regions that no rollout has reached.
     pub(super) settled: Values,
-    /// Each document that has been the settled one.
+    /// Each document that has been the settled one, or whose rollout has finished.
     tested: BTreeSet<Values>,
+    /// The documents that the running rollout had before a change with `--now` reached both of its documents.
+    pub(super) carried: Vec<Values>,
     /// The stage of the running rollout, which has the newest document.
     pub(super) stage: Option<usize>,
     pub(super) list: Values,
@@ -113,6 +115,8 @@ impl Model {
                 self.last_publisher = Some(write.by)
             }
             (Answer::Unchanged, What::Document(_) | What::Rollback(_)) => {}
+            // With its pins kept, the document is that of the running rollout. The answer names that release.
+            (Answer::Done(done), What::Document(_)) if self.is_rolling_out(done) => {}
             (Answer::Done(done), _) => {
                 self.carry_out(write, done, read)?;
                 self.last_release =
@@ -126,9 +130,16 @@ impl Model {
         Ok(())
     }
 
+    fn is_rolling_out(&self, done: &Done) -> bool {
+        let is_released = self.history.get(&done.version) == Some(&done.document);
+        let is_staged = done.document == self.newest() || self.carried.contains(&done.document);
+        self.stage.is_some() && is_released && is_staged
+    }
+
     pub(super) fn advance(&mut self) {
         self.stage = self.stage.map(|stage| stage + 1).filter(|stage| *stage <= STAGES);
         if self.stage.is_none() {
+            self.tested.extend(self.carried.drain(..));
             self.settle(self.newest());
             self.pins.retain(|pin| !pin.is_ending);
         }
@@ -245,6 +256,7 @@ impl Model {
                     self.settle(with(&self.settled, field, value));
                 }
                 if self.stage.is_some() {
+                    self.carried.push(self.newest());
                     self.history.insert(done.version - 1, self.settled.clone());
                 } else if newest != self.settled {
                     self.stage = Some(1);
@@ -332,7 +344,7 @@ impl Model {
         Ok(())
     }
 
-    /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict.
+    /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict, and those that `--over` names.
     fn adopt(&mut self, write: &Write, sent: &Values, result: &Values, is_staged: bool) {
         let Self { has_source, mode, .. } = *self;
         let newest = self.newest();
@@ -342,10 +354,10 @@ impl Model {
             let is_overwritten = pin.maker.cause == Cause::ByHand
                 && pin.taken.iter().any(|(field, _)| newest.get(field) != result.get(field));
             let stops = pin.returns_in(sent) && pin.duty(write, sent, mode, &[]) == Duty::Stop;
-            pin.concerns(write)
-                && counts
-                && (!is_kept || is_overwritten && !stops)
-                && pin.is_adopted_by(result)
+            let is_adopted = counts && (!is_kept || is_overwritten && !stops) && pin.is_adopted_by(result);
+            // The pin ends even if the mirror's source keeps the flag off.
+            let is_overridden = write.options.over == Some(pin.object) && pin.returns_in(sent);
+            pin.concerns(write) && (is_adopted || is_overridden)
         });
     }
 
@@ -367,6 +379,7 @@ impl Model {
     /// Ends the running rollout before it is done.
     fn cut_rollout(&mut self) {
         if self.stage.take().is_some() {
+            self.carried.clear();
             self.pins.iter_mut().for_each(|pin| pin.is_ending = false);
             self.pause_queue(true);
         }
@@ -400,13 +413,15 @@ impl Model {
     fn change_id(&mut self, write: &Write, id: Field, is_added: bool) {
         self.list.retain(|other, _| *other != id);
         self.list.extend(is_added.then_some((id, 1)));
+        if !self.has_source {
+            return;
+        }
         let mut taken: Vec<_> =
             self.pins.extract_if(.., |pin| pin.object == LIST).flat_map(|pin| pin.taken).collect();
         taken.retain(|(other, _)| *other != id);
         taken.push((id, (!is_added).then_some(1)));
         let maker = self.maker(Cause::ByHand, Some(write), 0);
-        let pin = Pin { object: LIST, taken, was: Vec::new(), maker, is_ending: false };
-        self.pins.extend(self.has_source.then_some(pin));
+        self.pins.push(Pin { taken, ..Pin::empty(LIST, maker) });
     }
 
     fn end_pins(&mut self, is_staged: bool, ends: impl Fn(&Pin) -> bool) {

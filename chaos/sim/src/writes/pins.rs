@@ -11,6 +11,8 @@ pub(super) struct Pin {
     pub(super) taken: Vec<(Field, Option<u64>)>,
     /// The whole object, as regions served it before.
     pub(super) was: Vec<Values>,
+    /// The write has deleted the object.
+    pub(super) is_deletion: bool,
     pub(super) maker: Maker,
     /// A running rollout ends the pin when it is done.
     pub(super) is_ending: bool,
@@ -42,11 +44,12 @@ pub(super) enum Duty {
 impl Maker {
     /// The pin of an object, if these pairs of an old and a new document take a value from it.
     pub(super) fn pin(self, object: &'static str, changes: &[[Values; 2]]) -> Option<Pin> {
-        let mut pin = Pin { object, taken: Vec::new(), was: Vec::new(), maker: self, is_ending: false };
+        let mut pin = Pin::empty(object, self);
         for change in changes {
             let [old, new] = change.each_ref().map(|document| part(document, object));
             pin.taken
                 .extend(differences(&old, &new).into_iter().map(|field| (field, old.get(&field).copied())));
+            pin.is_deletion = new.is_empty();
             pin.was.extend((old != new).then_some(old));
         }
         (!pin.taken.is_empty()).then_some(pin)
@@ -54,6 +57,10 @@ impl Maker {
 }
 
 impl Pin {
+    pub(super) fn empty(object: &'static str, maker: Maker) -> Self {
+        Self { object, taken: Vec::new(), was: Vec::new(), is_deletion: false, maker, is_ending: false }
+    }
+
     /// Whether a document or a list has a value that was taken away. A third value does not count.
     pub(super) fn returns_in(&self, values: &Values) -> bool {
         self.taken.iter().any(|(field, was)| values.get(field) == was.as_ref())
@@ -72,9 +79,10 @@ impl Pin {
         if options.over == Some(self.object) || options.again && cause == Cause::TakenBack {
             return Duty::Pass;
         }
-        // No pin refuses a write for switching something off.
+        // No pin refuses a write for switching something off. Adding a deleted flag again is more than that.
         let mut returning = self.taken.iter().filter(|(field, was)| result.get(field) == was.as_ref());
-        let only_switches_off = returning.all(|(field, was)| (field.name, *was) == (SWITCH, Some(0)));
+        let only_switches_off =
+            !self.is_deletion && returning.all(|(field, was)| (field.name, *was) == (SWITCH, Some(0)));
         if cause != Cause::Off && only_switches_off && !write.is_mirror() && self.returns_in(result) {
             return Duty::Pass;
         }

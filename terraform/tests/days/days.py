@@ -70,6 +70,15 @@ def tells(machine: Instance, text: str) -> None:
     until(f"the log group has '{text}' from {machine.name}", lambda: any(text in line for line in machine.log))
 
 
+def alarms_are(expected: set[str]) -> None:
+    def agree() -> bool:
+        raised = cloud.alarms(EAST)
+        assert raised == expected, f"the alarms are {raised}"
+        return True
+
+    until(f"the alarms {expected}", agree)
+
+
 def renew() -> None:
     """Does now what the timer does within ten minutes."""
     for machine in cloud.instances.values():
@@ -106,7 +115,7 @@ def missing_secret_is_told_and_awaited() -> None:
     cloud.secrets["edge"] = meridian("operator create edges --role edge")
     until("the edge joins", lambda: edge.hooks == ["join"])
     serves(edge, "banner")
-    until("no alarm", lambda: not cloud.alarms(EAST))
+    alarms_are(set())
 
 
 def learners_and_edges_get_no_certificate_of_voters() -> None:
@@ -154,7 +163,7 @@ def lost_zone_pages_and_publishing_continues() -> None:
         machine.power_off()
         del cloud.instances[machine.address]
     publish_reaches_all("without a zone")
-    until("the alarm", lambda: cloud.alarms(EAST) == {"voter-silent"})
+    alarms_are({"voter-silent"})
     for machine in lost:
         cloud.launch(machine)
     publish_reaches_all("after a reboot")

@@ -68,6 +68,9 @@ class Instance:
         self.log: list[str] = []
         self.healthy = True
 
+        # The machine reports how full its disk is, so it must not share the disk of this host.
+        self.root.mkdir()
+        run("mount", "--types", "tmpfs", "--options", "mode=755", "tmpfs", self.root)
         self.install_image(users)
         header, _, body = gzip.decompress(base64.b64decode(template["user_data"])).decode().partition("\n")
         assert header == "#cloud-config"

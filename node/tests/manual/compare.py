@@ -16,6 +16,7 @@ VOLATILE = [
         (r"\b\d+(\.\d+)? ?([KMGT]i?B|kB)\b", "SIZE"),
         (r"\b(answered by|led by|leader is|leader:?) node \d+", r"\1 node N"),
         (r"\bnode \d+ (leads|is the leader)\b", r"node N \1"),
+        (r"\bleads term \d+", "leads term N"),
     ]
 ]
 # Columns of tables that count Raft's work or the clients of the moment.

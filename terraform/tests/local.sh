@@ -54,7 +54,9 @@ reached_all_nodes() {
     done
 }
 
-region_of_leader() { meridian status --output json | jq -r '.nodes[] | select(.is_leader).region'; }
+voter_in() {
+    meridian member list --output json | jq --arg region "$1" 'first(.members[] | select(.region == $region and .role != "learner")).id'
+}
 uplink() { ip -n "$(terraform output -json regions | jq -r --arg region "$1" '.[$region]')" link set uplink "$2"; }
 
 step "init" terraform init -input=false
@@ -79,8 +81,10 @@ answered() { tail -n 1 "$work/reader" | sed -n 's/.* \([0-9]*\) answered.*/\1/p'
 reads() { for _ in $(seq 300); do [ "$(answered || true)" -gt "${1:-0}" ] 2>/dev/null && return 0; sleep 0.1; done; cat "$work/reader"; return 1; }
 step "an application reads" reads 100
 
-cut=$(region_of_leader)
-step "$cut, which has the leader, is cut off" uplink "$cut" down
+# The worst case: the application loses the four nodes of its own region, and the cluster its leader.
+cut=ap-south
+step "$cut gets the leader" meridian leader transfer --to "$(voter_in "$cut")"
+step "$cut is cut off" uplink "$cut" down
 step "publish without it" publish
 sleep 3
 step "$cut is back" uplink "$cut" up

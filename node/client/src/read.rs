@@ -112,6 +112,9 @@ impl Caller {
                 let until = call.attempt_ends();
                 let start = |peer: Arc<Peer>| {
                     let (caller, request, asked) = (self.clone(), request.clone(), peer.clone());
+                    // The wait for a connection counts as silence too. Otherwise each node of a lost region would
+                    // hold all new reads until its connection times out.
+                    peer.asked();
                     let task = tokio::spawn(async move {
                         let response = caller.attempt(&asked, until, &request).await;
                         record_staleness(&asked, mode, &response);
@@ -192,9 +195,9 @@ impl Caller {
         // rare.
         let is_trial = circuit != Circuit::Closed;
         let may_hedge = |_: &usize| self.hedges.take() || is_trial && self.retries.take();
-        let hedge_target = hedge_target(others, &first.peer).filter(may_hedge);
-        let Some(hedge_target) = hedge_target.and_then(|at| others.remove(at)) else {
-            return first.end().await.map_err(|failure| vec![(first.peer, failure)]);
+        let allowed = hedge_target(others, &first.peer).filter(may_hedge);
+        let Some(hedge_target) = allowed.and_then(|at| others.remove(at)) else {
+            return without_hedge(first, others).await;
         };
         self.counters.hedges.fetch_add(1, Relaxed);
         tracing::trace!(slow = %first.peer.label, hedge = %hedge_target.label, ?hedge_delay, "hedging");
@@ -242,6 +245,19 @@ impl Caller {
             }
         }
     }
+}
+
+/// Waits for a slow attempt. If that fails, the retry goes where a hedge would go, because the other nodes of a lost
+/// region would use up the deadline and the budget of retries.
+async fn without_hedge(mut slow: Attempt, others: &mut VecDeque<Arc<Peer>>) -> Result<AnyResponse, Failures> {
+    let failure = match slow.end().await {
+        Ok(response) => return Ok(response),
+        Err(failure) => failure,
+    };
+    if let Some(next) = hedge_target(others, &slow.peer).and_then(|at| others.remove(at)) {
+        others.push_front(next);
+    }
+    Err(vec![(slow.peer, failure)])
 }
 
 /// An attempt that keeps running when it is dropped.

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options, Resolver};
 
-use crate::fake::{Act, Node, client, closed_port, cut_off, dying, eventually, stale};
+use crate::fake::{Act, Node, client, closed_port, cut_off, dying, eventually, listen, stale};
 use crate::proxy::Proxy;
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
@@ -102,6 +102,33 @@ async fn silent_region_fails_no_read() {
 
     proxy.heal();
     until_region(&client, "a").await;
+}
+
+/// There are more reads than hedges, and a read has no time to try each node of its own region.
+#[tokio::test]
+async fn silent_region_with_many_nodes_fails_no_read() {
+    const READS: usize = 100;
+    let lost = join_all([(); 4].map(|()| Node::start(Act::Hang))).await;
+    let far = Node::start(Act::Serve).await;
+    let client = client_in("a", lost.iter().map(|node| node.in_region("a")).chain([far.in_region("b")]));
+    assert_eq!(join_all((0..READS).map(|_| region(&client))).await, ["b"; READS]);
+}
+
+#[tokio::test]
+async fn node_is_silent_while_its_connection_hangs() {
+    // The listener accepts no connection, so a TLS handshake gets no answer.
+    let (_listener, address) = listen().await;
+    let client = Client::new(Options::new([format!("https://{address}").parse().unwrap()])).unwrap();
+    // The client forgets the silence when the connection fails. A busy machine can miss that moment.
+    let reading = async {
+        loop {
+            read(&client).await.unwrap_err();
+        }
+    };
+    tokio::select! {
+        () = eventually("it is silent", || client.nodes()[0].is_silent) => {}
+        () = reading => {}
+    }
 }
 
 #[tokio::test]

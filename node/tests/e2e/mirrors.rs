@@ -9,15 +9,11 @@ use std::fs;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
-use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Rollback, WriteRequest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
 
 use self::stand_in::StandIn;
-use super::support::{Cluster, CommandOutput, Process, bearer, channel, gates, http_get, until};
+use super::support::{Cluster, CommandOutput, Process, gates, http_get, until};
 
 const KEY: &str = "secret-of-the-stand-in-0123456789";
 
@@ -316,17 +312,10 @@ fn change_that_is_too_large_to_pin_pauses_the_mirror() {
         );
         it.once().ok();
     }
-    // The command repeats a write that takes over 2 s, and the answer to a repeated write lacks this warning.
-    let mut request = WriteRequest::default();
-    request.project = it.project.to_owned();
-    request.environment = "live".to_owned();
-    request.what = Some(What::Rollback(Rollback::default()));
-    let response = Runtime::new().unwrap().block_on(async {
-        let mut client = AdminServiceClient::new(channel(it.cluster.solo()).await);
-        client.write(bearer(&it.cluster.operator_token, request)).await.unwrap().into_inner()
-    });
-    let warnings = response.warnings;
-    assert!(warnings.iter().any(|warning| warning.message.contains("the mirror pauses")), "{warnings:?}");
+    // The second command repeats the first, as a client does that has lost the answer.
+    for _ in 0..2 {
+        it.run("rollback ENV --request-id 0b7d2f0e-6c1a-4f43-9a55-3f1f1c2d8e10").says(&["the mirror pauses"]);
+    }
     it.is_held(4, "without a pin");
 }
 

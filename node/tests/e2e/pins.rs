@@ -60,6 +60,14 @@ fn keep_pins_also_keeps_a_switch_that_does_not_bind() {
 }
 
 #[test]
+fn keep_pins_that_gives_the_running_rollout_is_unchanged() {
+    let team = Team::staged("pins-keep-repeat");
+    team.bob.run(KILL).ok();
+    team.ann.publish(11, 1, "--keep-pins").says(&["published", "version 3"]);
+    team.ann.publish(11, 1, "--keep-pins").says(&["unchanged", "version 3", "pin/kept"]);
+}
+
+#[test]
 fn repeated_kill_switch_gets_no_advice_that_switches_on() {
     let team = Team::new("pins-kill-again");
     team.bob.run("flag disable ENV cart").ok();

@@ -179,9 +179,12 @@ impl Driver {
         };
         let (sent, ()) = tokio::join!(self.send(write), change);
         let mut sent = sent?;
-        // The answer to a retry does not say what was kept, because the release does not record it.
+        // The answer to a retry names a release. The log does not record what was kept, or that a rollout had the document.
         if let Answer::Done(done) = &mut sent.answer {
             done.kept = OBJECTS.to_vec();
+            if matches!(sent.write.what, What::Document(_)) && self.model().is_rolling_out(done) {
+                sent.answer = Answer::Unchanged;
+            }
         }
         self.judge(&[sent])
     }

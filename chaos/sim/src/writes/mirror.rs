@@ -114,12 +114,16 @@ impl Model {
 
     /// The ids that were changed by hand stay as they are, until the source agrees with all of them.
     fn follow_list(&mut self, sent: &Values) {
-        self.pins.retain(|pin| pin.object != LIST || pin.returns_in(sent));
         let own = std::mem::replace(&mut self.list, sent.clone());
-        for (id, _) in self.pins.iter().filter(|pin| pin.object == LIST).flat_map(|pin| &pin.taken) {
+        let taken = self.pins.iter().filter(|pin| pin.object == LIST).flat_map(|pin| &pin.taken);
+        // A change by hand can undo a pinned one while the environment has no source. The pin does not follow that.
+        let returning = taken.filter(|(id, was)| sent.get(id) == was.as_ref() && own.get(id) != was.as_ref());
+        for (id, _) in returning {
             self.list.remove(id);
             self.list.extend(own.get_key_value(id));
         }
+        let agrees = self.list == *sent;
+        self.pins.retain(|pin| pin.object != LIST || !agrees);
     }
 }
 

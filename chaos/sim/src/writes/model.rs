@@ -115,8 +115,6 @@ impl Model {
                 self.last_publisher = Some(write.by)
             }
             (Answer::Unchanged, What::Document(_) | What::Rollback(_)) => {}
-            // With its pins kept, the document is that of the running rollout. The answer names that release.
-            (Answer::Done(done), What::Document(_)) if self.is_rolling_out(done) => {}
             (Answer::Done(done), _) => {
                 self.carry_out(write, done, read)?;
                 self.last_release =
@@ -130,7 +128,8 @@ impl Model {
         Ok(())
     }
 
-    fn is_rolling_out(&self, done: &Done) -> bool {
+    /// Whether an answer names a release that the running rollout had before the write.
+    pub(super) fn is_rolling_out(&self, done: &Done) -> bool {
         let is_released = self.history.get(&done.version) == Some(&done.document);
         let is_staged = done.document == self.newest() || self.carried.contains(&done.document);
         self.stage.is_some() && is_released && is_staged
@@ -344,7 +343,7 @@ impl Model {
         Ok(())
     }
 
-    /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict, and those that `--over` names.
+    /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict.
     fn adopt(&mut self, write: &Write, sent: &Values, result: &Values, is_staged: bool) {
         let Self { has_source, mode, .. } = *self;
         let newest = self.newest();
@@ -354,10 +353,10 @@ impl Model {
             let is_overwritten = pin.maker.cause == Cause::ByHand
                 && pin.taken.iter().any(|(field, _)| newest.get(field) != result.get(field));
             let stops = pin.returns_in(sent) && pin.duty(write, sent, mode, &[]) == Duty::Stop;
-            let is_adopted = counts && (!is_kept || is_overwritten && !stops) && pin.is_adopted_by(result);
-            // The pin ends even if the mirror's source keeps the flag off.
-            let is_overridden = write.options.over == Some(pin.object) && pin.returns_in(sent);
-            pin.concerns(write) && (is_adopted || is_overridden)
+            pin.concerns(write)
+                && counts
+                && (!is_kept || is_overwritten && !stops)
+                && pin.is_adopted_by(result)
         });
     }
 

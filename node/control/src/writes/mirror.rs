@@ -85,15 +85,27 @@ pub(crate) fn must_mirror<'d>(
 
 /// Tells an operator that a write pauses the mirror, or that it leaves objects off.
 pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl Iterator<Item = Finding> {
-    let pause = pauses.then(|| {
-        let text =
-            format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
-        Finding::warning(rule::PIN_FULL, text)
-    });
+    let pause = pauses.then(|| pause_warning(at));
     pause.into_iter().chain(off.iter().map(|id| {
         Finding::warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
             .at(Shown(id))
     }))
+}
+
+/// Tells a retry that its first attempt has paused the mirror. Such a pause has the time of the release.
+pub(super) fn warn_of_pause(directory: &Directory, at: &EnvironmentRef, receipt: &mut Receipt) {
+    let Some(pause) = directory.mirror(at).and_then(|mirror| mirror.pause.as_ref()) else { return };
+    let has_paused = receipt.effect != Effect::Unchanged
+        && receipt.release.as_ref().is_some_and(|release| release.time_ms == pause.time_ms);
+    let warning = pause_warning(at);
+    if has_paused && !receipt.warnings.contains(&warning) {
+        receipt.warnings.push(warning);
+    }
+}
+
+fn pause_warning(at: &EnvironmentRef) -> Finding {
+    let text = format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
+    Finding::warning(rule::PIN_FULL, text)
 }
 
 impl Prepared {

@@ -66,6 +66,7 @@ impl Writes {
             Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
             None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
         };
+        super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
         if receipt.written.is_some() {
             Box::pin(warn_of_faults(&self.0.access.reviews, sender, write, &mut receipt)).await;
         }
@@ -115,7 +116,7 @@ impl<'a> Job<'a> {
             return Box::pin(self.dry_run(what)).await;
         }
         // A change of objects is made on the newest document, so two of them would conflict. Others stay concurrent.
-        let _turn = match self.write.what {
+        let mut turn = match self.write.what {
             What::Objects { .. } => Some(Box::pin(self.take_turn()).await?),
             What::Document { .. } | What::Rollback(_) | What::List(..) => None,
         };
@@ -123,6 +124,10 @@ impl<'a> Job<'a> {
             match self.attempt(what).await {
                 Err(WriteError::Refused(Refusal::Stale)) => {}
                 receipt => return receipt,
+            }
+            // Otherwise a series of changes could overtake each attempt of an abort.
+            if turn.is_none() && matches!(self.write.what, What::Rollback(_)) {
+                turn = Box::pin(self.take_turn()).await.ok();
             }
         }
         Err(WriteError::Busy(Refusal::Stale.to_string()))

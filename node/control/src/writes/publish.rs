@@ -49,12 +49,11 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     }
     let document = pin_check.kept.as_ref().unwrap_or(&valid.document).clone();
     let has_stops = pin_check.ruling.kept_stops().next().is_some();
-    let compared = if has_stops { &document } else { &valid.document };
-    let is_repeat = is_repeat(compared);
+    let is_repeat = is_repeat(&document);
     if is_repeat {
         pin_check.ruling.leave_pins();
     }
-    let git_revert = git_revert(attempt, compared).await?;
+    let git_revert = git_revert(attempt, if has_stops { &document } else { &valid.document }).await?;
     overrides.replace |= git_revert.is_some();
     overrides.again |= pin_check.ruling.lifts_take_back();
     // Pins decide for a mirror, because a take-back pauses it if an object gets none.

@@ -271,7 +271,7 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
         && returning.all(|field| is_switch(&field.path))
 }
 
-fn has_returned(document: &Index, pin: &Pin) -> bool {
+pub(super) fn has_returned(document: &Index, pin: &Pin) -> bool {
     return_in(document, pin) != Return::Nothing
 }
 

@@ -10,6 +10,7 @@ use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
 use meridian_model::queue::Intent;
 
+use super::hits::has_returned;
 use super::stops::{Stops, held};
 use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer};
 use crate::formats::Options;
@@ -86,6 +87,8 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
             hit.effect = Effect::Stops;
         }
     }
+    // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
+    let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
     let mut hits = judge_other_pins(writer, &others, write, &mut next);
     // The files have not adopted what a stop has put in.
     hits.retain(|hit| hit.effect != Effect::Adopted || in_force.get(&hit.pin.id).is_none());
@@ -94,19 +97,9 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     if writer.origin == Origin::Abort {
         ruling.guarded = guarded(writer, stop_hits.iter().filter(|hit| hit.effect == Effect::Undone));
     }
-    if writer.follows_mirror()
-        && let Some(newest) = served.last()
-    {
-        // Off wins over what a pin keeps, too.
-        let (off, pins) = if writer.origin == Origin::Mirror { (&**sent, &[][..]) } else { (*newest, pins) };
-        ruling.off_at_source = switched_on(off, &next, pins);
-        let switch = |id: &Id| {
-            let is_stopped = off.get(id).is_some_and(|object| object.is_stopped);
-            (id.clone(), if is_stopped { Change::Stop } else { Change::Switch(false) })
-        };
-        let switches = ruling.off_at_source.iter().filter(|_| writer.repairs()).map(switch);
-        next = edited(&next, &Vec::from_iter(switches)).map_or(next, Arc::new);
-    }
+    // Off wins over what a pin keeps, too.
+    off_at_source.extend(keep_off_at_source(writer, pins, write, &mut next));
+    ruling.off_at_source = Vec::from_iter(off_at_source);
     // An object that is kept as it was may lack a stop that has not passed its stages.
     next = in_force.force(&next).map_or(next, Arc::new);
     hits.extend(stop_hits);
@@ -138,6 +131,31 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         switches.filter(|pin| !has_reminder(&pin.id)).for_each(|pin| ruling.new.remember(pin));
     }
     Ruling { hits, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
+}
+
+/// The objects that `next` switches on although a mirror has them off. A write that repairs gets them switched off.
+fn keep_off_at_source(
+    writer: &Writer,
+    pins: &[Numbered],
+    write: &WholeWrite<'_>,
+    next: &mut Arc<Index>,
+) -> BTreeSet<Id> {
+    let (off, pins) = match (&write.sent, write.served.last()) {
+        _ if !writer.follows_mirror() => return BTreeSet::new(),
+        (Some(sent), Some(_)) if writer.origin == Origin::Mirror => (sent, &[][..]),
+        (_, Some(newest)) => (newest, pins),
+        (_, None) => return BTreeSet::new(),
+    };
+    let ids = switched_on(off, next, pins);
+    let switch = |id: &Id| {
+        let is_stopped = off.get(id).is_some_and(|object| object.is_stopped);
+        (id.clone(), if is_stopped { Change::Stop } else { Change::Switch(false) })
+    };
+    let switches = Vec::from_iter(ids.iter().filter(|_| writer.repairs()).map(switch));
+    if let Some(switched) = edited(next, &switches) {
+        *next = Arc::new(switched);
+    }
+    BTreeSet::from_iter(ids)
 }
 
 /// What a document does to each stop, and the stops that stay.
@@ -190,13 +208,14 @@ fn judge_other_pins(
         stopping.extend(hits.into_iter().filter(|hit| hit.effect == Effect::Stops));
         hits = writer.hits_of_document(pins, &served, next);
     }
-    // The files have not adopted what the leader has put in.
     let kept_ids = BTreeSet::from_iter(stopping.iter().map(|hit| hit.pin.id.clone()));
-    hits.retain(|hit| hit.effect != Effect::Adopted || !kept_ids.contains(&hit.pin.id));
-    // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
     let numbers = BTreeSet::from_iter(stopping.iter().map(|hit| hit.number));
     hits.retain(|hit| {
-        hit.effect == Effect::Stops || hit.pin.cause != Cause::ByHand || !numbers.contains(&hit.number)
+        // The files have not adopted what the leader has put in.
+        let is_put_in = hit.effect == Effect::Adopted && kept_ids.contains(&hit.pin.id);
+        // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
+        let is_kept_for = hit.pin.cause == Cause::ByHand && numbers.contains(&hit.number);
+        has_returned(next, &hit.pin) || !is_put_in && !is_kept_for
     });
     let kept = stopping.into_iter().map(|hit| PinHit { effect: Effect::Kept, ..hit });
     // What the changed document does to a pin comes last, and so wins.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use meridian_model::bounds::MAX_NEW_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListChange};
+use meridian_model::ids::Digest;
+use meridian_model::mirror::{Mirror, Source};
 use meridian_model::pin::{Cause, Pin, PinMode, Pinning};
 use meridian_model::{Format, Version};
 
@@ -148,6 +150,49 @@ fn second_change_by_hand_leaves_the_pin_of_the_first() {
     for (price, expected) in [(10, Effect::Stops), (12, Effect::Adopted), (13, Effect::Undone)] {
         assert_eq!(effects(&source, &pins, &third, &shop(ON, price, 2)), [expected], "{price}");
     }
+}
+
+/// Judges a publish with `--keep-pins`. Returns the released document, and the effect on each pin that it meets.
+fn publish_keeping(
+    mirror: Option<Mirror>,
+    pins: &[(u64, Arc<Pin>)],
+    served: Index,
+    sent: Index,
+) -> (Arc<Index>, Vec<Effect>) {
+    let mut writer = Writer { keeps: true, ..writer(Origin::Publish, "bob", PinMode::Default) };
+    writer.pinning.mirror = mirror;
+    let served = [Arc::new(served)];
+    let write = WholeWrite {
+        served: &served,
+        sent: Some(Arc::new(sent)),
+        makes: None,
+        maker: &maker(Origin::Publish, false),
+        keeps_from: served.first(),
+        replaces: false,
+    };
+    let ruling = judge(&writer, pins, Write::Document(write));
+    (ruling.kept.unwrap(), ruling.hits.iter().map(|hit| hit.effect).collect())
+}
+
+const OFF_AND_EDITED: &str = r#""cart":{"enabled":false,"share":25},"#;
+
+#[test]
+fn take_back_meets_the_switch_that_a_mirror_keeps_off() {
+    let pins = pins(Cause::TakenBack, Origin::Rollback, &shop(OFF_AND_EDITED, 10, 1), &shop(OFF, 10, 1));
+    let source = Source { format: Format::Json, key: Digest::of(b"key") };
+    let mirror = Mirror { source, pause: None, order: 0, accepted: Vec::new() };
+    let (released, effects) =
+        publish_keeping(Some(mirror), &pins, shop(OFF, 10, 1), shop(ON_AND_EDITED, 11, 1));
+    assert_eq!(effects, [Effect::Kept]);
+    assert_eq!(changed_ids(&released, &shop(OFF, 11, 1)), []);
+}
+
+#[test]
+fn pin_whose_value_all_regions_have_again_ends_beside_a_kept_switch() {
+    let by_hand = pins(Cause::ByHand, Origin::Objects, &shop(OFF, 10, 1), &shop(OFF_AND_EDITED, 10, 1));
+    let pins = [kill_switch(true).remove(0), (2, by_hand[0].1.clone())];
+    let (_, effects) = publish_keeping(None, &pins, shop(OFF, 10, 1), shop(ON, 11, 1));
+    assert_eq!(effects, [Effect::Kept, Effect::Adopted]);
 }
 
 #[test]

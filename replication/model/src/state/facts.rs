@@ -1,5 +1,7 @@
 //! Takes the facts of a write into the state, after the mutation itself was decided.
 
+use meridian_proto::formats::STOPS_STATE_VERSION;
+
 use super::fleet::By;
 use super::{Changes, State};
 use crate::command::{Amendment, Command, Mutation};
@@ -20,13 +22,19 @@ impl State {
         let has_pin_after = |counter| directory.pins_after(at, counter).any(|(_, pin)| !pin.is_of_list());
         let rollout = || directory.running_rollout(at).map(|running| running.version);
         let head = || directory.environment(at).map(|environment| environment.head);
+        let is_overtaken = |facts: &Facts| {
+            facts.changed.as_ref().is_some_and(|changed| Some(changed.compared_with) != head())
+        };
         match (&command.mutation, &command.facts) {
             (mutation, Some(facts)) if directory.is_stale_for_mirror(at, mutation, facts) => true,
             (Mutation::Amend { amendment: Amendment::Enqueue(_), .. }, _) => rollout().is_none(),
             // A write that changes nothing expects no version. Without this, a kill switch would pin a flag as off
             // that a publish has just switched on.
-            (Mutation::Amend { amendment: Amendment::Facts, .. }, Some(facts))
-                if facts.changed.as_ref().is_some_and(|changed| Some(changed.compared_with) != head()) =>
+            (Mutation::Amend { amendment: Amendment::Facts, .. }, Some(facts)) if is_overtaken(facts) => true,
+            // A change with `--now` has reached both documents of the rollout, so an abort or a revert would pin values
+            // that it does not take back. Nodes before state version 5 accept that.
+            (Mutation::StepRollout { .. } | Mutation::Rollback { to_version: 0, .. }, Some(facts))
+                if is_overtaken(facts) && directory.state_version() >= STOPS_STATE_VERSION =>
             {
                 true
             }

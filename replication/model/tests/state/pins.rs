@@ -183,6 +183,20 @@ fn switch_that_changes_nothing_is_stale_after_a_newer_release() {
 }
 
 #[test]
+fn abort_that_missed_a_switch_is_stale_from_state_version_5() {
+    let abort =
+        |compared_with| Facts { changed: Some(ChangedIds::new(compared_with, &[])), ..facts(Origin::Abort) };
+    let mut cluster = rolling_out(|_| facts(Origin::Publish));
+    cluster.write(document(3, Pace::Switch(Box::new(sealed(4)))), facts(Origin::Objects));
+    let before_the_raise = cluster.state.clone();
+    cluster.done(Mutation::RaiseStateVersion { version: 5 });
+    assert_eq!(cluster.write(step(Step::Abort), abort(2)), STALE);
+    assert!(matches!(cluster.write(step(Step::Abort), abort(4)), Outcome::Published { version: 5, .. }));
+    cluster.state = before_the_raise;
+    assert!(matches!(cluster.write(step(Step::Abort), abort(2)), Outcome::Published { version: 5, .. }));
+}
+
+#[test]
 fn staged_write_ends_a_pin_only_when_its_rollout_is_done() {
     for is_done in [true, false] {
         let mut cluster = rolling_out(|cluster| {

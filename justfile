@@ -413,7 +413,7 @@ chaos-smoke *ARGS: (scenario "smoke" ARGS)
 chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos": \
     (with-porcupine CHAOS "target/chaos/ci" CHAOS "run --binary" BINARY "--scenario ci")
 
-# An hour of all faults with real SDKs, to prove 99.999 %. A pass without ARGS goes into docs/proof. `--duration 5m` is one round.
+# An hour of faults with real SDKs, to prove 99.999 %. A pass without ARGS goes into docs/proof. `--duration 5m` is one round.
 [group("chaos")]
 chaos-full *ARGS: build-dist \
     (with-porcupine "target/dist/meridian-chaos" replace_regex("--report target/chaos/full " + ARGS, '.*--report[ =](\S+).*', '$1') \

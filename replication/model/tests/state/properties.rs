@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use meridian_model::command::{Command, Mutation};
+use meridian_model::command::{Amendment, Command, Mutation};
+use meridian_model::mirror::MirrorChange;
 use meridian_model::row::RowKey;
 use meridian_model::state::{Applied, State};
 use meridian_model::wire;
@@ -148,7 +149,13 @@ proptest! {
         for command in commands {
             let before = state.directory().audit_head().sequence;
             let paused = |state: &State| state.directory().mirrors().filter(|(_, it)| it.pause.is_some()).count();
-            let paused_before = paused(&state);
+            // The facts of a command that resumes a mirror can pause it again.
+            let resumes = matches!(
+                command.mutation,
+                Mutation::Amend { amendment: Amendment::Mirror(MirrorChange::Resume { .. }), .. }
+            );
+            let pauses_again = resumes && command.facts.as_ref().is_some_and(|facts| facts.pauses_mirror);
+            let paused_before = if pauses_again { 0 } else { paused(&state) };
             let (tick, changes) = (matches!(command.mutation, Mutation::Tick), state.apply(command).changes);
             let grown = state.directory().audit_head().sequence - before;
             // The consequences for a mirror, a rollout, pins and the queue have further records.

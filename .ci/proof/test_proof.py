@@ -1,224 +1,194 @@
-"""Tests the proof with cheap parts in a temporary repository, and checks the real list of parts."""
+"""Tests the proof with cheap parts in a temporary repository, and checks the real lists of parts."""
 
-import json
 import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-import unittest
-from collections.abc import Callable
-from contextlib import chdir
 from pathlib import Path
 
-from checkout import Checkout, commands_of
-from parts import PARTS
+import pytest
+from parts import WEEKLY
+from proof import HERE, PARTS, commands_of
+from results import PAGE
 
-HERE = Path(__file__).resolve().parent
-RESULTS = "docs/proof/parts.json"
+ROOT = HERE.parents[1]
 FILES = {
     ".gitignore": "/target\n__pycache__\n",
-    "src/main.rs": "",
-    "src/tests/one.rs": "",
-    "scripts/first.py": "import shared\n",
-    "scripts/shared.py": "",
+    ".ci/proof/parts.py": """
+GATE = {"one": "step one", "two": "step two", "three": "step three"}
+WEEKLY = {"soak": "step soak"}
+OUTPUTS = ["docs/proof"]
+LIMIT_S = 600
+""",
+    "Cargo.toml": 'workspace.package.version = "0.3.0"',
     "justfile": """
 profile := "release"
-first: (step "first")
-second *ARGS: (step "second")
 step NAME:
-    @echo {{NAME}} >>target/ran; sh target/{{NAME}}.sh target/{{profile}}/program
+    @echo {{NAME}} >>target/ran; touch target/{{NAME}}.sh; sh target/{{NAME}}.sh target/{{profile}}/program
 build-dist:
     @sh target/build.sh
 """,
-    "target/first.sh": "",
-    "target/second.sh": "",
     "target/build.sh": "",
-    "target/tools/bin/rustc": "#!/bin/sh\necho rustc 1\n",
 }
-CHEAP_PARTS = """
-PARTS = [
-    Part("first", ["src", "!*/tests", "scripts/first.py"], evidence="^ok"),
-    Part("second", ["src"], "second 10"),
-]
-"""
-# The daemon leaves the recipe's session.
-START_DAEMON = "setsid sleep 60 & echo $! >target/pid.new; mv target/pid.new target/pid\n"
+# The daemon leaves the recipe's process group.
+START_DAEMON = "setsid sleep 600 & echo $! >target/pid.new; mv target/pid.new target/pid\n"
+# The variables of a git hook would lead git to the real repository.
+ENVIRONMENT = {"PATH": os.environ["PATH"]}
 
 
-class Machinery(unittest.TestCase):
-    def setUp(self) -> None:
-        self.root = Path(self.enterContext(tempfile.TemporaryDirectory())) / "checkout"
-        shutil.copytree(HERE, self.root / ".ci/proof")
-        for path, text in FILES.items():
-            self.write(path, text)
-        (self.root / "target/tools/bin/rustc").chmod(0o755)
-        self.environment = {"PATH": os.environ["PATH"]}
-        self.git("init")
-        self.commit(".ci/proof/parts.py", CHEAP_PARTS)
-
-    def write(self, path: str, text: str) -> None:
-        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
-        (self.root / path).write_text(text)
-
-    def git(self, *words: str) -> None:
-        # A git hook that runs this test would otherwise lead these commands to the real repository.
-        environment = {"PATH": os.environ["PATH"]}
-        identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
-        subprocess.run(["git", *identity, *words], cwd=self.root, env=environment, capture_output=True, check=True)
-
-    def commit(self, path: str, addition: str = "# more\n") -> None:
-        with (self.root / path).open("a") as file:
-            file.write(addition)
-        self.git("add", ".")
-        self.git("commit", "--message", path)
-
-    def start(self, *words: str) -> subprocess.Popen[str]:
-        self.write("target/ran", "")
-        command = [sys.executable, str(self.root / ".ci/proof/proof.py"), *words]
-        return subprocess.Popen(command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-
-    def expect(self, *words: str, code: int = 0, ran: str = "", shows: str = "") -> None:
-        with self.start(*words) as proof:
-            output = proof.communicate(timeout=60)[0]
-        self.assertEqual(proof.returncode, code, output)
-        self.assertEqual((self.root / "target/ran").read_text().split(), ran.split(), output)
-        self.assertRegex(output.split("== the proof of")[-1], re.compile(shows or ".", re.MULTILINE))
-
-    def wait_until(self, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + 60
-        while not condition():
-            self.assertLess(time.monotonic(), deadline)
-            time.sleep(0.02)
-
-    def daemon_has_ended(self) -> bool:
-        return not Path("/proc", (self.root / "target/pid").read_text().strip()).exists()
-
-    def test_proof_goes_on_with_what_has_not_passed_and_shows_the_failure(self) -> None:
-        self.expect("--table", code=2, shows="^NOT RUN +first")
-        self.write("target/first.sh", "exit 1")
-        self.expect(code=1, ran="first second", shows="^FAILED +first")
-        self.write("target/first.sh", "")
-        self.expect(ran="first", shows="^passed +first .* attempt 2, after FAILED$")
-        self.expect()
-        self.expect("second", ran="second")
-
-    def test_outcome_follows_from_exit_code_and_output(self) -> None:
-        for script, shows in [
-            ("echo SKIPPED first: no tool", r"^SKIPPED +first.*\n +SKIPPED first: no tool$"),
-            ("echo SKIPPED: run: no root; exit 2", "^SKIPPED +first"),
-            ("echo SKIPPED: a fault; exit 2", "^INCONCLUSIVE +first"),
-            ("echo ok; echo SKIPPED Java", r"^PARTLY +first.*\n +SKIPPED Java$"),
-        ]:
-            self.write("target/first.sh", script)
-            self.expect("first", code=2, ran="first", shows=shows)
-        self.expect(code=2, ran="second")
-
-    def test_change_repeats_only_the_parts_that_it_can_affect(self) -> None:
-        self.expect(ran="first second")
-        self.commit("justfile")
-        self.expect(shows="^passed +first .* another commit with the same inputs$")
-        self.commit("src/tests/one.rs")
-        self.expect("--table", code=2, shows="^OUTDATED +second .* passed on other inputs$")
-        self.expect(ran="second")
-        self.commit("scripts/shared.py")
-        self.expect(ran="first")
-        self.write("justfile", FILES["justfile"].replace('first: (step "first")', 'first: (step "first")\n    true'))
-        self.commit("justfile")
-        self.expect(ran="first")
-        self.write("target/tools/bin/rustc", "#!/bin/sh\necho rustc 2\n")
-        self.expect(ran="first second")
-        self.environment["RUSTFLAGS"] = "-C opt-level=0"
-        self.expect(ran="first second")
-
-    def test_latest_attempt_counts_in_any_order_of_the_file(self) -> None:
-        self.expect("first", ran="first")
-        self.write("target/first.sh", "exit 1")
-        self.expect("first", code=1, ran="first")
-        attempts = json.loads((self.root / RESULTS).read_text())["first"]
-        self.write(RESULTS, json.dumps({"first": attempts[::-1]}))
-        self.expect("--table", code=1, shows="^FAILED +first .* attempt 2, after passed$")
-
-    def test_results_hold_in_another_clone(self) -> None:
-        self.expect(ran="first second")
-        self.commit(RESULTS, "")
-        clone = self.root.with_name("clone")
-        self.git("clone", ".", str(clone))
-        shutil.copytree(self.root / "target", clone / "target")
-        self.root = clone
-        self.expect()
-
-    def test_uncommitted_input_hides_the_pass_and_runs_nothing(self) -> None:
-        self.expect(ran="first second")
-        for path in ["src/main.rs", "src/new.rs", "justfile"]:
-            self.write(path, FILES.get(path, "") + "# more\n")
-            self.expect("first", code=2, shows=f"^UNCOMMITTED +first +commit {path}$")
-            self.git("clean", "--force", "src")
-            self.git("restore", ".")
-
-    def test_change_during_the_run_gives_no_pass_even_if_it_is_taken_back(self) -> None:
-        self.write("target/first.sh", "echo more >src/main.rs; git restore src")
-        self.expect("first", code=2, ran="first", shows=r"^INCONCLUSIVE +first.*\n +its inputs changed")
-
-    def test_interruption_ends_the_processes_and_leaves_no_old_pass(self) -> None:
-        self.expect(ran="first second")
-        self.write("target/first.sh", START_DAEMON + "sleep 60")
-        for number in [signal.SIGKILL, signal.SIGTERM]:
-            with self.start("first") as proof:
-                self.wait_until((self.root / "target/pid").exists)
-                self.expect(code=1, shows="another proof runs")
-                proof.send_signal(number)
-                proof.communicate()
-            self.wait_until(self.daemon_has_ended)
-            self.expect("--table", code=2, shows="^UNFINISHED +first")
-            (self.root / "target/pid").unlink()
-
-    def test_part_fails_at_its_limit(self) -> None:
-        self.commit(".ci/proof/parts.py", 'PARTS = [Part("first", [], limit_s=1)]\n')
-        self.write("target/first.sh", "sleep 600")
-        with self.start() as proof:
-            self.assertRegex(proof.communicate(timeout=60)[0], r"\nFAILED +first.*\n +TIMEOUT after 1 s")
-
-    def test_processes_end_with_a_part_that_passes(self) -> None:
-        self.write("target/first.sh", START_DAEMON)
-        self.expect("first", ran="first")
-        self.assertTrue(self.daemon_has_ended())
-
-    def test_failed_build_runs_no_part(self) -> None:
-        self.write("target/build.sh", "exit 101")
-        self.expect(code=1, shows="do not build")
-
-    def test_recipe_with_arguments_is_not_recorded(self) -> None:
-        self.expect("second 1", ran="second", shows="^passed +second 1 .* not recorded$")
-        self.assertFalse((self.root / RESULTS).exists())
-
-    def test_unknown_name_runs_nothing(self) -> None:
-        self.expect("first", "third", code=1, shows="`third` is not a part")
-        self.expect("--table", "second 1", code=1, shows="`second 1` is not a part")
-
-    def test_damaged_results_are_refused_and_kept(self) -> None:
-        for text in ["", '{"first": [', "[]", '{"first": 1}', '{"first": [{"outcome": "passed"}]}', '{"first": [], "first": []}']:
-            self.write(RESULTS, text)
-            self.expect(code=1, shows=f"^error: {RESULTS} is damaged")
-            self.assertEqual((self.root / RESULTS).read_text(), text)
+@pytest.fixture(autouse=True)
+def checkout(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(HERE, ".ci/proof")
+    Path("target").mkdir()
+    for path, text in FILES.items():
+        Path(path).write_text(text)
+    git("init")
+    commit("main.rs", "")
 
 
-class RealParts(unittest.TestCase):
-    def setUp(self) -> None:
-        self.enterContext(chdir(HERE.parents[1]))
-
-    def test_each_input_exists(self) -> None:
-        checkout = Checkout()
-        patterns = {pattern.removeprefix("!") for part in PARTS for pattern in part.inputs}
-        self.assertEqual([pattern for pattern in patterns if not checkout.matching(pattern)], [])
-
-    def test_each_recipe_shows_all_its_commands_and_takes_no_other_build(self) -> None:
-        for part in PARTS:
-            self.assertNotRegex(commands_of(part.words), r"\bjust \w|target/release/meridian(?!-sim)", part.name)
+def git(*words):
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    return subprocess.check_output(["git", *identity, *words], env=ENVIRONMENT, text=True)
 
 
-if __name__ == "__main__":
-    unittest.main()
+def commit(path, text):
+    Path(path).write_text(text)
+    git("add", ".")
+    git("commit", "--message", path)
+    return git("rev-parse", "--short=12", "HEAD").strip()
+
+
+def script(name, text):
+    Path(f"target/{name}.sh").write_text(text)
+
+
+def start(*words):
+    Path("target/ran").write_text("")
+    command = [sys.executable, ".ci/proof/proof.py", *words]
+    return subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def expect(*words, code=0, ran="", shows=""):
+    proof = start(*words)
+    output, _ = proof.communicate(timeout=60)
+    assert (proof.returncode, Path("target/ran").read_text().split()) == (code, ran.split()), output
+    assert re.search(shows, output, re.MULTILINE), output
+
+
+def until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def daemon_has_ended():
+    return not Path("/proc", Path("target/pid").read_text().strip()).exists()
+
+
+@pytest.mark.parametrize(
+    ("text", "code", "shows"),
+    [
+        ("exit 1", 1, "^FAILED +three"),
+        ("exit 2", 2, "^INCONCLUSIVE +three"),
+        ("echo ok; echo 'SKIPPED Java | Go'", 2, "^SKIPPED +three .* SKIPPED Java"),
+        ("echo more >main.rs", 2, "^INCONCLUSIVE +three .* main.rs differs"),
+    ],
+)
+def test_part_without_a_pass_runs_again(text, code, shows):
+    script("three", text)
+    expect(code=code, ran="one two three", shows=shows)
+    expect("--table", code=code, shows=shows)
+    script("three", "")
+    git("restore", "main.rs")
+    expect(ran="three")
+
+
+def test_results_keep_their_commits_and_hold_only_for_their_release():
+    candidate = commit("main.rs", "candidate")
+    expect(ran="one two three")
+    mend = commit("main.rs", "mend")
+    expect()
+    expect("two", ran="two")
+    assert re.findall("[0-9a-f]{12}", PAGE.read_text()) == [candidate, mend, candidate]
+    commit("Cargo.toml", 'workspace.package.version = "0.4.0"')
+    expect("--table", code=2, shows=f"^NOT RUN +one .* {candidate} .* 0.3.0$")
+    expect(ran="one two three")
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize("state", ["NOT RUN", "NOT REPEATED"])
+def test_interrupted_proof_ends_its_processes_reports_the_rest_and_goes_on(number, state):
+    if state == "NOT REPEATED":
+        expect(ran="one two three")
+    script("two", START_DAEMON + "wait")
+    proof = start("one", "two", "three")
+    try:
+        until(Path("target/pid").exists)
+        expect(code=1, shows="another proof runs")
+    finally:
+        proof.send_signal(number)
+    output, _ = proof.communicate(timeout=60)
+    table = f"passed +one.*\n{state} +two.*\n{state} +three"
+    if number != signal.SIGKILL:
+        assert proof.returncode == 2
+        assert re.search(table, output)
+    until(daemon_has_ended)
+    expect("--table", code=2, shows=table)
+    script("two", "")
+    expect(ran="two three")
+
+
+def test_processes_end_with_a_part_that_passes():
+    script("one", START_DAEMON)
+    expect("one", ran="one")
+    assert daemon_has_ended()
+
+
+def test_part_fails_at_its_limit():
+    commit(".ci/proof/parts.py", FILES[".ci/proof/parts.py"] + "LIMIT_S = 1")
+    script("one", "sleep 600")
+    output, _ = start("one").communicate(timeout=60)
+    assert re.search("FAILED +one .* TIMEOUT after 1 s", output)
+
+
+@pytest.mark.parametrize(
+    ("path", "shows"), [("main.rs", "commit main.rs"), ("new.rs", "commit new.rs"), ("target/build.sh", "do not build")]
+)
+def test_uncommitted_file_or_failed_build_runs_no_part(path, shows):
+    Path(path).write_text("exit 101")
+    expect(code=1, shows=shows)
+
+
+def test_other_recipes_run_past_a_failure_and_are_not_recorded():
+    script("soak", "exit 1")
+    expect("soak", "step four", code=1, ran="soak four", shows="^passed +step four .* not recorded$")
+    assert not PAGE.exists()
+
+
+def test_unknown_name_runs_nothing():
+    expect("one", "four", code=1, shows="`four` is not a part")
+
+
+@pytest.mark.parametrize(("old", "new"), [("^", "<<<<<<<\n"), ("passed", "fine"), ("[0-9a-f]{12}", ""), ("two", "one")])
+def test_damaged_page_is_refused_and_kept(old, new):
+    expect(ran="one two three")
+    damaged = re.sub(old, new, PAGE.read_text())
+    PAGE.write_text(damaged)
+    expect(code=1, shows=f"^error: {PAGE} ")
+    assert PAGE.read_text() == damaged
+
+
+def test_real_parts_are_recipes_that_take_the_released_build(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    for name in PARTS:
+        assert not re.search(r"\bjust \w|target/(release|debug)/meridian(?!-sim)", commands_of(name)), name
+
+
+def test_workflow_runs_each_weekly_part():
+    workflow = (ROOT / ".github/workflows/weekly.yml").read_text()
+    assert sorted(" ".join(re.findall("parts: (.*)", workflow)).split()) == sorted(WEEKLY)

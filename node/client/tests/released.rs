@@ -26,6 +26,8 @@ use serde_json::{Value, json};
 mod since_0_1_1;
 #[path = "released/since_0_2_0.rs"]
 mod since_0_2_0;
+#[path = "released/since_0_3_0.rs"]
+mod since_0_3_0;
 
 /// Every struct with public fields, made and taken apart by all of them.
 #[test]

@@ -7,6 +7,7 @@ mod named_issuer;
 mod record;
 mod scenario;
 mod since_0_2_0;
+mod since_0_3_0;
 mod workbench;
 
 use std::collections::BTreeSet;
@@ -149,8 +150,8 @@ impl Interface {
     fn now() -> Self {
         let mut seen = Self::default();
         seen.lines.extend(meridian(&["interface"]).ok().lines().map(str::to_owned));
-        let justfile = JUSTFILE.replace("[private]\n", "[private] ");
-        let recipes = justfile.lines().filter(|line| line.starts_with(char::is_alphabetic));
+        // A private recipe counts, because `just` still runs it.
+        let recipes = JUSTFILE.lines().filter(|line| line.starts_with(char::is_alphabetic));
         let recipes = recipes.filter(|line| !line.contains(":="));
         seen.lines.extend(recipes.map(|line| format!("recipe {}", line.split([' ', ':']).next().unwrap())));
         // Side by side, because both mostly wait.

@@ -123,6 +123,17 @@ const COMMANDS_SINCE_0_2_0: &[(&str, i32)] = &[
     ("project purge gone", 0),
 ];
 
+/// Like [`COMMANDS`], for what 0.3.0 added.
+const COMMANDS_SINCE_0_3_0: &[(&str, i32)] = &[
+    ("env create maps/stopped", 0),
+    ("publish maps/stopped {dir}/flags.json --format flagd", 0),
+    ("flag stop maps/stopped cart --value on --now --reason why --wait", 0),
+    ("publish maps/stopped {dir}/flags.json --format flagd", 0),
+    ("pin list maps/stopped", 0),
+    ("status", 0),
+    ("flag enable maps/stopped cart", 0),
+];
+
 impl Interface {
     pub(super) fn record_changes(&mut self) {
         let mut bench = Workbench::new();
@@ -147,7 +158,7 @@ impl Interface {
         self.record_routes(&bench);
         let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
         bench.write("flags.json", json!({"flags": {"cart": flag}}));
-        for (line, code) in COMMANDS_SINCE_0_2_0 {
+        for (line, code) in COMMANDS_SINCE_0_2_0.iter().chain(COMMANDS_SINCE_0_3_0) {
             self.ask(&bench, line, *code);
         }
         self.command(&["login"], &bench.login(&json!({"aud": "maps"})));

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::record::{
     Answer, Ask, PROJECTS, Question, Record, Setup, key, remove_fields, start_edge, wait_for_edge,
 };
-use super::since_0_2_0;
 use super::workbench::Workbench;
+use super::{since_0_2_0, since_0_3_0};
 use crate::support::Node;
 
 /// A restore begins a new file for each ID list, and pauses each queue.
@@ -45,6 +45,9 @@ fn data_directories_of_each_release_open_whole() {
         if record.is_since([0, 2, 0]) {
             since_0_2_0::go_on(&bench, &edge);
         }
+        if record.is_since([0, 3, 0]) {
+            since_0_3_0::go_on(&bench, &edge);
+        }
         assert!(bench.node().stop().success());
         bench.run("audit verify --data-dir {data}").ok();
     }
@@ -67,6 +70,9 @@ fn backup_of_each_release_restores_whole() {
         if record.is_since([0, 2, 0]) {
             since_0_2_0::resume(&bench);
             since_0_2_0::go_on(&bench, &edge);
+        }
+        if record.is_since([0, 3, 0]) {
+            since_0_3_0::go_on(&bench, &edge);
         }
         bench.run("audit verify").ok();
     }

@@ -8,7 +8,7 @@
 //!    `None`, in `protocols.rs`.
 //! 4. List the engine that evaluates its flags, or `None`, in `node/evaluation/src/engine.rs`.
 //!
-//! No other code names a format, which `node/tests/tidy.rs` checks.
+//! No other code names a format, which `node/tests/e2e/tidy.rs` checks.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,9 +1,7 @@
 //! The operator's commands against scripted nodes: exact output, exit codes, closed pipes and Ctrl-C.
 
-#![allow(clippy::unwrap_used)]
-
 #[allow(dead_code)]
-#[path = "../client/tests/cluster/fake.rs"]
+#[path = "../../client/tests/cluster/fake.rs"]
 mod fake;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,5 +1,4 @@
 //! The guard layer in front of an axum router.
-#![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,5 +1,4 @@
 //! Properties of the chain of limits.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};

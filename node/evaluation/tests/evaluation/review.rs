@@ -1,7 +1,5 @@
 //! What a review says about each flag that an engine cannot compile or afford.
 
-#![allow(clippy::unwrap_used)]
-
 use meridian_evaluation::Review;
 use meridian_model::Format;
 use serde_json::{Value, json};

@@ -1,7 +1,5 @@
 //! The engines of flagd and Unleash. `node/tests/sdk/agreement.py` compares them with the real SDKs.
 
-#![allow(clippy::unwrap_used)]
-
 use meridian_evaluation::{Budget, Context, flagd, unleash};
 use serde_json::{Value, json};
 

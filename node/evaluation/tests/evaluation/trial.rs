@@ -1,7 +1,5 @@
 //! What a trial says, and where it says that it cannot tell. `node/tests/sdk/agreement.py` compares it with real SDKs.
 
-#![allow(clippy::unwrap_used)]
-
 use meridian_evaluation::trial::{Applies, Kind, Outcome, Surroundings, Trial, TrialError, try_user};
 use meridian_flags::objects::Index;
 use meridian_model::Format;

@@ -1,8 +1,7 @@
 //! Exposes private parsers to `chaos/fuzz`. Not a stable interface.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendResult, ConflictHint, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use prost::Message;
 
@@ -13,8 +12,8 @@ use crate::wire::Wire;
 pub fn peer_message(kind: u8, bytes: &[u8]) {
     match kind % 9 {
         0 => check::<AppendEntriesRequest<TypeConfig>>(bytes),
-        1 => check::<AppendEntriesResponse<TypeConfig>>(bytes),
-        2 => check::<StreamAppendResult<TypeConfig>>(bytes),
+        1 => check::<ConflictHint<TypeConfig>>(bytes),
+        2 => check::<AppendResult<TypeConfig>>(bytes),
         3 => check::<VoteRequest<TypeConfig>>(bytes),
         4 => check::<VoteResponse<TypeConfig>>(bytes),
         5 => check::<TransferLeaderRequest<TypeConfig>>(bytes),

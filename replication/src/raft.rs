@@ -11,17 +11,14 @@ use arc_swap::ArcSwap;
 use meridian_model::{Command, Mutation, wire};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
-use openraft::raft::{ClientWriteResponse, VoteRequest, VoteResponse};
+use openraft::raft::ClientWriteResponse;
 use openraft::{Config, Instant as _, RaftMetrics, ServerState};
 
-pub(crate) use self::start_hold::StartHold;
 use crate::clock::Clock;
 use crate::error::Leader;
 use crate::state::machine::StateMachine;
 use crate::storable::{self, Proposal};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
-
-mod start_hold;
 
 pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -35,15 +32,8 @@ pub(crate) struct Raft {
     stopping: Arc<AtomicBool>,
 }
 
-/// The round of an election.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Ballot {
-    PreVote,
-    Vote,
-}
-
 enum Phase {
-    Running { engine: Engine, hold: StartHold },
+    Running(Engine),
     Suspended { cause: String, metrics: Box<RaftMetrics<TypeConfig>> },
 }
 
@@ -63,32 +53,13 @@ impl Raft {
     /// Fails like a stopped openraft while Raft is suspended.
     pub(crate) fn engine(&self) -> Result<Engine, Fatal<TypeConfig>> {
         match &**self.phase.load() {
-            Phase::Running { engine, .. } => Ok(engine.clone()),
+            Phase::Running(engine) => Ok(engine.clone()),
             Phase::Suspended { .. } => Err(Fatal::Stopped),
         }
     }
 
-    pub(crate) fn resume(&self, engine: Engine, hold: StartHold) {
-        self.phase.store(Arc::new(Phase::Running { engine, hold }));
-    }
-
-    pub(crate) async fn vote(
-        &self,
-        request: VoteRequest<TypeConfig>,
-        ballot: Ballot,
-    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
-        let phase = self.phase.load_full();
-        let Phase::Running { engine, hold } = &*phase else {
-            return Err(Fatal::Stopped.into());
-        };
-        if hold.refuses(&request) {
-            let vote = engine.metrics().borrow_watched().vote;
-            return Ok(VoteResponse::new(vote, None, false));
-        }
-        match ballot {
-            Ballot::PreVote => engine.pre_vote(request).await,
-            Ballot::Vote => engine.vote(request).await,
-        }
+    pub(crate) fn resume(&self, engine: Engine) {
+        self.phase.store(Arc::new(Phase::Running(engine)));
     }
 
     /// Makes the node read-only, or updates the cause. The supervisor stops the instance and starts the next.
@@ -104,7 +75,7 @@ impl Raft {
     /// Returns the cause while Raft is suspended.
     pub(crate) fn read_only(&self) -> Option<String> {
         match &**self.phase.load() {
-            Phase::Running { .. } => None,
+            Phase::Running(_) => None,
             Phase::Suspended { cause, .. } => Some(cause.clone()),
         }
     }
@@ -132,7 +103,7 @@ impl Raft {
     /// `read` holds a lock that Raft's core needs, so it must be short and must not query Raft again.
     pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
         match &**self.phase.load() {
-            Phase::Running { engine, .. } => read(&engine.metrics().borrow_watched()),
+            Phase::Running(engine) => read(&engine.metrics().borrow_watched()),
             Phase::Suspended { metrics, .. } => read(metrics),
         }
     }
@@ -201,3 +172,6 @@ pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> 
     }
     metrics.last_quorum_acked.map(|acked| acked.elapsed())
 }
+
+#[cfg(test)]
+mod tests;

@@ -16,7 +16,7 @@ openraft::declare_raft_types!(
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
-pub(crate) type EntryPayload = openraft::EntryPayload<EncodedCommand, u64, Member>;
+pub(crate) type EntryPayload = openraft::alias::EntryPayloadOf<TypeConfig>;
 pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_proto::raft as proto;
-use meridian_proto::raft::append_response::Result as AppendResult;
+use meridian_proto::raft::append_response::Result as Answer;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use crate::types::{
@@ -288,7 +288,7 @@ impl Wire for AppendEntriesRequest<TypeConfig> {
             vote,
             prev_log_id: optional(message.prev_log_id)?,
             entries: message.entries.into_iter().map(Entry::from_message).collect::<Result<_, _>>()?,
-            // A sender that has lost and regained the lead can pair old entries with its new commit (openraft's
+            // A leader of 0.3.0 that has lost and regained the lead can pair old entries with its new commit (openraft's
             // issue 2245). openraft would apply these entries, although a leader in between may have replaced them.
             leader_commit: commit.filter(|commit| commit.leader_id <= vote.leader_id),
         };
@@ -324,66 +324,68 @@ fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Malform
     }
 }
 
-/// The response to a heartbeat. A conflict needs no id, because the caller knows what it sent.
-impl Wire for AppendEntriesResponse<TypeConfig> {
+impl Wire for AppendResult<TypeConfig> {
     type Message = proto::AppendResponse;
 
     fn into_message(self) -> Self::Message {
         let answer = match self {
-            Self::Success => AppendResult::Stored(proto::Stored { last: None }),
-            // An id without a leader means that no entry is stored.
-            Self::PartialSuccess(upto) => {
-                AppendResult::Partial(upto.map(LogId::into_message).unwrap_or_default())
-            }
-            Self::Conflict => AppendResult::Conflict(proto::Conflict { prev: None }),
-            Self::HigherVote(vote) => AppendResult::HigherVote(vote.into_message()),
+            Ok(last) => Answer::Stored(proto::Stored { last: last.map(LogId::into_message) }),
+            Err(AppendError::Conflict { log_id, hint }) => Answer::Conflict(proto::Conflict {
+                prev: Some(log_id.into_message()),
+                hint: hint.map(Wire::into_message),
+            }),
+            Err(AppendError::HigherVote(vote)) => Answer::HigherVote(vote.into_message()),
         };
         proto::AppendResponse { result: Some(answer) }
     }
 
     fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         match message.result {
-            Some(AppendResult::Stored(proto::Stored { last: _ })) => Ok(Self::Success),
-            Some(AppendResult::Partial(upto)) => partial(upto).map(Self::PartialSuccess),
-            Some(AppendResult::Conflict(proto::Conflict { prev: _ })) => Ok(Self::Conflict),
-            Some(AppendResult::HigherVote(vote)) => Vote::from_message(vote).map(Self::HigherVote),
+            Some(Answer::Stored(proto::Stored { last })) => optional(last).map(Ok),
+            Some(Answer::Partial(upto)) => partial(upto).map(Ok),
+            Some(Answer::Conflict(proto::Conflict { prev, hint })) => Ok(Err(AppendError::Conflict {
+                log_id: required("Conflict.prev", prev)?,
+                hint: optional(hint)?,
+            })),
+            Some(Answer::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(Vote::from_message(vote)?))),
             None => Err(MalformedError::new("AppendResponse.result", "is missing")),
         }
     }
 }
 
-/// One answer of a pipelined stream.
-impl Wire for StreamAppendResult<TypeConfig> {
-    type Message = proto::AppendResponse;
-
-    fn into_message(self) -> Self::Message {
-        let answer = match self {
-            Ok(last) => AppendResult::Stored(proto::Stored { last: last.map(LogId::into_message) }),
-            Err(StreamAppendError::Conflict(prev)) => {
-                AppendResult::Conflict(proto::Conflict { prev: Some(prev.into_message()) })
-            }
-            Err(StreamAppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into_message()),
-        };
-        proto::AppendResponse { result: Some(answer) }
+/// Decodes the answer to a heartbeat. Takes the log id from the request, because a node of 0.3.0 leaves it out.
+pub(crate) fn heartbeat_result(
+    mut message: proto::AppendResponse,
+    prev_log_id: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, MalformedError> {
+    let sent = prev_log_id.map(LogId::into_message);
+    match &mut message.result {
+        Some(Answer::Stored(stored)) => stored.last = sent,
+        Some(Answer::Conflict(conflict)) => conflict.prev = sent,
+        _ => {}
     }
-
-    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
-        match message.result {
-            Some(AppendResult::Stored(proto::Stored { last })) => optional(last).map(Ok),
-            Some(AppendResult::Partial(upto)) => partial(upto).map(Ok),
-            Some(AppendResult::Conflict(proto::Conflict { prev })) => {
-                required("Conflict.prev", prev).map(|prev| Err(StreamAppendError::Conflict(prev)))
-            }
-            Some(AppendResult::HigherVote(vote)) => {
-                Vote::from_message(vote).map(|vote| Err(StreamAppendError::HigherVote(vote)))
-            }
-            None => Err(MalformedError::new("AppendResponse.result", "is missing")),
-        }
-    }
+    AppendResult::from_message(message)
 }
 
+/// An id without a leader means that no entry is stored.
 fn partial(upto: proto::LogId) -> Result<Option<LogId>, MalformedError> {
     if upto == proto::LogId::default() { Ok(None) } else { LogId::from_message(upto).map(Some) }
+}
+
+impl Wire for ConflictHint<TypeConfig> {
+    type Message = proto::ConflictHint;
+
+    fn into_message(self) -> Self::Message {
+        proto::ConflictHint { log_ids: self.log_ids.into_iter().map(LogId::into_message).collect() }
+    }
+
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
+        // openraft adds one to these indexes.
+        if message.log_ids.iter().any(|id| id.index == u64::MAX) {
+            return Err(MalformedError::new("ConflictHint.log_ids", "has an index that no log reaches"));
+        }
+        message.log_ids.into_iter().map(LogId::from_message).collect::<Result<_, _>>().map(Self::new)
+    }
 }
 
 impl Wire for VoteRequest<TypeConfig> {
@@ -393,7 +395,7 @@ impl Wire for VoteRequest<TypeConfig> {
         proto::VoteRequest {
             vote: Some(self.vote.into_message()),
             last_log_id: self.last_log_id.map(LogId::into_message),
-            leadership_transfer: self.leadership_transfer,
+            leadership_transfer: self.leadership_transfer_from.is_some(),
         }
     }
 
@@ -405,8 +407,12 @@ impl Wire for VoteRequest<TypeConfig> {
                 "is a leader's, but only a candidate asks for votes",
             ));
         }
-        let last_log_id = optional(message.last_log_id)?;
-        Ok(Self { vote, last_log_id, leadership_transfer: message.leadership_transfer })
+        let last_log_id: Option<LogId> = optional(message.last_log_id)?;
+        // The candidate's last entry names the leader that allowed a transfer, because a successor campaigns only with
+        // that leader's whole log. A field of its own would not protect against a candidate of 0.3.0 (ADR 0008).
+        let last_leader = last_log_id.map(|last| Vote { leader_id: last.leader_id, committed: true });
+        let leadership_transfer_from = last_leader.filter(|_| message.leadership_transfer);
+        Ok(Self { vote, last_log_id, leadership_transfer_from })
     }
 }
 

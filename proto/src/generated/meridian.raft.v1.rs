@@ -1752,6 +1752,7 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<Vote>,
     #[prost(message, optional, tag = "2")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// The leader that wrote `last_log_id` has asked for this election, so its lease does not count.
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
 }
@@ -1775,22 +1776,22 @@ pub struct AppendRequest {
     #[prost(message, optional, tag = "4")]
     pub leader_commit: ::core::option::Option<LogId>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResponse {
     #[prost(oneof = "append_response::Result", tags = "1, 2, 3, 4")]
     pub result: ::core::option::Option<append_response::Result>,
 }
 /// Nested message and enum types in `AppendResponse`.
 pub mod append_response {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
-        /// Everything sent is stored. In a stream, with the last id stored.
+        /// Everything sent is stored. Before release 0.4.0, only a stream names the last id.
         #[prost(message, tag = "1")]
         Stored(super::Stored),
         /// Stored up to here only.
         #[prost(message, tag = "2")]
         Partial(super::LogId),
-        /// The log does not hold the entry before the first one sent. In a stream, with that id.
+        /// The log does not hold the entry before the first one sent. Before release 0.4.0, only a stream names that id.
         #[prost(message, tag = "3")]
         Conflict(super::Conflict),
         #[prost(message, tag = "4")]
@@ -1802,10 +1803,19 @@ pub struct Stored {
     #[prost(message, optional, tag = "1")]
     pub last: ::core::option::Option<LogId>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Conflict {
     #[prost(message, optional, tag = "1")]
     pub prev: ::core::option::Option<LogId>,
+    /// Absent before release 0.4.0. The leader then finds the last common entry by binary search.
+    #[prost(message, optional, tag = "2")]
+    pub hint: ::core::option::Option<ConflictHint>,
+}
+/// Samples of the follower's log in ascending order, up to its last entry. Empty for an empty log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConflictHint {
+    #[prost(message, repeated, tag = "1")]
+    pub log_ids: ::prost::alloc::vec::Vec<LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
@@ -2178,6 +2188,7 @@ pub mod peer_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -2628,6 +2639,7 @@ pub mod peer_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.

@@ -24,10 +24,10 @@ use crate::network::certificate::cannot_vote;
 use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
-    heartbeat, read_index, snapshot,
+    read_index, snapshot,
 };
 use crate::platform::TcpListener;
-use crate::raft::{Ballot, Engine};
+use crate::raft::Engine;
 use crate::trace::Step;
 use crate::types::TypeConfig;
 use crate::wire::{MalformedError, Wire as _};
@@ -184,23 +184,21 @@ impl PeerService for Service {
     async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        self.initialized_engine()?;
-        let answer = self.state.raft.vote(vote, Ballot::Vote).await.map_err(stopped)?;
+        let answer = self.initialized_engine()?.vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        let answer = self.state.raft.vote(vote, Ballot::PreVote).await.map_err(stopped)?;
+        let answer = self.engine()?.pre_vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> RpcResult<proto::AppendResponse> {
         self.check_voting_caller(&request)?;
         let append = self.append_request(request.into_inner())?;
-        let engine = self.initialized_engine()?;
-        let answer = heartbeat::answer(&engine, append).await.map_err(stopped)?;
+        let answer = self.initialized_engine()?.append_entries(append).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
@@ -323,7 +321,7 @@ impl PeerService for Service {
     ) -> RpcResult<proto::ReadIndexResponse> {
         self.check_raft_caller(&request)?;
         let _step = Step::of_call("confirm leadership", request.metadata());
-        Ok(Response::new(read_index::serve(&self.state.raft, &self.state.peers, request.into_inner()).await))
+        Ok(Response::new(read_index::serve(&self.state.raft, request.into_inner()).await))
     }
 
     async fn activity(&self, request: Request<proto::ActivityRequest>) -> RpcResult<proto::ActivityResponse> {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use openraft::Config;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::storage::RaftLogReader as _;
 use tokio::time::{Instant, sleep};
 
 use super::MemberState;
@@ -17,7 +16,7 @@ use crate::error::StartError;
 use crate::network::peer::Peers;
 use crate::options::Timing;
 use crate::platform::{block_in_place, offload};
-use crate::raft::{Engine, Raft, StartHold};
+use crate::raft::{Engine, Raft};
 use crate::state::machine::StateMachine;
 use crate::state::{compaction, disk};
 use crate::storage::log::LogStore;
@@ -65,21 +64,16 @@ impl Default for Supervision {
 pub(super) async fn start(
     raft: &Raft,
     peers: &Peers,
-    mut log: LogStore,
+    log: LogStore,
     machine: StateMachine,
 ) -> Result<Engine, StartError> {
-    let vote = log.read_vote().await.map_err(|error| StartError::Storage(error.to_string()))?;
-    let hold = StartHold::new(raft.id, vote, raft.config());
     let started = async {
-        let engine =
-            Engine::new(raft.id, Arc::new(hold.configure(raft.config())), peers.clone(), log, machine)
-                .await?;
+        let engine = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await?;
         // The metrics lack the membership until the core runs.
         engine.with_raft_state(|_| ()).await.map(|()| engine)
     };
     let engine = started.await.map_err(|error| StartError::Storage(error.to_string()))?;
-    tokio::spawn(hold.release(engine.clone()));
-    raft.resume(engine.clone(), hold);
+    raft.resume(engine.clone());
     Ok(engine)
 }
 
@@ -175,8 +169,7 @@ pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, St
         cluster_name: cluster_id.to_owned(),
         heartbeat_interval: heartbeat_interval_ms,
         election_timeout_min: election_timeout_min_ms,
-        // Also the lease. With `network::piggyback` an acknowledgement may count for an append that was sent up
-        // to a one-way trip and 1 ms later. A campaign without a closed stream waits a further election timeout.
+        // Also the lease.
         election_timeout_max: election_timeout_max_ms,
         // A node that cannot hear the leader must not depose it by campaigning.
         enable_pre_vote: Some(true),
@@ -187,8 +180,6 @@ pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, St
         // Snapshots and purges are triggered by bytes, because entry counts say nothing about size.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A snapshot is sent only if the log is purged.
-        replication_lag_threshold: u64::MAX,
         // Only passed through to our own transfer, which has its own deadline.
         install_snapshot_timeout: 60_000,
         state_machine_channel_size: Some(MAX_WAITING_COMMITS),

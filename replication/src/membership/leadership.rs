@@ -1,8 +1,8 @@
 //! Leadership transfer.
 //!
-//! openraft's transfer is fire and forget: the leader stops writing and sending heartbeats until the next
-//! election, even if the target never takes over. The target must therefore have caught up and answer a probe
-//! first. Raft's metrics show the result.
+//! During a transfer the leader neither writes nor sends heartbeats. If the target never takes over, that lasts
+//! until an election. The target must therefore have caught up and answer a probe first. Raft's metrics show the
+//! result.
 
 use std::time::{Duration, Instant};
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use meridian_proto::raft as proto;
 use meridian_proto::raft::peer_service_client::PeerServiceClient;
 use openraft::OptionalSend;
@@ -13,11 +13,10 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -26,8 +25,6 @@ use super::MAX_MESSAGE_BYTES;
 use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
 use super::identity::{IdentityInterceptor, LocalIdentity};
-use super::late_acks::LateAcks;
-use super::log_match_hint::{Granted, Search};
 use super::piggyback::piggyback_commits;
 use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
@@ -35,7 +32,7 @@ use super::tls::PeerTls;
 use crate::failpoint::planted;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::types::{Member, TypeConfig, Vote};
-use crate::wire::{MalformedError, Wire};
+use crate::wire::{MalformedError, Wire, heartbeat_result};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, IdentityInterceptor>>;
 
@@ -58,8 +55,6 @@ pub(crate) struct Peers {
     pub(crate) sending: Sending,
     pub(crate) drills: Drills,
     pub(crate) round_trips: Arc<RoundTrips>,
-    /// When this node last began to confirm its leadership for a read.
-    pub(super) last_barrier: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The connections to one peer. Holders of a link follow the peer to a new address.
@@ -68,8 +63,6 @@ struct Link {
     incarnation: [u8; 16],
     gate: drill::PeerGate,
     connections: Mutex<Connections>,
-    /// The newest vote that the peer granted to this node.
-    granted: Mutex<Option<Granted>>,
 }
 
 /// The three connections to one address.
@@ -92,7 +85,6 @@ impl Peers {
             sending: Sending::default(),
             drills,
             round_trips: Arc::default(),
-            last_barrier: Arc::default(),
         }
     }
 
@@ -130,9 +122,7 @@ impl Peers {
     }
 
     fn peer(&self, node_id: u64, member: &Member, pipelined: bool) -> Peer {
-        let link = self.link(node_id, member);
-        let (sending, last_barrier) = (self.sending.clone(), self.last_barrier.clone());
-        Peer { link, pipelined, search: Search::default(), sending, last_barrier }
+        Peer { link: self.link(node_id, member), pipelined, sending: self.sending.clone() }
     }
 
     fn update_address(&self, link: &Link, node_id: u64, member: &Member) {
@@ -182,7 +172,6 @@ impl Peers {
             incarnation: member.incarnation,
             gate: self.drills.gate(node_id),
             connections: Mutex::new(self.connect(node_id, member)),
-            granted: Mutex::default(),
         });
         links.insert(node_id, link.clone());
         link
@@ -213,9 +202,7 @@ pub(crate) struct Peer {
     link: Arc<Link>,
     /// Replication streams its appends; heartbeats are single calls on the control connection.
     pipelined: bool,
-    search: Search,
     sending: Sending,
-    last_barrier: Arc<Mutex<Option<Instant>>>,
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -225,17 +212,18 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let mut client = self.link.connections.lock().control.clone();
+        let prev_log_id = request.prev_log_id;
         let answer = within(option.hard_ttl(), client.append(request.into_message())).await?;
-        AppendEntriesResponse::from_message(answer).map_err(malformed)
+        heartbeat_result(answer, prev_log_id).map_err(malformed)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -250,23 +238,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         }
         let mut client = self.link.connections.lock().append.clone();
         Box::pin(async move {
-            let mut requests = requests;
-            // openraft applies its back-off inside this stream. A call to a dead peer fails without reading
-            // the stream, so the first request is taken here. Otherwise retries would spin.
-            let Some(first) = requests.next().await else {
-                return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
-            };
-            let granted = self.link.granted.lock().clone();
-            if let Some(answer) = self.search.answer(&first, granted.as_ref()) {
-                return Ok(Box::pin(stream::once(std::future::ready(Ok(answer)))) as BoxStream<'s, _>);
-            }
-            // openraft passes the heartbeat interval as the deadline.
-            let acks = Arc::new(Mutex::new(LateAcks::new(option.hard_ttl())));
-            let (issued, sent) = (acks.clone(), acks.clone());
-            let requests = requests.inspect(move |request| issued.lock().issued(request.entries.is_empty()));
-            let requests = stream::once(std::future::ready(first)).chain(piggyback_commits(requests));
-            let requests = requests.inspect(move |_| sent.lock().sent());
-            let call = client.append_stream(requests.map(Wire::into_message));
+            let call = client.append_stream(piggyback_commits(requests).map(Wire::into_message));
             let responses = within(OPEN_STREAM_TIMEOUT, call).await?;
             let gate = &self.link.gate;
             let results = stream::try_unfold(responses, move |mut responses| async move {
@@ -275,15 +247,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     cut = gate.closed() => Err(cut),
                 };
                 let Some(message) = response.map_err(rpc_error)? else { return Ok(None) };
-                Ok::<_, RpcError>(Some((
-                    StreamAppendResult::from_message(message).map_err(malformed)?,
-                    responses,
-                )))
-            });
-            let last_barrier = &self.last_barrier;
-            let results = results.try_filter_map(move |result: StreamAppendResult<TypeConfig>| {
-                let passed = result.map(|matching| acks.lock().acknowledged(matching, *last_barrier.lock()));
-                std::future::ready(Ok(passed.transpose()))
+                Ok::<_, RpcError>(Some((AppendResult::from_message(message).map_err(malformed)?, responses)))
             });
             Ok(Box::pin(results) as BoxStream<'s, _>)
         })
@@ -295,12 +259,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.link.connections.lock().control.clone();
-        let answer = within(option.hard_ttl(), client.vote(request.clone().into_message())).await?;
-        let response = VoteResponse::from_message(answer).map_err(malformed)?;
-        if let Some(granted) = Granted::of(&request, &response) {
-            *self.link.granted.lock() = Some(granted);
-        }
-        Ok(response)
+        let answer = within(option.hard_ttl(), client.vote(request.into_message())).await?;
+        VoteResponse::from_message(answer).map_err(malformed)
     }
 
     async fn pre_vote(

@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use meridian_proto::raft as proto;
+use openraft::LinearizerOption;
 use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::{LinearizerOption, ReadPolicy};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::peer::Peers;
@@ -48,7 +48,7 @@ async fn ask_leader(raft: &Raft, peers: &Peers, confirm: bool) -> Result<Proof, 
     let proof = |revision, leader_clock_ms| Proof { revision, staleness: Duration::ZERO, leader_clock_ms };
     let (leader, member) = raft.leader().ok_or(BarrierError::NoLeader)?;
     if leader == raft.id {
-        return Ok(proof(local_index(raft, peers, confirm).await?, raft.clock.now_ms()));
+        return Ok(proof(local_index(raft, confirm).await?, raft.clock.now_ms()));
     }
     let began = Instant::now();
     let response = peers.control(leader, &member).read_index(proto::ReadIndexRequest { confirm }).await;
@@ -66,18 +66,11 @@ async fn ask_leader(raft: &Raft, peers: &Peers, confirm: bool) -> Result<Proof, 
     Err(BarrierError::TimedOut)
 }
 
-async fn local_index(raft: &Raft, peers: &Peers, confirm: bool) -> Result<u64, BarrierError> {
+async fn local_index(raft: &Raft, confirm: bool) -> Result<u64, BarrierError> {
     let engine = raft.engine().map_err(|_| BarrierError::NoLeader)?;
-    let option = if confirm {
-        let mut last_barrier = peers.last_barrier.lock();
-        *last_barrier = Some(Instant::now());
-        ReadPolicy::ReadIndex.into()
-    } else {
-        // An acknowledgement may be a heartbeat interval older than openraft assumes, see `late_acks`.
-        let lease_ms =
-            engine.config().election_timeout_max.saturating_sub(engine.config().heartbeat_interval);
-        LinearizerOption::new(Some(Duration::from_millis(lease_ms)), true)
-    };
+    // Without a limit of its own, an acknowledgement counts for the lease. The leader asks for newer ones at once.
+    let max_acknowledgement_age = confirm.then_some(Duration::ZERO);
+    let option = LinearizerOption::new(max_acknowledgement_age, true);
     match engine.get_read_linearizer(option.with_wait_timeout(MAJORITY_TIMEOUT)).await {
         Ok(linearizer) => Ok(linearizer.read_log_id().index()),
         Err(RaftError::APIError(
@@ -88,13 +81,9 @@ async fn local_index(raft: &Raft, peers: &Peers, confirm: bool) -> Result<u64, B
 }
 
 /// Answers the request of a peer.
-pub(crate) async fn serve(
-    raft: &Raft,
-    peers: &Peers,
-    request: proto::ReadIndexRequest,
-) -> proto::ReadIndexResponse {
+pub(crate) async fn serve(raft: &Raft, request: proto::ReadIndexRequest) -> proto::ReadIndexResponse {
     if !raft.is_stopping()
-        && let Ok(index) = local_index(raft, peers, request.confirm).await
+        && let Ok(index) = local_index(raft, request.confirm).await
     {
         return proto::ReadIndexResponse { index, refused: String::new(), clock_ms: raft.clock.now_ms() };
     }

@@ -47,6 +47,10 @@ fn append(prev_log_id: Option<LogId>, entries: Vec<Entry>) -> AppendEntriesReque
     AppendEntriesRequest { vote: vote(5, true), prev_log_id, entries, leader_commit: Some(id(2, 3)) }
 }
 
+fn conflict(hint: Option<Vec<LogId>>) -> AppendResult<TypeConfig> {
+    Err(AppendError::Conflict { log_id: id(1, 3), hint: hint.map(ConflictHint::new) })
+}
+
 /// Compares `Debug` output, because some openraft types lack `PartialEq`.
 fn round_trip<T: Wire<Message: Message + Default> + Clone + Debug>(value: &T) -> T {
     let bytes = value.clone().into_message().encode_to_vec();
@@ -81,31 +85,34 @@ fn raft_types_round_trip() {
     round_trip(&append(None, vec![command(id(0, 0), b"")]));
 
     for answer in [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(None),
-        AppendEntriesResponse::PartialSuccess(Some(id(1, 0))),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(vote(6, false)),
-    ] {
-        assert_eq!(round_trip::<AppendEntriesResponse<TypeConfig>>(&answer), answer);
-    }
-    for answer in [
         Ok(None),
         Ok(Some(id(1, 0))),
-        Err(StreamAppendError::Conflict(id(1, 3))),
-        Err(StreamAppendError::HigherVote(vote(6, true))),
+        conflict(None),
+        conflict(Some(vec![])),
+        conflict(Some(vec![id(0, 0), id(1, 2)])),
+        Err(AppendError::HigherVote(vote(6, true))),
     ] {
-        assert_eq!(round_trip::<StreamAppendResult<TypeConfig>>(&answer), answer);
+        assert_eq!(round_trip::<AppendResult<TypeConfig>>(&answer), answer);
     }
 
     for last_log_id in [None, Some(id(4, 2))] {
-        let ask =
-            VoteRequest { vote: vote(6, false), last_log_id, leadership_transfer: last_log_id.is_some() };
+        let leadership_transfer_from = last_log_id.map(|_| vote(4, true));
+        let ask = VoteRequest { vote: vote(6, false), last_log_id, leadership_transfer_from };
         assert_eq!(round_trip::<VoteRequest<TypeConfig>>(&ask), ask);
         let answer = VoteResponse { vote: vote(6, false), vote_granted: last_log_id.is_some(), last_log_id };
         assert_eq!(round_trip::<VoteResponse<TypeConfig>>(&answer), answer);
         round_trip(&TransferLeaderRequest::<TypeConfig>::new(vote(6, true), 3, last_log_id));
     }
+}
+
+#[test]
+fn heartbeat_answers_of_0_3_0_get_the_log_id_of_the_request() {
+    let result = |bytes: &[u8], prev| heartbeat_result(proto::AppendResponse::decode(bytes).unwrap(), prev);
+    let prev = Some(id(1, 3));
+    assert_eq!(result(b"\x0a\x00", prev), Ok(Ok(prev)));
+    assert_eq!(result(b"\x12\x00", None), Ok(Ok(None)));
+    assert_eq!(result(b"\x1a\x00", prev), Ok(conflict(None)));
+    assert!(result(b"\x1a\x00", None).is_err(), "openraft panics on a conflict before the first entry");
 }
 
 #[test]
@@ -133,9 +140,8 @@ fn missing_field_is_named_in_error() {
     refused(command(id(1, 1), b"x"), "Entry.log_id", |m| m.log_id = None);
     refused(command(id(1, 1), b"x"), "Entry.payload", |m| m.payload = None);
     refused(append(None, vec![]), "AppendRequest.vote", |m| m.vote = None);
-    refused(AppendEntriesResponse::Success, "AppendResponse.result", |m| m.result = None);
-    let conflict: StreamAppendResult<TypeConfig> = Err(StreamAppendError::Conflict(id(1, 3)));
-    refused(conflict, "Conflict.prev", |m| *m = AppendEntriesResponse::Conflict.into_message());
+    refused(conflict(None), "AppendResponse.result", |m| m.result = None);
+    refused(conflict(None), "Conflict.prev", |m| m.result = Some(Answer::Conflict(Default::default())));
     refused(VoteRequest::<TypeConfig>::new(vote(1, false), None), "VoteRequest.vote", |m| m.vote = None);
     refused(VoteResponse::<TypeConfig>::new(vote(1, false), None, true), "VoteResponse.vote", |m| {
         m.vote = None
@@ -151,6 +157,8 @@ fn message_that_would_panic_openraft_is_refused() {
     refused(joint(), "VoterSet.ids", |m| m.configs[1].ids.push(99));
     refused(joint(), "VoterSet.ids", |m| m.configs[1].ids.push(2));
     refused(joint(), "Membership.members", |m| m.members.push(m.members[0].clone()));
+
+    refused(conflict(Some(vec![id(1, u64::MAX)])), "ConflictHint.log_ids", |_| ());
 
     let logged = || StoredMembership::new(Some(id(1, 4)), joint());
     let no_voters = proto::Membership::default;

@@ -44,7 +44,7 @@ async fn commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
         assert_eq!(handle.catalog().revision(), 1, "replaced entries are applied");
 
         // The same append does harm if it bypasses the peer port.
-        handle.state.raft.engine().unwrap().append_entries(append(id(3, 3))).await.unwrap();
+        handle.state.raft.engine().unwrap().append_entries(append(id(3, 3))).await.unwrap().unwrap();
         handle.catalog().reached(3).await;
     };
     tokio::time::timeout(Duration::from_secs(60), test).await.unwrap();

@@ -1,19 +1,23 @@
+//! A voter keeps its promise to elect no other leader for a lease (ADR 0008).
+//!
 //! Node 1 starts on a prepared disk. The test speaks for node 2, and node 3 is silent.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 
-use openraft::raft::VoteResponse;
+use meridian_proto::raft as proto;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use super::*;
 use crate::network::identity::LocalIdentity;
 use crate::network::peer::{Client, Peers};
 use crate::state::disk::Disk;
 use crate::storage::identity::DataDir;
-use crate::types::{Entry, EntryPayload, LeaderId, LogId, Member, Membership};
+use crate::types::{Entry, EntryPayload, LeaderId, LogId, Member, Membership, Vote};
 use crate::wire::Wire as _;
 use crate::{Handle, Options, Timing};
 
@@ -36,13 +40,23 @@ struct Node {
     _dir: TempDir,
 }
 
-fn follows(node_id: u64) -> Option<Vote> {
-    Some(Vote { leader_id: LeaderId { term: 1, node_id }, committed: true })
+fn leader(term: u64, node_id: u64) -> Vote {
+    Vote { leader_id: LeaderId { term, node_id }, committed: true }
 }
 
-fn request(leadership_transfer: bool) -> VoteRequest<TypeConfig> {
-    let vote = Vote { leader_id: LeaderId { term: 9, node_id: 2 }, committed: false };
-    VoteRequest { vote, last_log_id: Some(FIRST), leadership_transfer }
+fn follows(node_id: u64) -> Option<Vote> {
+    Some(leader(1, node_id))
+}
+
+fn campaign() -> proto::VoteRequest {
+    let vote = Vote { committed: false, ..leader(9, 2) };
+    VoteRequest::<TypeConfig>::new(vote, Some(FIRST)).into_message()
+}
+
+/// The campaign of a successor of this leader, as every release sends it.
+fn transfer_from(leader: Vote) -> proto::VoteRequest {
+    let last = LogId { leader_id: leader.leader_id, index: 1 };
+    proto::VoteRequest { last_log_id: Some(last.into_message()), leadership_transfer: true, ..campaign() }
 }
 
 impl Node {
@@ -76,14 +90,22 @@ impl Node {
         Self { handle, client, began, _silent: silent, _dir: dir }
     }
 
-    async fn grants_vote(&mut self, request: VoteRequest<TypeConfig>) -> bool {
-        let answer = self.client.vote(request.into_message()).await.unwrap().into_inner();
-        VoteResponse::<TypeConfig>::from_message(answer).unwrap().vote_granted
+    async fn grants_vote(&mut self, request: proto::VoteRequest) -> bool {
+        self.client.vote(request).await.unwrap().into_inner().granted
     }
 
     async fn grants_pre_vote(&mut self) -> bool {
-        let answer = self.client.pre_vote(request(false).into_message()).await.unwrap().into_inner();
-        VoteResponse::<TypeConfig>::from_message(answer).unwrap().vote_granted
+        self.client.pre_vote(campaign()).await.unwrap().into_inner().granted
+    }
+
+    async fn hears(&mut self, vote: Vote) {
+        let heartbeat = AppendEntriesRequest::<TypeConfig> {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        self.client.append(heartbeat.into_message()).await.unwrap();
     }
 
     /// Waits until the condition holds, and returns the time since the start.
@@ -98,11 +120,35 @@ impl Node {
 
 #[tokio::test]
 async fn started_node_refuses_votes_except_for_a_transfer() {
-    for leader in [1, 3] {
-        let mut node = Node::start(&[1, 2, 3], follows(leader), LONG_LEASE_MS).await;
-        assert!(!node.grants_pre_vote().await);
-        assert!(!node.grants_vote(request(false)).await);
-        assert!(node.grants_vote(request(true)).await);
+    let mut node = Node::start(&[1, 2, 3], Some(leader(2, 3)), LONG_LEASE_MS).await;
+    assert!(!node.grants_pre_vote().await);
+    assert!(!node.grants_vote(campaign()).await);
+    assert!(!node.grants_vote(transfer_from(leader(1, 3))).await);
+    assert!(node.grants_vote(transfer_from(leader(2, 3))).await);
+    node.handle.stop().await;
+}
+
+/// Its lease has ended with its process, so it may vote at once.
+#[tokio::test]
+async fn started_leader_does_not_lead_again_without_an_election() {
+    let mut node = Node::start(&[1, 2, 3], follows(1), LONG_LEASE_MS).await;
+    let by_lease = proto::ReadIndexRequest { confirm: false };
+    assert!(node.client.read_index(by_lease).await.unwrap().into_inner().refused.contains("does not lead"));
+    assert!(node.grants_vote(campaign()).await);
+    node.handle.stop().await;
+}
+
+/// Node 1 lacks the newer leader's entries, so only the lease speaks against the candidate.
+#[tokio::test]
+async fn delayed_transfer_does_not_break_the_lease_of_a_newer_leader() {
+    let older = leader(1, 3);
+    // A node with a higher id can follow a leader within its term.
+    for newer in [leader(2, 3), leader(1, 4)] {
+        let mut node = Node::start(&[1, 2, 3], None, LONG_LEASE_MS).await;
+        node.hears(older).await;
+        node.hears(newer).await;
+        assert!(!node.grants_vote(transfer_from(older)).await, "{newer}");
+        assert!(node.grants_vote(transfer_from(newer)).await, "{newer}");
         node.handle.stop().await;
     }
 }
@@ -110,7 +156,7 @@ async fn started_node_refuses_votes_except_for_a_transfer() {
 #[tokio::test]
 async fn started_node_votes_after_one_lease() {
     let mut node = Node::start(&[1, 2, 3], follows(3), SHORT_LEASE_MS).await;
-    let took = node.until(async |node| node.grants_vote(request(false)).await).await;
+    let took = node.until(async |node| node.grants_vote(campaign()).await).await;
     assert!(took >= Duration::from_millis(SHORT_LEASE_MS), "{took:?}");
     node.handle.stop().await;
 }
@@ -118,8 +164,8 @@ async fn started_node_votes_after_one_lease() {
 #[tokio::test]
 async fn restart_of_raft_refuses_votes_again() {
     let mut node = Node::start(&[1, 2, 3], None, LONG_LEASE_MS).await;
-    assert!(node.grants_vote(request(false)).await, "a node that never voted has no lease to honour");
-    assert!(node.grants_pre_vote().await);
+    assert!(node.grants_pre_vote().await, "a node that never voted has no lease to honour");
+    node.hears(leader(1, 3)).await;
     node.handle.state.raft.suspend("the disk is full".to_owned());
     node.until(async |node| node.handle.storage().raft_restarts == 1).await;
     assert!(!node.grants_pre_vote().await);

@@ -1,4 +1,4 @@
-//! Embeds the commit for `meridian --version`, and the pages for `meridian help TOPIC`.
+//! Embeds the commit for `meridian --version`, the level of optimisation, and the pages for `meridian help TOPIC`.
 
 use std::error::Error;
 use std::process::Command;
@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let commit = git(&["log", "-1", "--format=%h of %cs"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=MERIDIAN_COMMIT={commit}");
+    println!("cargo::rustc-env=MERIDIAN_OPT_LEVEL={}", env::var("OPT_LEVEL")?);
     embed_pages()
 }
 

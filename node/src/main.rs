@@ -108,15 +108,13 @@ type CommandResult = anyhow::Result<ExitCode>;
 
 fn run_node(args: Serve) -> CommandResult {
     let sources = Sources::of_process(args.config, args.overrides.set);
+    let mut loaded = config::load(sources.clone())?;
+    if env!("MERIDIAN_OPT_LEVEL") == "0" {
+        let warning = "this build is unoptimised and not for production: use `cargo build --profile dist`";
+        loaded.warnings.push(warning.to_owned());
+    }
     let process = |config, reloader| Ok(server::process(config, reloader, args.until_stdin_closes));
-    run_process(
-        server::runtime()?,
-        config::load(sources.clone())?,
-        config::load,
-        sources,
-        |config| &config.log,
-        process,
-    )
+    run_process(server::runtime()?, loaded, config::load, sources, |config| &config.log, process)
 }
 
 fn run_edge(args: Edge, as_json: bool) -> CommandResult {

@@ -133,3 +133,11 @@ fn cert_renew_keeps_the_authority() {
     meridian(&words(&format!("cert renew {options}"))).ok();
     assert!(files()[0] == authority && files()[1] != certificate);
 }
+
+#[test]
+fn serve_says_once_that_it_is_unoptimised() {
+    let mut cluster = ManualCluster::new(1).start();
+    let log = cluster.nodes[0].kill_and_read();
+    let is_unoptimised = env!("MERIDIAN_OPT_LEVEL") == "0";
+    assert_eq!(log.matches("not for production").count(), usize::from(is_unoptimised), "{log}");
+}

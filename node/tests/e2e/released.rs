@@ -2,6 +2,7 @@
 
 mod changes;
 mod data;
+mod library;
 mod metadata;
 mod named_issuer;
 mod record;

@@ -8,7 +8,11 @@ use meridian_model::{Format, Role};
 use meridian_proto::admin::admin_service_server::AdminService as AdminV1;
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
-use meridian_proto::admin_v2::{AmendRequest, Mode, SignOutRequest, WriteRequest, WriteResponse};
+use meridian_proto::admin_v2::{
+    AmendRequest, CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest,
+    DescribeObjectsResponse, HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest,
+    TryUserResponse, WriteRequest, WriteResponse,
+};
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::shares::{Holder, Share, holders};
@@ -119,6 +123,32 @@ impl Session {
             "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
             "formats": Value::from_iter(formats),
         }))
+    }
+
+    pub async fn describe_objects(
+        &self,
+        asked: DescribeObjectsRequest,
+    ) -> Result<DescribeObjectsResponse, Status> {
+        self.call(AdminV2::describe_objects, asked).await
+    }
+
+    pub async fn references(&self, asked: ListReferencesRequest) -> Result<ListReferencesResponse, Status> {
+        self.call(AdminV1::list_references, asked).await
+    }
+
+    pub async fn history(&self, asked: HistoryRequest) -> Result<HistoryResponse, Status> {
+        self.call(AdminV2::history, asked).await
+    }
+
+    pub async fn compare_objects(
+        &self,
+        asked: CompareObjectsRequest,
+    ) -> Result<CompareObjectsResponse, Status> {
+        self.call(AdminV2::compare_objects, asked).await
+    }
+
+    pub async fn try_user(&self, asked: TryUserRequest) -> Result<TryUserResponse, Status> {
+        self.call(AdminV2::try_user, asked).await
     }
 
     /// Runs a method of an admin service on this node.

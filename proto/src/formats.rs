@@ -18,7 +18,7 @@ pub const SNAPSHOT: u32 = 1;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 5;
+pub const STATE: u32 = 6;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;

@@ -175,9 +175,13 @@ impl Handle {
 
     /// Raises the state version to the newest one that this node allows. Refuses unless all members and edges know it.
     pub async fn raise_state_version(&self, timeout: Duration) -> Result<(), ProposeError> {
+        self.raise_state_version_to(self.state.coordinator.max_state_version, timeout).await
+    }
+
+    /// Raises the state version to `version`, unless it is there already. Refuses unless all members and edges know it.
+    pub async fn raise_state_version_to(&self, version: u32, timeout: Duration) -> Result<(), ProposeError> {
         self.check_leader()?;
-        let coordinator = &self.state.coordinator;
-        state_version::require(coordinator, coordinator.max_state_version, Instant::now() + timeout).await
+        state_version::require(&self.state.coordinator, version, Instant::now() + timeout).await
     }
 
     /// The state version of a later format that a publish brings into an environment. Further releases are not asked

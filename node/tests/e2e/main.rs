@@ -71,3 +71,4 @@ mod tidy;
 mod traces;
 mod unleash;
 mod unsettled;
+mod upgrades;

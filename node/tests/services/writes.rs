@@ -189,7 +189,7 @@ async fn emergency_change_leaves_the_state_version_and_pins_begin_with_the_upgra
     assert!(node.environment().await.pins.is_empty());
     let raised =
         node.admin_v2().finish_upgrade(operator(FinishUpgradeRequest::default())).await.unwrap().into_inner();
-    assert_eq!((raised.state_version_before, raised.state_version), (1, 5));
+    assert_eq!((raised.state_version_before, raised.state_version), (1, meridian_proto::formats::STATE));
     node.write(OPERATOR, kill_switch()).await.unwrap();
     assert_eq!(node.environment().await.pins[0].summary, "off");
     node.stop().await;

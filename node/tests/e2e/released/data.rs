@@ -47,6 +47,7 @@ fn data_directories_of_each_release_open_whole() {
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);
+            finish_upgrade(&record, &bench, &edge);
         }
         assert!(bench.node().stop().success());
         bench.run("audit verify --data-dir {data}").ok();
@@ -73,9 +74,22 @@ fn backup_of_each_release_restores_whole() {
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);
+            finish_upgrade(&record, &bench, &edge);
         }
         bench.run("audit verify").ok();
     }
+}
+
+/// Checks that no write has closed the way back to the release, and that its stops outlast the rise.
+fn finish_upgrade(record: &Record, bench: &Workbench, edge: &Node) {
+    let answers = record.answers();
+    let mut values = answers.iter().flat_map(|answer| &answer.values);
+    let recorded =
+        values.find_map(|value| value.get("state_version")).expect("`pin list` has the state version");
+    let finished = bench.run("upgrade finish").json();
+    assert_eq!(&finished["state_version_before"], recorded);
+    assert_eq!(finished["state_version"], meridian_proto::formats::STATE);
+    since_0_3_0::stops_outlast_a_publish(bench, edge);
 }
 
 /// Changes a recorded `rollout status` as a restore changes the running rollouts.

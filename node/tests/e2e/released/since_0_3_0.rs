@@ -58,6 +58,13 @@ pub(super) fn go_on(bench: &Workbench, edge: &Node) {
     }
 }
 
+pub(super) fn stops_outlast_a_publish(bench: &Workbench, edge: &Node) {
+    for it in Stopped::all(bench, PROJECTS[0]) {
+        it.publish(&["cart", "banner", "footer", "header"]);
+        it.assert_stopped(edge);
+    }
+}
+
 /// An environment whose flag `cart` is stopped.
 struct Stopped<'a> {
     bench: &'a Workbench,

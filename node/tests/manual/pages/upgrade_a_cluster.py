@@ -13,7 +13,7 @@ from site_of_page import Site
 PAGE = "docs/tasks/upgrade-a-cluster.md"
 AFTER = ["first_cluster"]
 NODES = ["node-1", "node-2", "node-3"]
-EARLIER_STATE_VERSION = 4
+EARLIER_STATE_VERSION = 5
 
 TRAFFIC = """
 round=0

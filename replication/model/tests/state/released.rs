@@ -34,6 +34,7 @@ const FEATURES: &[Feature] = &[
     (4, "a sign-in", |it| it.sign_in_count() > 0),
     (4, "a token for one environment", |it| it.operators().any(|token| !token.narrowing.is_empty())),
     (4, "a deleted environment", |it| it.all_deleted(None).any(|(owner, _)| owner.at().is_some())),
+    (6, "state version 6", |it| it.state_version() >= 6),
 ];
 
 /// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.

@@ -18,7 +18,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         4 => owner().prop_map(|owner| Mutation::Undelete { owner }),
         2 => owner().prop_map(|owner| Mutation::Purge { owner }),
         3 => Just(Mutation::CreateEnvironment { environment: rollouts::at() }),
-        1 => (4..=5u32).prop_map(|version| Mutation::RaiseStateVersion { version }),
+        1 => (4..=meridian_proto::formats::STATE).prop_map(|version| Mutation::RaiseStateVersion { version }),
     ])
 }
 

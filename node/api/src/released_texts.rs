@@ -13,7 +13,7 @@ pub const WOULD_HOLD: &str = " would only hold: ";
 pub fn advice(reason: &str, message: &str) -> Advice {
     let before = |words| message.rsplit_once(words).map(|(fact, _)| fact);
     let (fact, remedies): (_, &[_]) = match reason {
-        reason::ROLLOUT_RUNNING if let Some(fact) = before(": wait with `meridian rollout wait`") => {
+        reason::ROLLOUT_RUNNING if let Some(fact) = before(": wait with `meridian rollout wait") => {
             (fact, &[Remedy::Wait, Remedy::Replace, Remedy::Now])
         }
         reason::ROLLOUT_RUNNING if let Some(fact) = before(": switch it, ") => (fact, &[Remedy::Narrow]),

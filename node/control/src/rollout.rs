@@ -48,7 +48,10 @@ pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosi
         let (at, time) = (uptake::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
         let seen =
             format!("the rollout of {at} version {} has been held for {time}: {}", hold.version, hold.reason);
-        let advice = "remove the cause, or use `meridian rollout advance` or `meridian rollout abort`";
+        let advice = format!(
+            "remove the cause, or use `meridian rollout advance {at} --reason TEXT` or \
+             `meridian rollout abort {at} --reason TEXT`"
+        );
         Some((at, Subject::Rollouts.warning(seen, advice)))
     });
     long.collect()

@@ -35,6 +35,7 @@ mod gitops_rollouts;
 mod gitops_wait;
 mod growing;
 mod health;
+mod hints;
 mod hostile;
 mod id_lists;
 mod imports;

@@ -1,8 +1,9 @@
 //! A cluster between two releases: when its state version rises, and what the operator is told.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::support::{CommandOutput, ManualCluster};
+use super::hints::advised;
+use super::support::{CommandOutput, ManualCluster, file};
 
 const MAX_STATE_VERSION: &str = "MERIDIAN_MAX_STATE_VERSION";
 
@@ -42,4 +43,24 @@ fn only_project_of_an_existing_cluster_raises_nothing() {
     roll(&mut cluster);
     run(&cluster, "project create shop").ok();
     assert_eq!(state_version(&cluster), 5);
+}
+
+/// A cluster at state version 4, in whose environment `shop/live` this document is published.
+fn before_stops(format: &str, document: &Value) -> ManualCluster {
+    let cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "4")]);
+    run(&cluster, "project create shop").ok();
+    run(&cluster, "env create shop/live").ok();
+    let document = file(document.to_string());
+    cluster.meridian(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", format]).ok();
+    cluster
+}
+
+#[test]
+fn inverted_stop_below_state_version_5_names_a_command_that_the_cluster_takes() {
+    let brake =
+        json!({"name": "brake", "type": "kill-switch", "enabled": true, "strategies": [{"name": "default"}]});
+    let cluster = before_stops("unleash", &json!({"version": 2, "features": [brake]}));
+    let said = run(&cluster, "flag stop shop/live brake --now --reason INC-1").says(&["stop/inverted"]);
+    assert!(!said.contains("--value"), "{said}");
+    run(&cluster, advised(&said, "flag enable")).ok();
 }

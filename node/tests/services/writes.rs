@@ -256,7 +256,7 @@ async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
     assert_refused(
         &queue(OPERATOR, 99).await.unwrap_err(),
         Code::ResourceExhausted,
-        "`meridian queue remove`",
+        "`meridian queue remove shop/live ID`",
     );
     assert_eq!(node.write(OPERATOR, kill_switch()).await.unwrap().effect(), Effect::Released);
 

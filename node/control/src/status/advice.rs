@@ -36,10 +36,15 @@ mod tests {
     use super::*;
     use crate::writes::{Conflict, WriteError};
 
+    fn running(fact: &str) -> WriteError {
+        let at = meridian_serve::uptake::parse("shop/live").expect("it names an environment");
+        WriteError::RolloutRunning { at, fact: fact.to_owned(), step: None }
+    }
+
     #[test]
     fn advice_agrees_with_released_text() {
         for error in [
-            WriteError::RolloutRunning("shop/live is rolling out version 2".to_owned()),
+            running("shop/live is rolling out version 2"),
             Conflict::UntestedObject("gate/a".into()).into(),
             Refusal::RolloutRunning { environment: "shop/live".to_owned(), version: 2, left_s: None }.into(),
         ] {
@@ -54,7 +59,7 @@ mod tests {
     fn long_fact_fits_into_trailers() {
         for bytes in [MAX_FACT_BYTES, 1_500] {
             let fact = "é".repeat(bytes / 2);
-            let status = Status::from(WriteError::RolloutRunning(fact.clone()));
+            let status = Status::from(running(&fact));
             let wire_bytes = 3 * status.message().len() + status.details().len() * 4 / 3;
             assert!(wire_bytes < 7_500, "{wire_bytes}");
             assert_eq!(advice_of(&status).fact, fact);

@@ -28,7 +28,9 @@ impl From<WriteError> for Status {
             WriteError::Pinned { pins, .. } => pinned(text, &pins),
             WriteError::Conflict(conflict) => self::conflict(conflict, text),
             WriteError::Refused(refused) => refusal(&refused),
-            WriteError::RolloutRunning(_) => because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text),
+            WriteError::RolloutRunning { .. } => {
+                because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text)
+            }
             WriteError::LaxPolicy { .. } | WriteError::NotAllowed(_) | WriteError::Revoked => {
                 Self::permission_denied(text)
             }
@@ -77,7 +79,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
-        Conflict::PinsOff | Conflict::StopValueOff => reason::UPGRADE_NEEDED,
+        Conflict::PinsOff | Conflict::StopValueOff(_) => reason::UPGRADE_NEEDED,
         Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
     };
     because(Code::FailedPrecondition, reason, text)

@@ -30,9 +30,10 @@ pub(crate) enum WriteError {
     Refused(#[from] Refusal),
     /// [`Refusal::RolloutRunning`] with what the leader knows. Released clients cut the advice at ": wait with ".
     #[error(
-        "{0}: wait with `meridian rollout wait`, publish with --replace, or in an emergency use --now --reason TEXT"
+        "{fact}: wait with `meridian rollout wait {at}`{}, publish with --replace, or in an emergency use --now --reason TEXT",
+        after_step(.at, *.step)
     )]
-    RolloutRunning(String),
+    RolloutRunning { at: EnvironmentRef, fact: String, step: Option<OperatorStep> },
     #[error(
         "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
     )]
@@ -58,6 +59,13 @@ pub(crate) enum WriteError {
     Propose { error: ProposeError, id: RequestId },
 }
 
+/// What an operator must do before a rollout can end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OperatorStep {
+    Resume,
+    Advance,
+}
+
 /// The leader refuses the write for the state of its environment. The log does not remember this.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Conflict {
@@ -69,10 +77,10 @@ pub(crate) enum Conflict {
     #[error("{}: switch it, or merge single fields", untested_object(.0))]
     UntestedObject(Id),
     /// `version` is that of the rollout.
-    #[error("{}: take it back with `meridian rollout abort`", undo(.id, *.version))]
-    Undo { id: Id, version: Version },
+    #[error("{}: take it back with `meridian rollout abort {at} --reason TEXT`", undo(.id, *.version))]
+    Undo { at: EnvironmentRef, id: Id, version: Version },
     #[error(
-        "{}: take it back with `meridian rollout abort`, or publish it in all regions with --now --reason TEXT",
+        "{}: take it back with `meridian rollout abort {at} --reason TEXT`, or publish it in all regions with --now --reason TEXT",
         untested_version(.at, *.version)
     )]
     UntestedVersion { at: EnvironmentRef, version: Version },
@@ -105,11 +113,13 @@ pub(crate) enum Conflict {
     )]
     PinsOff,
     #[error(
-        "a stop with a value needs state version 5: run `meridian upgrade finish`, or use `meridian flag set --now`"
+        "a stop with a value needs state version 5: run `meridian upgrade finish`, or use \
+         `meridian flag set {0} FILE --now --reason TEXT`"
     )]
-    StopValueOff,
+    StopValueOff(EnvironmentRef),
     #[error(
-        "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
+        "the queue of {at} {problem}: wait with `meridian rollout wait {at}`, or make room with \
+         `meridian queue remove {at} ID`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
     #[error(
@@ -128,7 +138,7 @@ pub(crate) enum Conflict {
         "the mirror keeps {}{} off: switch it on at the source{}, or first run `meridian mirror pause {at} --reason TEXT`",
         Shown(&.ids[0]),
         and_more(.ids.len() - 1),
-        if *.has_pin { " and end its pin with `meridian pin remove`" } else { "" }
+        if *.has_pin { format!(" and end its pin with `meridian pin remove {} ID --reason TEXT`", .at) } else { String::new() }
     )]
     OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
 }
@@ -137,14 +147,16 @@ impl WriteError {
     /// `None` if the reason of the refusal decides its remedies, or if the log has worded it.
     pub(crate) fn advice(&self) -> Option<Advice> {
         Some(match self {
-            Self::RolloutRunning(fact) => Advice::new(fact, &[Remedy::Wait, Remedy::Replace, Remedy::Now]),
+            Self::RolloutRunning { fact, .. } => {
+                Advice::new(fact, &[Remedy::Wait, Remedy::Replace, Remedy::Now])
+            }
             Self::Conflict(Conflict::UntestedObject(id)) => {
                 Advice::new(&untested_object(id), &[Remedy::Narrow])
             }
             Self::Conflict(Conflict::UntestedVersion { at, version }) => {
                 Advice::new(&untested_version(at, *version), &[Remedy::Abort, Remedy::Now])
             }
-            Self::Conflict(Conflict::Undo { id, version }) => {
+            Self::Conflict(Conflict::Undo { id, version, .. }) => {
                 Advice::new(&undo(id, *version), &[Remedy::Abort])
             }
             _ => return None,
@@ -162,7 +174,7 @@ impl WriteError {
             | Self::Pinned { .. }
             | Self::Conflict(_)
             | Self::Refused(_)
-            | Self::RolloutRunning(_)
+            | Self::RolloutRunning { .. }
             | Self::LaxPolicy { .. }
             | Self::NotAllowed(_)
             | Self::Index(objects::Error::TooMany(_)) => true,
@@ -174,6 +186,18 @@ impl WriteError {
             | Self::Read(_)
             | Self::Barrier(_)
             | Self::Propose { .. } => false,
+        }
+    }
+}
+
+fn after_step(at: &EnvironmentRef, step: Option<OperatorStep>) -> String {
+    match step {
+        None => String::new(),
+        Some(OperatorStep::Resume) => {
+            format!(" after you end the pause with `meridian rollout resume {at} --reason TEXT`")
+        }
+        Some(OperatorStep::Advance) => {
+            format!(" after you end each stage with `meridian rollout advance {at} --reason TEXT`")
         }
     }
 }

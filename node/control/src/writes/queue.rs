@@ -73,7 +73,7 @@ pub(super) async fn enqueue(
     if change.size_bytes() > MAX_QUEUED_CHANGE_BYTES {
         return Err(WriteError::Invalid(format!(
             "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, \
-                 split it, or wait with `meridian rollout wait`",
+                 split it, or wait with `meridian rollout wait {at}`",
             change.size_bytes()
         )));
     }

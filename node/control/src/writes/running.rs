@@ -5,6 +5,7 @@
 use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::{EnvironmentRef, Refusal};
 
+use super::error::OperatorStep;
 use super::{Shared, WriteError};
 
 /// Leaves other errors as they are, and so the refusal of a rollout that has ended since.
@@ -19,10 +20,13 @@ pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -
     let holds = shared.access.uptake.holds.lock();
     let hold = holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held);
     let progress = progress(rollout, hold.map(|hold| hold.reason.as_str()), directory.ticks());
-    WriteError::RolloutRunning(format!(
-        "{at} is rolling out version {version}{}, which {progress}",
-        author.unwrap_or_default()
-    ))
+    let step = match rollout.state == RolloutState::Paused {
+        true => Some(OperatorStep::Resume),
+        false => rollout.policy.confirm.then_some(OperatorStep::Advance),
+    };
+    let fact =
+        format!("{at} is rolling out version {version}{}, which {progress}", author.unwrap_or_default());
+    WriteError::RolloutRunning { at: at.clone(), fact, step }
 }
 
 fn progress(rollout: &Rollout, hold: Option<&str>, ticks: u64) -> String {

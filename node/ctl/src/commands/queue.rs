@@ -102,7 +102,10 @@ impl View for Queue {
         }
         write_table(&COLUMNS[usize::from(self.is_one_environment)..], &self.queue, now_ms, to)?;
         if self.queue.iter().any(|row| row.item.paused) {
-            writeln!(to, "a paused change waits for `meridian queue resume` or `meridian queue remove`")?;
+            writeln!(
+                to,
+                "a paused change waits for `meridian queue resume PROJECT/ENV` or `meridian queue remove PROJECT/ENV ID`"
+            )?;
         }
         Ok(())
     }

@@ -103,7 +103,8 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
             format!("{keep}to undo the pinned change, add:{over}")
         }
         _ => format!(
-            "{keep}to undo the pinned changes, add --over ID for each object, or end the pins with `meridian pin remove`"
+            "{keep}to undo the pinned changes, add --over ID for each object, or end the pins with \
+             `meridian pin remove PROJECT/ENV ID --reason TEXT`"
         ),
     };
     CommandError::from(error).hint(hint)

@@ -127,7 +127,7 @@ async fn remove_policy(
         if let Some(count) = users.get(&name) {
             let text = format!(
                 "rollout policy {name} is in use, and without it environments publish to all regions at once \
-                 ({count} in all): choose other policies with `meridian rollout use`, or add --force"
+                 ({count} in all): choose other policies with `meridian rollout use PROJECT/ENV POLICY`, or add --force"
             );
             return Err(status::because(Code::FailedPrecondition, reason::POLICY_IN_USE, text));
         }

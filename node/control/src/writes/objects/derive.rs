@@ -52,7 +52,7 @@ pub(super) async fn derive(
     let at = &attempt.write.at;
     let writer = attempt.pins().writer(Origin::Objects);
     if !writer.has_stops && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_)))) {
-        return Err(Conflict::StopValueOff.into());
+        return Err(Conflict::StopValueOff(at.clone()).into());
     }
     // A mirror copies its source's switch, and chooses no value.
     let forces = writer.has_stops && attempt.write.options.mirror.is_none();

@@ -35,7 +35,7 @@ pub(super) async fn refuse_restore(
             Ok(ids.find(|id| differs(settled, newest, id) && differs(&restored, newest, id)))
         };
         if let Some(id) = documents.run(find).await? {
-            return Err(Conflict::Undo { id, version: rollout.version }.into());
+            return Err(Conflict::Undo { at: at.clone(), id, version: rollout.version }.into());
         }
     }
     Ok(())

@@ -108,7 +108,8 @@ pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) ->
     });
     let evicted = (!evicted.is_empty()).then(|| {
         format!(
-            "{at} keeps {MAX_PINS} pins, so its oldest end: remove those that are settled with `meridian pin remove`; \
+            "{at} keeps {MAX_PINS} pins, so its oldest end: remove those that are settled with \
+             `meridian pin remove {at} ID --reason TEXT`; \
              these lose a pin: {}",
             named(evicted)
         )

@@ -107,7 +107,11 @@ async fn of_release(
     }
     if let Some(rollout) = state.running(&name) {
         let message = format!("{name} has a running rollout of {rollout}");
-        let hint = "`meridian apply --wait` waits for it, and `meridian rollout abort` takes it back";
+        let way_on = match state.is_paused(&name) {
+            true => format!("`meridian rollout resume {name} --reason TEXT` ends its pause"),
+            false => "`meridian apply DIR --wait` waits for it".to_owned(),
+        };
+        let hint = &format!("{way_on}, and `meridian rollout abort {name} --reason TEXT` takes it back");
         problems.push(problem(
             Cause::RolloutRunning,
             Kind::VersionConflict,

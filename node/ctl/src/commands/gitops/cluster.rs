@@ -217,6 +217,10 @@ impl ClusterState {
         self.running.get(name).map(position)
     }
 
+    pub(super) fn is_paused(&self, name: &str) -> bool {
+        self.running.get(name).is_some_and(|rollout| rollout.base.state() == State::Paused)
+    }
+
     pub(super) fn running_version(&self, name: &str) -> Option<u64> {
         self.running.get(name).map(|rollout| rollout.base.version)
     }

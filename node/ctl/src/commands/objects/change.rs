@@ -108,11 +108,15 @@ fn with_hint(detailed: DetailedError, at: &EnvironmentName, is_now: bool, may_qu
     if advice.offers(Remedy::Abort) && !advice.fact.is_empty() {
         *message = advice.fact;
         return CommandError::from(error).hint(format!(
-            "`meridian rollout abort {at} --reason TEXT` takes the whole rollout back at once; `meridian flag stop` stops one flag"
+            "`meridian rollout abort {at} --reason TEXT` takes the whole rollout back at once; \
+             `meridian flag stop {at} FLAG --now --reason TEXT` stops one flag"
         ));
     }
-    let hint = match reason.as_str() {
-        reason::ROLLOUT_RUNNING if is_now => "use `meridian flag disable` or `meridian object set --merge`",
+    let hint: &str = match reason.as_str() {
+        reason::ROLLOUT_RUNNING if is_now => &format!(
+            "use `meridian flag disable {at} FLAG --now --reason TEXT` or \
+             `meridian object set {at} FILE --merge --now --reason TEXT`"
+        ),
         reason::ROLLOUT_RUNNING => {
             // The message offers --replace, which these commands lack.
             if advice.offers(Remedy::Replace) && !advice.fact.is_empty() {
@@ -123,9 +127,9 @@ fn with_hint(detailed: DetailedError, at: &EnvironmentName, is_now: bool, may_qu
                  to undo what is rolling out, run `meridian rollout abort {at} --reason TEXT`"
             ));
         }
-        reason::OBJECT_CONFLICT if may_queue => {
-            "`meridian queue list` shows the queued changes, and `meridian object get` the newest objects"
-        }
+        reason::OBJECT_CONFLICT if may_queue => &format!(
+            "`meridian queue list {at}` shows the queued changes, and `meridian object get {at} ID` the newest objects"
+        ),
         reason::VERSION_CONFLICT => {
             "whole publishes kept overtaking this change: repeat the command without --request-id"
         }

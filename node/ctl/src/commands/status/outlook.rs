@@ -135,7 +135,7 @@ impl Outlook {
         if self.expiring.is_empty() {
             diagnoses.push(ok("credentials", "no key or token that you may see expires soon".to_owned()));
         }
-        let advice = "`meridian flag list` shows each flag's fault";
+        let advice = "`meridian flag list PROJECT/ENV` shows each flag's fault";
         diagnoses
             .extend(self.notes().map(|seen| warning("flags", seen, advice.to_owned(), "doctor.md#flags")));
         diagnoses

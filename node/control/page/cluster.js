@@ -33,9 +33,9 @@ function showFacts(status, leader) {
   });
 }
 
-/** Leaves out what the page says elsewhere: a hold has its card, and the table has the silent nodes of a lost quorum. */
+/** Leaves out what the page says elsewhere: a hold or a pause has its card, and the table has the silent nodes of a lost quorum. */
 function showProblems({ nodes }, all) {
-  const repeated = voters(nodes).isLost ? ["rollouts", "leader", "members"] : ["rollouts"];
+  const repeated = voters(nodes).isLost ? ["rollouts", "pauses", "leader", "members"] : ["rollouts", "pauses"];
   const diagnoses = all.filter(({ subject }) => !repeated.includes(subject)).map((it) => ({ ...it, seen: withRegions(it.seen, nodes) }));
   const warnings = diagnoses.filter((it) => !isPressing(it));
   showDiagnoses(find("problems"), diagnoses.filter(isPressing));

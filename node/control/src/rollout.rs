@@ -13,7 +13,8 @@
 //! The log checks each step again, so a late or failed controller moves nothing.
 
 use meridian_model::EnvironmentRef;
-use meridian_model::rollout::duration_text;
+use meridian_model::rollout::{RolloutState, duration_text};
+use meridian_model::state::Directory;
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::raft::UptakeRequest;
 use meridian_replication::Handle;
@@ -55,4 +56,20 @@ pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosi
         Some((at, Subject::Rollouts.warning(seen, advice)))
     });
     long.collect()
+}
+
+/// The paused rollouts. Each refuses the publishes of its environment until an operator acts.
+pub(crate) fn pauses(directory: &Directory) -> impl Iterator<Item = (EnvironmentRef, Diagnosis)> {
+    let paused = directory.running_rollouts().filter(|(_, rollout)| rollout.state == RolloutState::Paused);
+    paused.map(|(at, rollout)| {
+        let seen = format!(
+            "{} paused the rollout of {at} version {} ({})",
+            rollout.operator, rollout.version, rollout.reason
+        );
+        let advice = format!(
+            "go on with `meridian rollout resume {at} --reason TEXT`, or take it back with \
+             `meridian rollout abort {at} --reason TEXT`"
+        );
+        (at.clone(), Subject::Pauses.warning(seen, advice))
+    })
 }

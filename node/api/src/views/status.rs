@@ -13,6 +13,9 @@ pub struct Status {
     /// Rollouts that have been held for long. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub held_rollouts: Vec<String>,
+    /// They wait for an operator, and do not make the cluster unhealthy either.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paused_rollouts: Vec<String>,
     /// The cluster works, but would not survive one loss. A check fails, and a rolling restart goes on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub risks: Vec<String>,
@@ -75,6 +78,7 @@ impl From<ClusterStatusResponse> for Status {
             nodes,
             problems,
             held_rollouts: seen("rollouts"),
+            paused_rollouts: seen("pauses"),
             risks: seen("redundancy"),
             policy_notes: seen("policies"),
             placement: placement.unwrap_or_default(),

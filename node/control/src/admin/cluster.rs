@@ -22,6 +22,7 @@ use cluster_checks::ClusterFacts;
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
     without_holds: ClusterStatusResponse,
+    /// The rollouts that are held or paused.
     holds: Vec<(EnvironmentRef, Diagnosis)>,
 }
 
@@ -41,9 +42,10 @@ pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStat
 
 pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
     let handle = caller.handle();
-    let (reports, holds, policies) =
+    let (reports, mut holds, policies) =
         tokio::join!(handle.cluster(), rollout::long_holds(handle), policy_checks::diagnoses(handle));
     let view = handle.catalog().view();
+    holds.extend(rollout::pauses(&view.directory));
     let fleet = view.directory.fleet();
     let seen =
         ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };

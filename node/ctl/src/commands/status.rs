@@ -183,6 +183,9 @@ impl View for Overview {
         for hold in &status.held_rollouts {
             writeln!(to, "HELD: {}", clean(hold))?;
         }
+        for pause in &status.paused_rollouts {
+            writeln!(to, "PAUSED: {}; `meridian doctor` names the remedy", clean(pause))?;
+        }
         for mirror in &self.mirrors {
             writeln!(to, "MIRROR: {}", clean(&mirror.problem_line()))?;
         }

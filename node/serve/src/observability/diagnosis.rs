@@ -31,6 +31,8 @@ pub enum Subject {
     /// Descriptors and connections.
     Limits,
     Rollouts,
+    /// Rollouts that an operator or a restore has paused.
+    Pauses,
     /// The regions that rollout policies name.
     Policies,
 }
@@ -57,6 +59,7 @@ impl Subject {
             Self::Latency => ("latency", "doctor.md#latency"),
             Self::Limits => ("limits", "limits-and-overload.md#how-to-choose"),
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
+            Self::Pauses => ("pauses", "doctor.md#pauses"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
         }
     }

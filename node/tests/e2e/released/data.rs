@@ -67,6 +67,12 @@ fn backup_of_each_release_restores_whole() {
             recorded.values.iter_mut().for_each(pause_rollouts);
             check(recorded, &bench, &edge, CHANGED_BY_RESTORE);
         }
+        bench
+            .cluster
+            .meridian(&["status", "--check"])
+            .says(&["PAUSED: restore paused the rollout of shop/live"]);
+        let doctor = bench.cluster.meridian(&["doctor"]).stdout;
+        assert!(doctor.contains("`meridian rollout resume shop/live --reason TEXT`"), "{doctor}");
         go_on(&bench, &edge);
         if record.is_since([0, 2, 0]) {
             since_0_2_0::resume(&bench);

@@ -1,5 +1,6 @@
 //! A cluster between two releases: when its state version rises, and what the operator is told.
 
+use meridian_proto::formats::STATE;
 use serde_json::{Value, json};
 
 use super::hints::advised;
@@ -63,4 +64,18 @@ fn inverted_stop_below_state_version_5_names_a_command_that_the_cluster_takes() 
     let said = run(&cluster, "flag stop shop/live brake --now --reason INC-1").says(&["stop/inverted"]);
     assert!(!said.contains("--value"), "{said}");
     run(&cluster, advised(&said, "flag enable")).ok();
+}
+
+#[test]
+fn finish_before_the_roll_warns_and_keeps_its_exit_code() {
+    let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "5")]);
+    run(&cluster, "project create shop").ok();
+    let early = run(&cluster, "upgrade finish");
+    assert!(early.code == 0 && early.stderr.contains("the upgrade is not finished"), "{early:#?}");
+    assert_eq!(run(&cluster, "upgrade finish --output json").json()["finished"], false);
+
+    roll(&mut cluster);
+    let finished = run(&cluster, "upgrade finish --output json").json();
+    assert_eq!(finished, json!({"state_version_before": 5, "state_version": STATE, "finished": true}));
+    assert_eq!(run(&cluster, "upgrade finish").stderr, "");
 }

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use meridian_client::Client;
-use meridian_client::proto::formats::{PINS_STATE_VERSION, STOPS_STATE_VERSION};
+use meridian_client::proto::formats::{PINS_STATE_VERSION, STATE, STOPS_STATE_VERSION};
 use serde::Serialize;
 
 use crate::exit::examples;
@@ -22,6 +22,8 @@ pub enum UpgradeCommand {
 struct Finished {
     state_version_before: u32,
     state_version: u32,
+    /// Whether the cluster has the newest state version that this command knows.
+    finished: bool,
 }
 
 pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output) -> Result<(), Exit> {
@@ -30,6 +32,7 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
     let finished = Finished {
         state_version_before: response.state_version_before,
         state_version: response.state_version,
+        finished: response.state_version >= STATE,
     };
     let raised = finished.state_version_before + 1..=finished.state_version;
     if raised.contains(&PINS_STATE_VERSION) {
@@ -38,9 +41,20 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
              for each that must stay off",
         );
     } else if raised.contains(&STOPS_STATE_VERSION) {
-        output.note("earlier stops keep their old rules: `meridian pin list` shows them, and `meridian flag stop` upgrades one");
+        output.note(
+            "a write can still undo an earlier stop: `meridian pin list` shows them, and \
+             `meridian flag stop ENV FLAG --now --reason TEXT` makes one stay",
+        );
     }
-    output.show(&line(finished, |&Finished { state_version_before: before, state_version: now }, _| {
+    // Only a warning, because scripts rely on the exit code, and `max_state_version` may be intended.
+    if !finished.finished {
+        output.note(&format!(
+            "warning: the upgrade is not finished, because the leader allows only state version {}, and this release has \
+             {STATE}: upgrade all nodes, remove any `max_state_version`, and repeat `meridian upgrade finish`",
+            finished.state_version
+        ));
+    }
+    output.show(&line(finished, |&Finished { state_version_before: before, state_version: now, .. }, _| {
         let pins =
             if now >= PINS_STATE_VERSION { "on" } else { "off, because of the leader's max_state_version" };
         if before == now {

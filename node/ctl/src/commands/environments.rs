@@ -44,7 +44,7 @@ pub(super) struct Environment {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) queue: Vec<QueuedChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    oldest_stops: Vec<Pin>,
+    pub(super) oldest_stops: Vec<Pin>,
 }
 
 impl From<admin_v2::Environment> for Environment {
@@ -96,14 +96,24 @@ pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut d
     write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)?;
     let stops = environments.iter().flat_map(|environment| {
         let line = |stop: &Pin| {
-            format!("note: {} has a stop ({}): {}", environment.name(), age(now_ms, stop.time_ms), stop.text)
+            let danger = if environment.pin_mode == Mode::Warn {
+                "; a write can undo it in the pin mode warn"
+            } else {
+                ""
+            };
+            format!(
+                "note: {} has a stop ({}): {}{danger}",
+                environment.name(),
+                age(now_ms, stop.time_ms),
+                stop.text
+            )
         };
         Vec::from_iter(environment.oldest_stops.iter().map(line))
     });
     write_first(stops.collect(), "pin list", to)
 }
 
-fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {
     if let Some(more @ 1..) = lines.len().checked_sub(MAX_LINES) {
         lines.truncate(MAX_LINES);
         lines.push(format!("and {more} more: see `meridian {command}`"));

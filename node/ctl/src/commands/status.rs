@@ -3,6 +3,7 @@
 //! A new column is one entry in [`STATUS_COLUMNS`]. Its value comes from the message `Node` in `admin.proto`.
 
 pub(super) mod outlook;
+mod unguarded;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -126,7 +127,8 @@ async fn overview(client: &Client, status: Status) -> Overview {
     let (environments, mirrors, described) =
         tokio::join!(environments::glance(client, None), mirrors, described);
     let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
-    Overview { status, environments, mirrors, outlook }
+    let unguarded_switches = unguarded::glance(client, &environments).await;
+    Overview { status, environments, unguarded_switches, mirrors, outlook }
 }
 
 pub(super) fn status_error(error: Error) -> CommandError {
@@ -147,6 +149,8 @@ struct Overview {
     /// Those with pins or queued changes. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     environments: Vec<Environment>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unguarded_switches: Vec<unguarded::Switch>,
     /// Those that need an operator. The cluster is healthy without them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrors: Vec<mirror::status::Mirror>,
@@ -203,6 +207,7 @@ impl View for Overview {
             status.placement.text(now_ms, to)?;
         }
         environments::write_counts(&self.environments, now_ms, to)?;
+        unguarded::write(&self.unguarded_switches, now_ms, to)?;
         writeln!(to, "cluster {}, answered by node {}", clean(&status.cluster_id), status.answered_by)
     }
 }

@@ -1,7 +1,11 @@
 //! A cluster between two releases: when its state version rises, and what the operator is told.
 
+use std::fs;
+use std::path::Path;
+
 use meridian_proto::formats::STATE;
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
 use super::hints::advised;
 use super::support::{CommandOutput, ManualCluster, file};
@@ -103,4 +107,41 @@ fn status_notes_an_earlier_stop_until_it_is_repeated() {
         run(&cluster, "pin mode warn shop/live").ok();
         run(&cluster, "status").says(&["a write can undo it in the pin mode warn"]);
     }
+}
+
+/// Gives a snapshot or a backup the state version 99, and contents that this program cannot read.
+fn make_newer(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    let cluster_id_bytes = usize::from(u16::from_be_bytes([bytes[12], bytes[13]]));
+    // The log id, the digest and the count of rows lie between the cluster's id and the state version.
+    bytes.truncate(14 + cluster_id_bytes + 48);
+    bytes.extend(99_u32.to_be_bytes());
+    bytes.extend(b"records of a later kind");
+    bytes.extend(Sha256::digest(&bytes));
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn snapshot_and_backup_of_a_newer_release_are_not_called_damaged() {
+    let assert_newer = |said: String| {
+        let is_plain = said.contains("is from a newer release: it has state version 99");
+        assert!(is_plain && !said.contains("damaged"), "{said}");
+    };
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup");
+    let backup = backup.to_str().unwrap();
+    cluster.meridian(&["backup", backup]).ok();
+    let node = &mut cluster.nodes[0];
+    assert!(node.stop().success());
+
+    for snapshot in fs::read_dir(node.data_dir.join("group-1/snapshots")).unwrap() {
+        make_newer(&snapshot.unwrap().path());
+    }
+    assert_newer(node.run_to_exit().1);
+
+    fs::remove_dir_all(&node.data_dir).unwrap();
+    make_newer(Path::new(backup));
+    assert_newer(node.meridian(&["backup", "verify", backup]).stderr);
+    assert_newer(node.meridian(&["restore", backup, "--config", node.config.to_str().unwrap()]).stderr);
 }

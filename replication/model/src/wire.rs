@@ -43,6 +43,8 @@ pub enum DecodeError {
         "it is of a kind that this version does not know: other nodes run a newer one, and this node needs it, too"
     )]
     Newer,
+    #[error("it has state version {0}, and this program knows {known}", known = meridian_proto::formats::STATE)]
+    NewerState(u32),
     #[error("field {0} is missing or malformed")]
     Field(&'static str),
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use meridian_model::rollout::{Pace, Step};
 use meridian_model::state::{Applied, State, Tally};
+use meridian_model::wire::DecodeError;
 use meridian_model::{Command, Digest, Mutation, wire};
 use openraft::EntryPayload;
 
@@ -98,9 +99,8 @@ impl AppliedState {
                 Ok((!removed.is_empty()).then(|| self.retire(removed)))
             }
             EntryPayload::Normal(EncodedCommand(body)) => {
-                let mut command = wire::decode_command(body).map_err(|error| {
-                    Error::refused(format!("log entry {}", self.index()), error.to_string())
-                })?;
+                let mut command =
+                    wire::decode_command(body).map_err(|error| unreadable(self.index(), &error))?;
                 self.plant_bugs(&mut command);
                 inspect(&command);
                 // A million ids take longer than the interval of heartbeats, which share this thread.
@@ -151,5 +151,17 @@ impl AppliedState {
     fn retire(&mut self, nodes: Vec<u64>) -> Applied {
         let time_ms = self.state.directory().clock_ms().unwrap_or(0);
         self.state.apply(Command::by_cluster(RAFT_ACTOR, Mutation::Retire { nodes }, time_ms))
+    }
+}
+
+fn unreadable(index: u64, error: &DecodeError) -> Error {
+    match error {
+        DecodeError::Newer => {
+            Error::NewerEntry { index, why: "this program does not know its command".to_owned() }
+        }
+        DecodeError::NewerState(_) => Error::NewerEntry { index, why: error.to_string() },
+        DecodeError::Protobuf(_) | DecodeError::Name(_) | DecodeError::Field(_) => {
+            Error::refused(format!("log entry {index}"), error.to_string())
+        }
     }
 }

@@ -35,8 +35,11 @@ pub(crate) enum Error {
         path.display()
     )]
     SnapshotLost { path: PathBuf, node_id: u64 },
-    #[error("{} has format version {found}, this program knows {known}: run a newer meridian", path.display())]
-    UnknownVersion { path: PathBuf, found: u32, known: u32 },
+    /// `of` is `format` or `state`.
+    #[error("{} is from a newer release: it has {of} version {found}, and this program knows {known}; run a newer meridian", path.display())]
+    UnknownVersion { path: PathBuf, of: &'static str, found: u32, known: u32 },
+    #[error("log entry {index} is from a newer release: {why}; the data is intact, so run a newer meridian")]
+    NewerEntry { index: u64, why: String },
     /// The input is not acceptable. The files are unchanged.
     #[error("storage refuses {what}: {why}")]
     Refused { what: String, why: String },

@@ -280,7 +280,7 @@ impl Identity {
             Some(formats::DATA_DIRECTORY) => {}
             Some(found) => {
                 let known = formats::DATA_DIRECTORY;
-                return Err(Error::UnknownVersion { path: path.to_owned(), found, known });
+                return Err(Error::UnknownVersion { path: path.to_owned(), of: "format", found, known });
             }
             None => return Err(malformed("its first line is not ours")),
         }

@@ -52,7 +52,7 @@ pub(crate) fn read_state_version_row(row: &[u8]) -> Result<u32, DecodeError> {
 
 /// Refuses a newer state version, because this program would decide by older rules than its peers.
 pub(super) fn known_state_version(version: u32) -> Result<u32, DecodeError> {
-    (version <= meridian_proto::formats::STATE).then_some(version).ok_or(DecodeError::Field("state version"))
+    (version <= meridian_proto::formats::STATE).then_some(version).ok_or(DecodeError::NewerState(version))
 }
 
 pub(crate) fn project_row(project: &Project) -> Vec<u8> {

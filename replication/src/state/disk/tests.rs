@@ -6,13 +6,16 @@ use std::net::TcpListener;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use meridian_model::{Command, Mutation, wire};
 use openraft::storage::{IOFlushed, RaftLogReader as _, RaftLogStorage as _};
 
 use super::*;
 use crate::Options;
 use crate::offline::audit::verify_stopped;
 use crate::offline::recovery::Stopped;
-use crate::types::{EntryPayload, LeaderId, LogId, Member, Membership, StoredMembership, Vote};
+use crate::types::{
+    EncodedCommand, EntryPayload, LeaderId, LogId, Member, Membership, StoredMembership, Vote,
+};
 
 /// Each log begins with the entries of term 1 up to this index, which are committed.
 const COMMITTED: u64 = 4;
@@ -130,5 +133,29 @@ async fn offline_tools_and_a_read_only_start_ignore_a_contradicted_tail() {
             assert_eq!(verify_stopped(temp.path()).unwrap().catalog.problem, None);
         };
         tokio::task::spawn_blocking(check).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_of_a_newer_release_is_refused_as_newer() {
+    let raise = Command::by_cluster("cluster", Mutation::RaiseStateVersion { version: 99 }, 0);
+    // A command of an unknown kind decodes as one without a mutation.
+    let unknown = bytes::Bytes::from_static(b"\xfa\x7f\x00");
+    for (body, why) in
+        [(wire::encode_command(&raise), "it has state version 99"), (unknown, "does not know its command")]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let mut disk = open(dir.path());
+        disk.log.save_vote(&vote(1, true)).await.unwrap();
+        append(&mut disk.log, 1, 0..=0).await;
+        let entry = Entry { log_id: id(1, 1), payload: EntryPayload::Normal(EncodedCommand(body)) };
+        disk.log.append([entry], IOFlushed::noop()).await.unwrap();
+        disk.log.save_committed(Some(id(1, 1))).await.unwrap();
+        close(disk).await;
+
+        let error = Disk::open(DataDir::open(dir.path(), "test", 1).unwrap()).err().unwrap();
+        let text = error.to_string();
+        assert!(text.starts_with("log entry 1 is from a newer release") && text.contains(why), "{text}");
+        assert!(!error.is_damage());
     }
 }

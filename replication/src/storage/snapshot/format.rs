@@ -252,7 +252,7 @@ impl Reader {
         }
         let version = u32::from_be_bytes(self.array()?);
         if version != formats::SNAPSHOT {
-            return Err(self.unknown_version(version)?);
+            return Err(self.unknown_version("format", version, formats::SNAPSHOT)?);
         }
         let length = u16::from_be_bytes(self.array()?);
         let cluster_id = self.bytes("cluster id", length.into(), MAX_CLUSTER_ID_BYTES)?;
@@ -263,13 +263,17 @@ impl Reader {
         self.meta.digest = self.array()?;
         self.meta.rows = self.number()?;
         self.meta.model_version = u32::from_be_bytes(self.array()?);
+        // Checked before the records, because newer ones may exceed this program's bounds and look like damage.
+        if self.meta.model_version > formats::STATE {
+            return Err(self.unknown_version("state", self.meta.model_version, formats::STATE)?);
+        }
         let length = u32::from_be_bytes(self.array()?);
         self.meta.membership = self.bytes("membership", length, MAX_MEMBERSHIP_BYTES)?.into();
         Ok(())
     }
 
     /// Tells a newer version from a flipped bit by the checksum of the file.
-    fn unknown_version(&mut self, found: u32) -> Result<Error, Error> {
+    fn unknown_version(&mut self, of: &'static str, found: u32, known: u32) -> Result<Error, Error> {
         let rewind = self.file.rewind();
         rewind.map_err(Error::io("read", &self.path))?;
         self.hash = Sha256::new();
@@ -282,7 +286,7 @@ impl Reader {
         if self.array()? != expected {
             return Err(self.damaged("its version is unknown and its checksum does not match"));
         }
-        Ok(Error::UnknownVersion { path: self.path.clone(), found, known: formats::SNAPSHOT })
+        Ok(Error::UnknownVersion { path: self.path.clone(), of, found, known })
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -330,11 +334,6 @@ impl Reader {
         }
         if self.checksum != expected {
             return Err(self.damaged("it does not match its checksum"));
-        }
-        // Checked last, because the version could be damaged. Newer rows may decode and still be misread.
-        if self.meta.model_version > formats::STATE {
-            let (found, known) = (self.meta.model_version, formats::STATE);
-            return Err(Error::UnknownVersion { path: self.path.clone(), found, known });
         }
         Ok(())
     }

@@ -105,7 +105,7 @@ fn stop_refuses_with_the_choices_and_says_what_it_cannot_force() {
     staged.run(&format!("{STOP} --value tiny")).fails(1, &["large", "none", "small"]);
     let said = staged.run(STOP).ok();
     assert!(said.lines().next().unwrap().contains("NOT STOPPED") && !said.contains("is stopped"), "{said}");
-    staged.run(&format!("{STOP} --value 1")).says(&["cart gives 1"]);
+    staged.run(&format!("{STOP} --value 1")).says(&["all users get 1 (variant small)", "cart gives 1"]);
 
     let staged = Fixture::staged("stop-inverted", "unleash", &unleash("kill-switch").to_string());
     staged.run(STOP).says(&["stop/inverted", "--value true"]);

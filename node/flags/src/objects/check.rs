@@ -78,7 +78,9 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
         || value.is_some() && value != SafeValue::of(old, id);
     match (after.enabled.filter(|_| is_switched), value) {
         (None, _) => "changed".to_owned(),
-        (Some(_), Some(SafeValue { variant: Some(name), .. })) => format!("all users get {}", Shown(&name)),
+        (Some(_), Some(SafeValue { variant: Some(name), json })) => {
+            format!("all users get {} (variant {})", Shown(&json), Shown(&name))
+        }
         (Some(_), Some(value)) if has_record(Node::of(new.source(after))) => {
             format!("all users get {}", Shown(&value.json))
         }

@@ -126,7 +126,7 @@ fn join_without_token_waits_for_member_add() {
     assert_eq!(role(&cluster, 2), None);
     let peer = second.listen.peer.to_string();
     cluster.meridian(&["member", "add", &second.listen.grpc.to_string()]).fails(1, &["not the gRPC port"]);
-    cluster.meridian(&["member", "add", &peer]).ok();
+    cluster.meridian(&["member", "add", &peer]).says(&[" leader "]);
     second.wait_ready();
     wait_for_role(&cluster, &second, "learner");
     assert_eq!(second.meridian(&["get", "shop/live"]).ok(), "1");

@@ -23,7 +23,10 @@ pub(super) async fn change_members(
     let changed =
         caller.handle().change_members(change, force, validate_only, actor, origin, caller.time_left()).await;
     let changed = changed.map_err(|error| status::members(&error))?;
-    let members = changed.members.iter().map(node).collect();
+    // Only the leader gets here. In a dry run that takes its vote, the next leader is not known.
+    let leads = |listed: &ListedMember| listed.voter && listed.node_id == caller.handle().node_id();
+    let members =
+        changed.members.iter().map(|listed| Node { is_leader: leads(listed), ..node(listed) }).collect();
     Ok(ChangeMembersResponse { members, overridden: changed.overridden })
 }
 

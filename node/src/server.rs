@@ -284,6 +284,7 @@ async fn run_with(
         // Leaves after the listeners have closed, because a removed node receives no more entries.
         handle.leave().await;
     }
+    telemetry::expect_raft_to_stop();
     if may_write && timeout(REPLICATION_STOP_TIMEOUT, handle.stop()).await.is_err() {
         tracing::warn!("replication did not stop in time");
     }

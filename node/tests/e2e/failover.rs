@@ -1,5 +1,5 @@
 //! `follow`, `watch` and edges leave a node that is cut off, and stay when all nodes are stale. A leader that
-//! was late says so.
+//! was late says so, and one that stops last logs no error.
 
 use rustix::process::Signal;
 
@@ -53,4 +53,19 @@ fn paused_leader_names_the_cause_of_the_election() {
     until("the others elect a leader", || follower.metric("meridian_raft_term") > term);
     signal(leader.pid(), Signal::CONT);
     leader.wait_says("raft's thread was late by more than a heartbeat");
+}
+
+#[test]
+fn last_node_to_stop_logs_no_error() {
+    let mut cluster = ManualCluster::seeded(3, "1");
+    let leader = cluster.leader();
+    for follower in [1, 2] {
+        assert!(cluster.nodes[(leader + follower) % 3].stop().success());
+    }
+    // The leader now keeps asking for a majority, and the stop cuts such a call short.
+    let last = &mut cluster.nodes[leader];
+    assert_ne!(last.meridian(&["get", "shop/live", "--linearizable", "--deadline", "2s"]).code, 0);
+    signal(last.pid(), Signal::TERM);
+    let (code, said) = last.end();
+    assert!(code == 0 && said.contains("stopping") && !said.contains("ERROR"), "{said}");
 }

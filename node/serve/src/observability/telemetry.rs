@@ -11,11 +11,12 @@
 use std::error::Error;
 use std::io::{self, IsTerminal as _};
 use std::panic::PanicHookInfo;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use opentelemetry::global::{self, BoxedSpan};
 use opentelemetry::trace::{SpanBuilder, Tracer};
-use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{FilterExt as _, Targets, dynamic_filter_fn};
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -43,9 +44,15 @@ pub use sample_gossip::gossip;
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "meridian";
 
+/// Belongs to the process, as the logger does.
+static IS_RAFT_STOPPING: AtomicBool = AtomicBool::new(false);
+
 /// Starts logging. Once per process: a second call changes nothing.
 pub fn start(log: &Log) {
     let filter = EnvFilter::try_new(for_all_crates(&log.filter)).unwrap_or_else(|_| EnvFilter::new("info"));
+    // Without a hint, the combined filter would lose the level of the first one.
+    let filter =
+        filter.and(dynamic_filter_fn(|line, _| !is_expected(line)).with_max_level_hint(Level::TRACE));
     let lines = fmt::layer().with_writer(io::stderr);
     let lines = match log.format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
@@ -61,6 +68,17 @@ pub fn start(log: &Log) {
     // Only a second call fails, and then the first one's settings stand.
     let _ = registry().with(spans).with(lines.with_filter(filter)).try_init();
     std::panic::set_hook(Box::new(panicked));
+}
+
+/// Tells the logger that the node stops Raft on purpose.
+pub fn expect_raft_to_stop() {
+    IS_RAFT_STOPPING.store(true, Ordering::Relaxed);
+}
+
+/// openraft's handle logs an error for each call that a stop cuts short, such as a read that waits for a majority.
+/// Its core and its storage report real failures under other targets.
+fn is_expected(line: &Metadata<'_>) -> bool {
+    IS_RAFT_STOPPING.load(Ordering::Relaxed) && line.target().starts_with("openraft::raft::")
 }
 
 /// Lets a directive such as `meridian::rollout=debug` apply in whichever crate of the daemon has that module.

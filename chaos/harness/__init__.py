@@ -1,0 +1,17 @@
+"""Starts real nodes and other programs for tests and benchmarks. It needs only the standard library. README.md is the guide."""
+
+# These imports are the interface.
+# ruff: noqa: F401
+# mypy: implicit-reexport
+from .checks import Failed, check, until
+from .client import TOKEN, Client
+from .cluster import cluster, lone_node
+from .dev import Dev
+from .loopback import fetch, request, reserve_address, reserve_ports
+from .manual import example
+from .needs import ROOT, TARGET, UNAVAILABLE, build, install, isolate, require
+from .nginx import nginx
+from .node import NO_SHEDDING, REGIONS, Node
+from .processes import ENVIRONMENT, CommandError, Daemon, Process, run, running, started, tail
+from .regions import CONTINENTS_MS, RoundTrips, name_of
+from .relay import Relay

@@ -1,0 +1,47 @@
+"""A TCP relay that delays bytes, and counts those of the server."""
+
+import asyncio
+import threading
+from contextlib import suppress
+from functools import cache
+
+
+class Relay:
+    def __init__(self, server: str, host: str = "127.0.0.1", port: int = 0, round_trip_ms: float = 0) -> None:
+        self.server, self.delay_s = server, round_trip_ms / 2_000
+        self.sent_bytes = 0
+        self.listener = asyncio.run_coroutine_threadsafe(asyncio.start_server(self.connect, host, port), shared_loop()).result()
+        self.address = f"{host}:{self.listener.sockets[0].getsockname()[1]}"
+
+    def close(self) -> None:
+        self.listener.get_loop().call_soon_threadsafe(self.listener.close)
+
+    async def connect(self, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
+        try:
+            from_server, to_server = await asyncio.open_connection(*self.server.split(":"))
+        except OSError:
+            to_client.close()
+            return
+        await asyncio.gather(self.copy(from_client, to_server), self.copy(from_server, to_client, is_counted=True))
+
+    async def copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_counted: bool = False) -> None:
+        """Copies one direction of a connection. The windows of HTTP/2 bound the bytes under way."""
+
+        def send(data: bytes) -> None:
+            if not writer.is_closing():
+                writer.write(data)
+
+        loop = asyncio.get_running_loop()
+        with suppress(OSError):
+            while data := await reader.read(1 << 18):
+                if is_counted:
+                    self.sent_bytes += len(data)
+                loop.call_later(self.delay_s, send, data)
+        loop.call_later(self.delay_s, writer.close)
+
+
+@cache
+def shared_loop() -> asyncio.AbstractEventLoop:
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop

@@ -144,52 +144,52 @@ clients: build-dist
     cargo build --workspace --example trials
     node/tests/sdk/lint.sh --proof
     node/tests/sdk/run.sh target/dist/meridian --proof
-    node/tests/vendors/run.sh target/dist/meridian
+    node/tests/run.sh target/dist/meridian vendors
 
 # Send the same requests to the real Unleash server and to a node. Needs Debian's postgresql, and micromamba.
 [group("test"), private]
 unleash *SEEDS: build-dist
-    node/tests/unleash/run.sh target/dist/meridian {{SEEDS}}
+    node/tests/run.sh target/dist/meridian unleash {{SEEDS}}
 
 # Hold the vendors' own proxies, flagd and Unleash Edge, to the manual. FLAGD may name a binary of the flagd daemon.
 [group("test"), private]
 vendors BINARY=built:
-    node/tests/vendors/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} vendors
 
 # Run the examples of docs/guide/any-language.md behind the agent. Needs PyPI, npm, Go, Maven and grpcurl.
 [group("test"), private]
 any-language BINARY=built:
-    node/tests/languages/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} languages
 
 # Sign in at Debian's Glewlwyd, and at the Dex that DEX names.
 [group("test"), private]
 providers BINARY=built:
-    node/tests/providers/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} providers
 
 # Send requests that schemathesis makes from the OpenAPI description, and hold the answers to it. Needs PyPI.
 [group("test"), private]
 openapi BINARY=built *ARGS:
-    node/tests/openapi/run.sh {{BINARY}} {{ARGS}}
+    node/tests/run.sh {{BINARY}} openapi {{ARGS}}
 
 # nginx in front of a node, through an outage. Needs Debian's nginx, else SKIPPED.
 [group("test"), private]
 cdn BINARY=built:
-    node/tests/cdn/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} cdn
 
 # A node behind HAProxy and nginx. Needs Debian's haproxy, nginx and libnginx-mod-stream, else SKIPPED.
 [group("test"), private]
 balancers BINARY=built:
-    node/tests/balancers/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} balancers
 
 # Backups in an object store: by hand, on a schedule, damaged, foreign, restored. Against moto; needs Python and PyPI.
 [group("test"), private]
 backup-s3 BINARY=built:
-    node/tests/backup/s3.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} backup
 
 # Test that Prometheus scrapes the metrics and alerts on a partitioned region. Needs Debian's prometheus.
 [group("test"), private]
 prometheus BINARY=built:
-    node/tests/prometheus/run.sh {{BINARY}}
+    node/tests/run.sh {{BINARY}} prometheus
 
 # Replay the simulated fleets against the counters and the judge of rollouts, with 200 seeds each.
 [group("test"), private]
@@ -270,6 +270,7 @@ chaos-upgrade REVISION="" *ARGS: (build profile)
     set -euo pipefail
     previous=$(chaos/previous.sh {{REVISION}})
     {{run_scenario}} upgrade --previous "$previous" {{ARGS}}
+    node/tests/run.sh {{programs}}/meridian mixed "$previous"
     # The page shows the versions of the last two releases.
     [ -n "{{REVISION}}" ] || MERIDIAN_EARLIER=$previous node/tests/manual/run.sh {{programs}}/meridian upgrade_a_cluster
 
@@ -323,7 +324,7 @@ chaos-stop: (build profile)
 # Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 [group("chaos"), private]
 chaos-rollouts *ARGS: (scenario "rollouts" ARGS)
-    node/tests/sdk/guards.sh {{programs}}/meridian
+    node/tests/run.sh {{programs}}/meridian guards
 
 # Faults that all nodes share, including ten minutes of full disks. A quarter of an hour.
 [group("chaos"), private]

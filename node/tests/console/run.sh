@@ -28,10 +28,4 @@ fi
 export DRIVER=$driver/node_modules/playwright-core/index.mjs AXE=$driver/node_modules/axe-core/axe.min.js
 SDK_PYTHON=$sdk TARGET=$target WORK=$work "${isolated[@]}" node "$here/$script" "$binary" "$browser" "$screenshots"
 [ "$script" = console.mjs ] && [ -z "${PARTS:-}" ] || exit 0
-
-provider=$target/console-provider
-reason=$(install_packages npm "$provider" oidc-provider@9.16.1) || skip "$reason"
-configure_node
-console=127.0.0.1:$(free_port)
-start_node --set "listen.console=$console"
-PROVIDER=$provider/node_modules/oidc-provider/lib/index.js node "$here/sign-in.mjs" "$binary" "$browser" "$console" "$work"
+"$here/../run.sh" "$binary" console "$browser"

@@ -110,7 +110,6 @@ const flags = `${base}console/flags.html?project=shop&environment=live`;
 
 try {
   step("an administrator follows the manual");
-  await admin("project", "create", "shop");
   await admin("env", "create", "shop/live");
   const flag = { state: "ENABLED", variants: { on: true, off: false }, defaultVariant: "on" };
   const published = run(binary, ["publish", "shop/live", "-", "--format", "flagd"]);

@@ -11,7 +11,6 @@ tools=$target/languages/tools
 output=$target/languages/$language
 
 skip() { echo "$1"; exit 3; }
-or_skip() { "$@" >"$work/output" 2>&1 || skip "$(tail -n 20 "$work/output")"; }
 
 # Prints the code block whose first line is a comment with this file name.
 example() { sed -En "\%^(#|//) $1%,/^\`{3}/p" "$page" | sed '$d'; }
@@ -50,7 +49,7 @@ build_java() {
     chmod +x "$output/watch"
 }
 
-# The matrix of clients and run.sh may ask at the same time.
+# The matrix of clients and test_examples.py may ask at the same time.
 mkdir -p "$output"
 exec 9>"$target/languages/lock"
 flock 9

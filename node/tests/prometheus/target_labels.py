@@ -1,11 +1,4 @@
-"""Writes rule tests for promtool: each fault raises its alerts and no others, whatever labels the targets have.
-
-Usage: target_labels.py DIRECTORY
-"""
-
-import json
-import sys
-from pathlib import Path
+"""Rule tests for promtool: each fault raises its alerts and no others, whatever labels the targets have."""
 
 DAY = 86400
 # The labels that scrape configurations add to node N.
@@ -101,7 +94,4 @@ def days():
     return test("days", series, [("drained", "DrainForgotten"), ("forgotten", "CertificateExpires")], "1h", "55h")
 
 
-if __name__ == "__main__":
-    for interval, tests in [("3m", [faults(discovery) for discovery in TARGETS]), ("5h", [days()])]:
-        suite = {"rule_files": ["rules.yml"], "evaluation_interval": interval, "tests": tests}
-        Path(sys.argv[1], f"labels-{interval}.test.yml").write_text(json.dumps(suite))
+TESTS_BY_INTERVAL = {"3m": [faults(discovery) for discovery in TARGETS], "5h": [days()]}

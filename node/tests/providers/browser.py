@@ -1,7 +1,6 @@
 """As much of a browser as a provider needs: cookies, forms and redirects."""
 
 import json
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -42,13 +41,3 @@ class Browser:
         """The request of a page's script."""
         headers = {"content-type": "application/json", "meridian-console": "1"}
         return self.open(urllib.request.Request(url, body and json.dumps(body).encode(), headers, method=method))
-
-    def wait_for(self, url):
-        deadline = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                return self.open(url)
-            except urllib.error.URLError:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(0.1)

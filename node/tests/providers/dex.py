@@ -2,10 +2,10 @@
 
 import json
 import os
-import subprocess
 from pathlib import Path
 
 from browser import Browser
+from harness import started
 
 PROGRAM = os.environ.get("DEX")
 MISSING = "DEX names no binary"
@@ -15,7 +15,7 @@ CLIENT_SECRET = "8Q~a.b_c-d/e=+%:"
 BCRYPT_OF_PASSWORD = "$2b$10$HNKz5C/yQ9TlZfsXcWekc.ln/EvsiV7ydse60cieBQ8ft62KS.SwK"
 
 
-def start(redirect_uris, stack):
+def start(redirect_uris, keep):
     client = {"name": "Meridian", "redirectURIs": [*redirect_uris, "/device/callback"]}
     ann = {"email": "ann@example.com", "hash": BCRYPT_OF_PASSWORD, "username": "ann", "userID": "1", "groups": ["shop"]}
     config = {
@@ -29,9 +29,7 @@ def start(redirect_uris, stack):
         "staticPasswords": [ann],
     }
     Path("dex.json").write_text(json.dumps(config))
-    server = stack.enter_context(subprocess.Popen([PROGRAM, "serve", "dex.json"]))
-    stack.callback(server.kill)
-    Browser().wait_for(URL)
+    keep(started([PROGRAM, "serve", "dex.json"], lambda: Browser().open(URL)))
 
 
 def sign_in(browser, url):

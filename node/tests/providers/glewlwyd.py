@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from browser import Browser
+from harness import started
 
 PROGRAM = shutil.which("glewlwyd")
 MISSING = "glewlwyd is not installed"
@@ -42,15 +43,12 @@ def call(browser, path, body=None, method=None):
     return page
 
 
-def start(redirect_uris, stack):
+def start(redirect_uris, keep):
     with contextlib.closing(sqlite3.connect("glewlwyd.db")) as database:
         database.executescript(SCHEMA.read_text())
     Path("glewlwyd.conf").write_text(CONFIG)
-    server = stack.enter_context(subprocess.Popen([PROGRAM, "--config-file=glewlwyd.conf"]))
-    stack.callback(server.kill)
-
     admin = Browser()
-    admin.wait_for(API)
+    keep(started([PROGRAM, "--config-file=glewlwyd.conf"], lambda: admin.open(API)))
     # The schema brings this account along.
     call(admin, "auth/", {"username": "admin", "password": "password"})
     users = call(admin, "mod/user/database").json()

@@ -11,7 +11,7 @@ import random
 from collections import defaultdict
 from dataclasses import replace
 
-from cluster import Failed, check
+from harness import Failed, check
 from projects import public_projects, random_projects
 
 # The reference cannot tell where SDKs disagree. A reference that never tells would agree with everything.

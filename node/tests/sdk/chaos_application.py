@@ -14,8 +14,8 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from clients import SDKS
-from cluster import check
 from driver import Driver, Flag, Source, wait_for
+from harness import check
 from pipeline import BUILD, CHECKOUT, MERIDIAN, Pipeline
 
 COUNTER = "meridian_chaos"

@@ -6,8 +6,8 @@ key, and its events arrive.
 
 from dataclasses import replace
 
-from cluster import check
 from driver import Flag
+from harness import check
 from projects import Project
 from samples import StatsigProject, rule
 

@@ -3,7 +3,8 @@
 import re
 
 import quirks
-from driver import HERE, TARGET, Client
+from driver import HERE, Client
+from harness import TARGET
 
 DRIVERS = HERE / "drivers"
 INSTALL = str(HERE / "install.sh")

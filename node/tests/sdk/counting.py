@@ -3,9 +3,9 @@
 import json
 from contextlib import ExitStack
 
-from cluster import Cluster, check
 from driver import wait_for
 from following import Application, document
+from harness import Dev, check
 from testbed import Environment
 
 # Two intervals of the slowest poller.
@@ -43,9 +43,7 @@ def judge(client, matrix, cluster):
 
 
 def run(matrix):
-    with ExitStack() as stack:
-        cluster = Cluster(matrix.binary, matrix.directory / "rollouts", "none", "--regions", "first,last")
-        stack.callback(cluster.stop)
+    with Dev(matrix.binary, "--regions", "first,last") as cluster, ExitStack() as stack:
         matrix.each(matrix.clients, start, matrix, cluster, stack)
         # A loaded machine misses its service levels.
         cluster.meridian(

@@ -16,17 +16,14 @@ import os
 import select
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from cluster import Failed, check
+from harness import Failed, check, until
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 
 # Generous, because a busy machine must not fail the test, and SDKs wait up to a minute between attempts.
 WITHIN_S = 120
@@ -45,7 +42,7 @@ class Client:
     kind: str = ""
     command: tuple = ()
     transports: tuple = ("http",)
-    # The modes of cluster.MODES in which its gRPC is tested too.
+    # The modes of following.MODES in which its gRPC is tested too.
     tls: tuple = ()
     # False if each evaluation is a request.
     keeps_flags: bool = True
@@ -187,7 +184,14 @@ class Sdk:
 
 
 def wait_for(read, expected, what, pause_s=0.1):
-    deadline = time.monotonic() + WITHIN_S
-    while (found := read()) != expected:
-        check(time.monotonic() < deadline, f"{what}: expected {expected} within {WITHIN_S} s, found {found}")
-        time.sleep(pause_s)
+    found = None
+
+    def is_expected():
+        nonlocal found
+        found = read()
+        return found == expected
+
+    try:
+        until(is_expected, f"{what}: expected {expected}", WITHIN_S, pause_s)
+    except Failed as failure:
+        raise Failed(f"{failure}; the last value is {found}") from None

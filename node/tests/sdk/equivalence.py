@@ -9,8 +9,8 @@ import json
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
-from cluster import check
 from driver import Flag, Source
+from harness import check
 from projects import Project, with_map_of_flags
 from samples import samples
 

@@ -4,7 +4,7 @@ import json
 import re
 from collections import Counter
 
-from cluster import check
+from harness import check
 
 FEATURES = [
     "evaluator/gherkin/*.feature",

@@ -12,11 +12,13 @@ from collections import defaultdict
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
-from cluster import Cluster, check
 from driver import HERE, Flag, Sdk, Source, wait_for
+from harness import Dev, check
 from samples import StatsigProject, rule
 
 OUTAGE_S = 2
+# The value of `meridian dev --tls` for each authentication mode of the SDK.
+MODES = {"none": "none", "tls": "server", "mtls": "mutual"}
 
 # OFREP's providers do not agree on escaping a slash.
 FLAGS = {"statsig": Flag("gate", "checkout"), "flagd": Flag("boolean", "shop/checkout"), "unleash": Flag("feature", "checkout")}
@@ -108,13 +110,9 @@ class Scene:
         self.stack = stack
         self.applications = defaultdict(list)
         self.places = {client.format: {} for client in clients}
-        self.start_cluster()
-        stack.callback(lambda: self.cluster.stop())
-
-    def start_cluster(self):
         # One voter, because three do not finish an election on a busy machine while all clients reconnect.
         regions = ["--regions", "leader,learner" if self.mode == "none" else "leader"]
-        self.cluster = Cluster(self.matrix.binary, self.matrix.directory / f"cluster-{self.mode}", self.mode, *regions)
+        self.cluster = stack.enter_context(Dev(matrix.binary, "--tls", MODES[mode], *regions))
 
     def prepare(self):
         cluster = self.cluster
@@ -132,7 +130,7 @@ class Scene:
             edge = cluster.start_edge()
             for name, places in self.places.items():
                 places["edge"] = Source(KEYS[name], *edge)
-                places["agent"] = Source(KEYS[name], *cluster.start_agent(KEYS[name], cluster.environment["MERIDIAN_ENDPOINTS"]))
+                places["agent"] = Source(KEYS[name], *cluster.start_agent(KEYS[name]))
 
     def publish(self, is_on):
         for name in self.places:
@@ -213,12 +211,7 @@ class Scene:
         self.cluster.kill_nodes()
         time.sleep(OUTAGE_S)
         self.matrix.each(self.clients, self.outlive_nodes)
-        # The agents and the edge outlive the cluster.
-        followers = self.cluster.agents
-        self.cluster.agents = []
-        self.cluster.stop()
-        self.start_cluster()
-        self.cluster.agents = followers
+        self.cluster.restart()
         self.publish(False)
         self.step("outage", self.see, False, "publish after the outage")
 
@@ -235,7 +228,7 @@ class Scene:
 
 
 def run(matrix):
-    for mode in ("none", "tls", "mtls"):
+    for mode in MODES:
         if clients := [client for client in matrix.clients if mode == "none" or (mode in client.tls and not client.proxy)]:
             with ExitStack() as stack:
                 Scene(matrix, mode, clients, stack).play()

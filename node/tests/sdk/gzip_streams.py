@@ -1,13 +1,11 @@
 """Each streaming client follows a large document, and those that offer gzip get less than half of its bytes."""
 
 import json
-import socket
-import threading
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 
-from cluster import check
 from following import Application, document
+from harness import Relay, check
 from testbed import Environment
 
 OTHER_FLAGS = 500
@@ -27,38 +25,6 @@ OFFER_GZIP = {
 ATTEMPTS = 5
 
 
-class Relay:
-    """Counts the bytes that a server sends."""
-
-    def __init__(self, server):
-        host, _, port = server.rpartition(":")
-        self.server = (host, int(port))
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        self.sent = []
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        with suppress(OSError):
-            while True:
-                client, _ = self.listener.accept()
-                server = socket.create_connection(self.server)
-                threading.Thread(target=copy, args=(client, server, []), daemon=True).start()
-                threading.Thread(target=copy, args=(server, client, self.sent), daemon=True).start()
-
-    def close(self):
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-
-
-def copy(source, target, sizes):
-    with suppress(OSError), source:
-        while data := source.recv(1 << 16):
-            sizes.append(len(data))
-            target.sendall(data)
-        target.shutdown(socket.SHUT_RDWR)
-
-
 def follow(client, matrix):
     [transport] = ADDRESSES.keys() & client.transports
     environment = Environment(matrix.node, f"demo/large-{client.name}", client.format)
@@ -73,13 +39,15 @@ def follow(client, matrix):
         application.begin()
         for attempt in range(ATTEMPTS if client.name in OFFER_GZIP else 1):
             is_on = attempt % 2 == 1
-            relay.sent.clear()
+            relay.sent_bytes = 0
             matrix.node.publish(environment.name, document(client.format, is_on, OTHER_FLAGS), client.format, "--again")
             application.see(is_on, "large publish")
-            if is_compressed := sum(relay.sent) < len(json.dumps(first)) / 2:
+            if is_compressed := relay.sent_bytes < len(json.dumps(first)) / 2:
                 matrix.rows[client].passed.add("gzip")
                 break
-        check(is_compressed == (client.name in OFFER_GZIP), f"a change takes {sum(relay.sent)} bytes of {len(json.dumps(first))}")
+        check(
+            is_compressed == (client.name in OFFER_GZIP), f"a change takes {relay.sent_bytes} bytes of {len(json.dumps(first))}"
+        )
 
 
 def run(matrix):

@@ -6,7 +6,6 @@
 source "$(dirname "$0")/../harness.sh" "$0"
 
 skip() { echo "$1"; exit 3; }
-or_skip() { "$@" >"$work/output" 2>&1 || skip "$(tail -n 20 "$work/output")"; }
 
 install_java() {
     local place=$target/sdk-java sources=$here/drivers/java

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import table
 from clients import CLIENTS
-from cluster import Failed
 from driver import HERE
+from harness import UNAVAILABLE, Failed
 from projects import TRIALS
-from testbed import Matrix
+from testbed import Matrix, demo_node
 
 # Each is a module with a function `run`, which takes the Matrix.
 CHECKS = [
@@ -36,7 +36,6 @@ CHECKS = [
 CHECKS_OF_PROOF = [*CHECKS, "odd_documents"]
 CHECKS_OF_DOCUMENTS = ["equivalence", "targets"]
 NEED_TRIALS = ["agreement", "stops", "words"]
-UNAVAILABLE = 3
 
 
 def parse():
@@ -137,7 +136,7 @@ def main():
         names = [name for name in names if name not in NEED_TRIALS]
     checks = {name: import_module(name).run for name in names} | ({} if options.checks else {"own checks": run_own_checks})
     print(f"{len(clients)} clients, seeds {options.seeds}")
-    with closing(Matrix(options, clients)) as matrix:
+    with demo_node(options.binary) as node, closing(Matrix(options, clients, node)) as matrix:
         failed = [name for name, run in checks.items() if not passes(matrix, name, run)]
     if failed:
         sys.exit(f"FAILED {', '.join(failed)}")

@@ -7,13 +7,12 @@ still find one plain flag. A document that fails is halved until the change is f
 import copy
 import itertools
 import json
-import subprocess
 from collections import defaultdict
 from dataclasses import dataclass
 
-from cluster import Failed, check
 from driver import Flag
 from following import FLAGS, WITNESS, document, user
+from harness import Failed, check
 from odd_samples import DROPPED, MISSING, OBJECTS, ODD_VALUES, TOP_LEVEL
 from projects import Project
 
@@ -73,10 +72,8 @@ def assemble(document_format, parts):
 
 
 def has_finding(environment, document_format, part):
-    node = environment.node
-    command = [node.binary, "publish", environment.name, "-", "--format", document_format, "--validate-only"]
-    text = json.dumps(assemble(document_format, [part]))
-    ran = subprocess.run(command, input=text, env=node.environment, capture_output=True, text=True, check=False)
+    command = ["publish", environment.name, "-", "--format", document_format, "--validate-only"]
+    ran = environment.node.call(*command, stdin=json.dumps(assemble(document_format, [part])), code=None)
     check(ran.returncode in (0, 5), f"meridian publish --validate-only: {ran.stderr}")
     return ran.returncode == 5 or "document/not-portable" in ran.stdout + ran.stderr
 

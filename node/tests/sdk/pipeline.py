@@ -12,8 +12,8 @@ import threading
 import time
 from dataclasses import dataclass
 
-from cluster import check
 from driver import wait_for
+from harness import check
 
 MERIDIAN = os.environ.get("CHAOS_MERIDIAN")
 BUILD, CHECKOUT = "build", "checkout"

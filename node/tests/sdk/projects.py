@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import random_rules
-from driver import TARGET, Flag
+from driver import Flag
+from harness import TARGET
 from random_rules import ID_LIST, LISTED
 from users import STATSIG_FIELDS, draw, flagd_users, statsig_users
 

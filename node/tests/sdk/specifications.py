@@ -6,16 +6,15 @@ UNLEASH_SPECIFICATIONS names the directory `specifications` of https://github.co
 the SDKs for Python and Node, in both modes, then have to give its answers. The states that are events of the delta API are left out.
 """
 
-import http.client
 import json
 import os
-from contextlib import closing
 from pathlib import Path
 
 import flagd_testbed
-from cluster import check, evaluated
-from driver import WITHIN_S, Answer, Flag
+from driver import Answer, Flag
+from harness import check
 from projects import Project
+from testbed import evaluated
 
 
 def answer_of(is_on, variant):
@@ -34,8 +33,7 @@ def check_case(case, answer):
 def ask_frontend(source, case):
     """Answers as a browser's SDK does, which takes a feature that is not listed as off."""
     # A missing `remoteAddress` is the client's own, and one specification lists 127.0.0.1.
-    with closing(http.client.HTTPConnection(source.http, timeout=WITHIN_S, source_address=("127.0.0.9", 0))) as connection:
-        toggles = evaluated(connection, "/api/frontend", source.key, case["context"])["toggles"]
+    toggles = evaluated(source.http, "/api/frontend", source.key, case["context"], "127.0.0.9")["toggles"]
     return next((answer_of(True, it["variant"]) for it in toggles if it["name"] == case["toggleName"]), Answer(False))
 
 

@@ -3,9 +3,9 @@
 import json
 from dataclasses import replace
 
-from cluster import check
 from driver import Answer, Source
 from equivalence import check_equal, evaluating, varies
+from harness import check
 from projects import Project
 from samples import flagd_flags
 

@@ -8,7 +8,7 @@ import copy
 import json
 from dataclasses import replace
 
-from cluster import check
+from harness import check
 from projects import random_projects
 
 FLAGS = 16

@@ -1,6 +1,6 @@
 """Writes the results of a run into the manual."""
 
-from driver import ROOT
+from harness import ROOT
 
 PAGE = ROOT / "docs/guide/tested-clients.md"
 BEGIN = "<!-- node/tests/sdk/table.py writes from here -->\n"

@@ -8,8 +8,8 @@ import copy
 import itertools
 from collections import defaultdict
 
-from cluster import check
 from equivalence import check_equal, evaluating, varies
+from harness import check
 from projects import STATSIG_TYPES, Project
 from samples import samples
 

@@ -1,19 +1,34 @@
 """What the checks share: a node, a driver for each client, and the results."""
 
-import http.client
 import itertools
+import json
 import secrets
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from functools import cached_property
 
-from cluster import Failed, Node, evaluated
-from driver import WITHIN_S, Driver, Row, Source
+from driver import Driver, Row, Source
+from harness import NO_SHEDDING, Failed, lone_node, request, until
 from random_rules import ID_LIST, LISTED
 
 # Clients wait for their node much of the time. More of them at once would run into their own timeouts on two cores.
 CLIENTS_AT_ONCE = 4
+
+
+def demo_node(binary):
+    """Unlike `meridian dev`, it sheds no requests."""
+    return lone_node(binary, "demo", http={"allowed_origins": ["*"]}, limits=NO_SHEDDING | {"peer_per_s": 0, "key_per_s": 0})
+
+
+def evaluated(address, path, key, context, source=""):
+    """The node's answer for a context. Asks again while a node on a busy machine sheds evaluations."""
+
+    def answer():
+        response = request(address, path, json.dumps({"context": context}), {"authorization": key}, source=source)
+        return response.status != 429 and response
+
+    return json.loads(until(answer, "an evaluation").text)
 
 
 class Environment:
@@ -40,12 +55,11 @@ class Environment:
 
     def ask(self, context, flag=None):
         """The node's own answer over OFREP, for one flag or for all."""
-        with closing(http.client.HTTPConnection(self.node.http, timeout=WITHIN_S)) as connection:
-            return evaluated(connection, "/ofrep/v1/evaluate/flags" + (f"/{flag}" if flag else ""), self.public.key, context)
+        return evaluated(self.node.http, "/ofrep/v1/evaluate/flags" + (f"/{flag}" if flag else ""), self.public.key, context)
 
 
 class Matrix:
-    def __init__(self, options, clients):
+    def __init__(self, options, clients, node):
         self.binary = options.binary
         self.directory = options.directory
         self.seeds = options.seeds
@@ -58,7 +72,7 @@ class Matrix:
         self.failed = set()
         self.drivers = {}
         self.numbers = itertools.count()
-        self.node = Node(self.binary, self.directory / "node")
+        self.node = node
 
     def named(self, *names):
         return [client for client in self.clients if client.name in names]
@@ -110,4 +124,3 @@ class Matrix:
     def close(self):
         for driver in self.drivers.values():
             driver.close()
-        self.node.stop()

@@ -4,7 +4,7 @@ import json
 import math
 from collections import Counter
 
-from cluster import check
+from harness import check
 from projects import random_projects
 from random_rules import ID_LIST, LISTED
 from sentences import Reader

@@ -62,13 +62,13 @@ def toggles(server, tokens, request, body=None):
     return {toggle["name"]: toggle for toggle in answer.body["toggles"]}
 
 
-def show_differences(tokens):
+def show_differences(node, tokens):
     """Returns their subjects."""
     create_feature("off", [], enabled=False)
     for number, example in enumerate(EXAMPLES):
         create_feature(f"example-{number}", [example.strategy], dependencies=example.dependencies)
     create_feature("sticky", [rollout(variants=[variant("red", "plan"), variant("green", "plan")])])
-    assert "evaluation/fails" in mirror(tokens, "examples")
+    assert "evaluation/fails" in mirror(node, tokens, "examples")
     for number, example in enumerate(EXAMPLES):
         for server, expected in [(UNLEASH, example.is_on_at_unleash), (NODE, not example.is_on_at_unleash)]:
             given = toggles(server, tokens, "POST /api/frontend", {"context": example.context})
@@ -139,11 +139,11 @@ def spell(random, context, is_json):
     return f"GET {path}?" + urlencode(top | {f"properties[{name}]": value for name, value in nested.items()}), None
 
 
-def compare(tokens, seed):
+def compare(node, tokens, seed):
     """Only an evaluation that no known difference can touch counts towards the total."""
     random = Random(seed)
     names = samples.create_features(random, f"s{seed}-", FEATURE_COUNT)
-    mirror(tokens, f"seed-{seed}")
+    mirror(node, tokens, f"seed-{seed}")
     with_segments_in_place = ask(UNLEASH, "GET /api/client/features", tokens.backend, headers={"unleash-client-spec": None})
     features = {feature["name"]: feature for feature in with_segments_in_place.body["features"]}
     counts = Counter()

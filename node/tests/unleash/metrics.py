@@ -5,7 +5,8 @@ import time
 from collections import Counter
 from datetime import UTC, datetime
 
-from servers import NODE, NODE_ADMIN, UNLEASH, admin, ask, until
+from harness import until
+from servers import NODE, NODE_ADMIN, PATIENCE_S, UNLEASH, admin, ask
 
 # More than the 6,000 reports that Unleash takes in a minute.
 BROWSERS = 8_000
@@ -41,7 +42,7 @@ def shown(application):
 
 def wait_shown(application, reports):
     expected = Counter(yes=3 * reports, no=reports, red=2 * reports)
-    until(f"Unleash shows the reports of {application}", lambda: shown(application) >= expected)
+    until(lambda: shown(application) >= expected, f"Unleash shows the reports of {application}", PATIENCE_S, 0.5)
     assert shown(application) == expected, shown(application)
 
 
@@ -65,7 +66,7 @@ def check_relay(tokens):
     wait_shown("page", BROWSERS)
     wait_shown("server", SERVERS)
     wait_shown("behind-edge", 1)
-    until("Unleash lists the application", lambda: "'registered'" in str(admin("GET", "/metrics/applications")))
+    until(lambda: "'registered'" in str(admin("GET", "/metrics/applications")), "Unleash lists the application", PATIENCE_S, 0.5)
     assert re.findall(r'relayed_total\{result="(?:Dropped|Refused)"\} (\d+)', ask(NODE_ADMIN, "GET /metrics").body) == ["0", "0"]
     requests = requests_at_unleash()
     assert SERVERS < requests < BROWSERS / 10, requests

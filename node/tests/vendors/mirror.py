@@ -1,10 +1,6 @@
 """A mirror of a vendor's real program."""
 
 import json
-import subprocess
-
-from cluster import check
-from driver import WITHIN_S
 
 
 class Mirror:
@@ -16,9 +12,7 @@ class Mirror:
 
     def sync(self):
         """Returns what the command says, with its warnings."""
-        command = [self.node.binary, "mirror", "run", self.environment, *self.source, "--once"]
-        ran = subprocess.run(command, env=self.node.environment, capture_output=True, text=True, timeout=WITHIN_S, check=False)
-        check(ran.returncode == 0, f"the mirror of {self.environment} fails: {ran.stderr}")
+        ran = self.node.call("mirror", "run", self.environment, *self.source, "--once")
         return ran.stdout + ran.stderr
 
     def document(self):

@@ -11,8 +11,9 @@ from functools import partial
 from pathlib import Path
 
 from clients import SDKS, pinned
-from driver import TARGET, Source, wait_for
-from programs.server import INSTALL, PORTS, request, running
+from driver import Source, wait_for
+from harness import TARGET, reserve_ports, started
+from programs.server import INSTALL, request
 
 VERSION = "0.16.1"
 DAEMON = os.environ.get("FLAGD")
@@ -36,11 +37,11 @@ def values(address, context, key=None):
 @contextmanager
 def start(program, source, *options, trusted=""):
     """`source` is an entry of FLAGD_SOURCES. `trusted` is the file of a certificate authority for HTTPS."""
-    ports = {name: next(PORTS) for name in ("FLAGD_PORT", "FLAGD_MANAGEMENT_PORT", "FLAGD_SYNC_PORT", "FLAGD_OFREP_PORT")}
+    ports = {name: reserve_ports() for name in ("FLAGD_PORT", "FLAGD_MANAGEMENT_PORT", "FLAGD_SYNC_PORT", "FLAGD_OFREP_PORT")}
     ofrep = f"127.0.0.1:{ports['FLAGD_OFREP_PORT']}"
     variables = ports | {"FLAGD_SOURCES": json.dumps([source]), "SSL_CERT_FILE": trusted}
-    with running([program, "start", *options], variables, lambda: values(ofrep, {}) is not None) as log:
-        yield Flagd(ofrep, f"127.0.0.1:{ports['FLAGD_PORT']}", f"127.0.0.1:{ports['FLAGD_SYNC_PORT']}", log)
+    with started([program, "start", *options], lambda: values(ofrep, {}) is not None, **variables) as daemon:
+        yield Flagd(ofrep, f"127.0.0.1:{ports['FLAGD_PORT']}", f"127.0.0.1:{ports['FLAGD_SYNC_PORT']}", daemon.log)
 
 
 @contextmanager

@@ -7,7 +7,6 @@
 source "$(dirname "$0")/../../harness.sh" "$0"
 
 skip() { echo "$1"; exit 3; }
-or_skip() { "$@" >"$work/output" 2>&1 || skip "$(tail -n 20 "$work/output")"; }
 
 case $1 in
     flagd-core)

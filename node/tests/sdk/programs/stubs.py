@@ -2,15 +2,12 @@
 
 import json
 import random
-import tempfile
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 
 from clients import SDKS, pinned
-from cluster import Cluster
-from driver import HERE, TARGET, Client, Row, wait_for
-from programs.server import running
+from driver import HERE, Client, Row, wait_for
+from harness import TARGET, Dev, started
 
 LANGUAGES = HERE.parent / "languages"
 ENVIRONMENT = "demo/stubs"
@@ -34,19 +31,15 @@ def see(log, expected, step):
 
 
 def checks(language, binary, seeds, count):
-    with ExitStack() as stack:
-        data = Path(stack.enter_context(tempfile.TemporaryDirectory()), "data")
-        cluster = Cluster(binary, data, "none", "--regions", "solo")
-        stack.callback(lambda: cluster.stop())
-        cluster.meridian("env", "create", ENVIRONMENT)
-        key = cluster.meridian("key", "create", ENVIRONMENT).strip()
+    with Dev(binary, "--regions", "solo") as cluster, ExitStack() as stack:
+        key = cluster.create_environment(ENVIRONMENT)
         first = document(0, 0)
         cluster.publish(ENVIRONMENT, first, "flagd")
-        agent, _ = cluster.start_agent(key, cluster.environment["MERIDIAN_ENDPOINTS"])
+        agent, _ = cluster.start_agent(key)
 
         def start(address):
             command = [TARGET / "languages" / language / "watch", address]
-            return stack.enter_context(running(command, {"MERIDIAN_SDK_KEY": key}, lambda: True))
+            return stack.enter_context(started(command, MERIDIAN_SDK_KEY=key)).log
 
         def all_see(expected, step):
             for log in logs:
@@ -65,12 +58,7 @@ def checks(language, binary, seeds, count):
         cluster.kill_nodes()
         logs.append(start(agent))
         all_see(stopped, "outage")
-        # The agent outlives the cluster.
-        agents = cluster.agents
-        cluster.agents = []
-        cluster.stop()
-        cluster = Cluster(binary, data, "none", "--regions", "solo")
-        cluster.agents = agents
+        cluster.restart()
         cluster.meridian("flag", "enable", ENVIRONMENT, "checkout")
         all_see(changed, "change after the outage")
 

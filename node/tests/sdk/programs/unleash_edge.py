@@ -4,8 +4,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 from clients import SDKS
-from driver import TARGET, Source
-from programs.server import INSTALL, PORTS, request, running
+from driver import Source
+from harness import TARGET, reserve_ports, started
+from programs.server import INSTALL, request
 
 VERSION = "20.1.0"
 PROGRAM = TARGET / "unleash-edge/bin/unleash-edge"
@@ -13,7 +14,7 @@ PROGRAM = TARGET / "unleash-edge/bin/unleash-edge"
 
 @contextmanager
 def proxy(source, *options):
-    port = next(PORTS)
+    port = reserve_ports()
     address = f"127.0.0.1:{port}"
     variables = {
         "INTERFACE": "127.0.0.1",
@@ -23,7 +24,7 @@ def proxy(source, *options):
         "FEATURES_REFRESH_INTERVAL_SECONDS": 1,
         "METRICS_INTERVAL_SECONDS": 1,
     }
-    with running([PROGRAM, "edge", *options], variables, lambda: request(address, "/api/client/features", source.key)):
+    with started([PROGRAM, "edge", *options], lambda: request(address, "/api/client/features", source.key), **variables):
         yield Source(source.key, http=address)
 
 

@@ -1,7 +1,5 @@
 """The guards of rollouts against flagd's provider, which streams, and Statsig's SDK, which polls.
 
-    guards.py PATH_TO_MERIDIAN
-
 Each service has two pods in the first stage, and an environment of its own. The new version turns a flag on. A pod
 "crashes" when this script kills it, after its SDK has evaluated that flag as on. The second pass kills the leader,
 which is also the node that counts the pods. In the third, each pod has an agent, which outlives its crashes.
@@ -10,18 +8,20 @@ which is also the node that counts the pods. In the third, each pod has an agent
 import json
 import os
 import signal
-import sys
-import tempfile
 import threading
 import time
 from contextlib import closing, suppress
 from dataclasses import replace
 
+import pytest
 from clients import SDKS
-from cluster import Cluster, Failed, check
 from driver import Driver, Source
 from following import FLAGS, user
+from harness import Dev, Failed, build, check
 from samples import StatsigProject
+
+for installer in SDKS["flagd-python"].installs + SDKS["statsig-python"].installs:
+    build(*installer)
 
 STAGE = "canary"
 BAKE_S = 30
@@ -137,13 +137,14 @@ class Service:
         return is_right
 
 
-def run(binary, directory, kills_leader, has_agents):
-    cluster = Cluster(binary, directory, "none", "--regions", f"{STAGE},eu,us", "--restart")
+@pytest.mark.parametrize("case", ["no fault", "the leader is killed", "behind agents"])
+def test_only_harmless_versions_pass(case, isolated, binary, keep):
+    cluster = keep(Dev(binary, "--regions", f"{STAGE},eu,us", "--restart"))
     services = []
     try:
         for sdk in ("flagd", "statsig"):
             for harm in HARMS:
-                services.append(Service(cluster, sdk, harm, has_agents))
+                services.append(Service(cluster, sdk, harm, has_agents=case == "behind agents"))
                 for pod in services[-1].pods:
                     pod.wait_until_ready()
         # A loaded machine misses its service levels.
@@ -152,7 +153,7 @@ def run(binary, directory, kills_leader, has_agents):
         cluster.meridian("leader", "transfer", "--to", "1")
         for service in services:
             service.publish(True)
-        if kills_leader:
+        if case == "the leader is killed":
             time.sleep(KILL_LEADER_AFTER_S)
             os.kill(cluster.ready["pids"][STAGE], signal.SIGKILL)
         for service in services:
@@ -167,27 +168,8 @@ def run(binary, directory, kills_leader, has_agents):
                     status = cluster.meridian("rollout", "status", service.name, "--output", "json")
                     service.observe(json.loads(status)["rollouts"][0])
         verdicts = [service.judge() for service in services]
-        return all(verdicts)
+        assert all(verdicts), "a rollout did not end as it should"
     finally:
         for service in services:
             for pod in service.pods:
                 pod.remove()
-        cluster.stop()
-
-
-def main():
-    [binary] = sys.argv[1:]
-    is_right = True
-    passes = {"no fault": (False, False), "the leader is killed": (True, False), "behind agents": (False, True)}
-    for name, (kills_leader, has_agents) in passes.items():
-        print(f"== {name}", flush=True)
-        with tempfile.TemporaryDirectory() as directory:
-            is_right &= run(binary, directory + "/dev", kills_leader, has_agents)
-    check(is_right, "a rollout did not end as it should")
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except Failed as failed:
-        sys.exit(f"FAILED {failed}")

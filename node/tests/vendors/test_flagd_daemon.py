@@ -3,18 +3,19 @@
 import json
 import random
 import re
-import sys
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from cluster import Cluster, Node, check
-from driver import ROOT, wait_for
+import pytest
+from driver import wait_for
+from harness import ROOT, Dev, build, check
 from mirror import Mirror
 from programs.flagd import CORE, DAEMON, start, values
+from programs.server import INSTALL
 from projects import TRIALS, random_projects
+from testbed import demo_node
 
-BINARY = sys.argv[1]
+build(INSTALL, "flagd-core")
 PAGE = (ROOT / "docs/guide/flagd-daemon.md").read_text()
 STAFF = {"targetingKey": "ann", "staff": True}
 ALL = ["banner", "fraud", "payout"]
@@ -41,12 +42,11 @@ def flag_sets():
     return {"flags": flags, "$evaluators": {"staff": {"==": [{"var": "staff"}, True]}}}
 
 
-def as_client(program, stack):
-    cluster = Cluster(BINARY, "cluster", "tls", "--regions", "solo")
-    stack.callback(cluster.stop)
-    cluster.meridian("env", "create", "demo/sets")
+def test_flagd_follows_each_source_of_the_manual(isolated, binary, keep):
+    program = DAEMON or CORE
+    cluster = keep(Dev(binary, "--tls", "server", "--regions", "solo"))
+    key = cluster.create_environment("demo/sets")
     cluster.publish("demo/sets", flag_sets(), "flagd")
-    key = cluster.meridian("key", "create", "demo/sets").strip()
     bound = cluster.meridian("key", "create", "demo/sets", "--target", "web").strip()
     node = cluster.ready["grpc"]["solo"]
     ca = str(Path(cluster.ready["ca_file"]).resolve())
@@ -64,7 +64,7 @@ def as_client(program, stack):
         (grpc | {"selector": "flagSetId=back/office"}, ["payout"]),
         (grpc | {"selector": "flagSetId="}, ["fraud"]),
     ]
-    daemons = [stack.enter_context(start(program, source, trusted=ca if source is https else "")) for source, _ in cases]
+    daemons = [keep(start(program, source, trusted=ca if source is https else "")) for source, _ in cases]
 
     def all_give(value):
         for flagd, (source, names) in zip(daemons, cases, strict=True):
@@ -100,13 +100,13 @@ def compare(origin, copies, project):
     print(f"ok: {sum(map(len, expected)):,} evaluations before and behind a mirror of flagd, {project.name}")
 
 
-def as_source(stack):
+@pytest.mark.skipif(not (DAEMON and TRIALS.exists()), reason=f"a mirror of flagd needs the daemon's path in FLAGD, and {TRIALS}")
+def test_mirror_of_flagd_changes_no_value(isolated, binary, keep, words):
     """One daemon reads a file, and two read the mirror of that daemon, over gRPC and over HTTP."""
-    node = Node(BINARY, Path("flagd-node").resolve())
-    stack.callback(node.stop)
+    node = keep(demo_node(binary))
     file = Path("origin.json").resolve()
     file.write_text(json.dumps(flag_sets()))
-    origin = stack.enter_context(start(DAEMON, {"provider": "file", "uri": str(file)}, "--context-value", "stage=live"))
+    origin = keep(start(DAEMON, {"provider": "file", "uri": str(file)}, "--context-value", "stage=live"))
     wait_for(lambda: len(values(origin.ofrep, STAFF)), len(ALL), "the flags of the file")
 
     Path("selector").write_text("flagd-selector: flagSetId=web\n")
@@ -120,8 +120,8 @@ def as_source(stack):
     mirror.sync()
     key = node.meridian("key", "create", "demo/all").strip()
     sources = sources_of_page(key, node.grpc, f"http://{node.http}", "demo/all")
-    copies = [stack.enter_context(start(DAEMON, source)) for source in sources]
-    for seed in map(int, sys.argv[2:] or random.sample(range(1 << 24), 3)):
+    copies = [keep(start(DAEMON, source)) for source in sources]
+    for seed in map(int, words or random.sample(range(1 << 24), 3)):
         project, _ = random_projects("flagd", seed, 60, 170)
         flatten(project.document.get("$evaluators", {}))
         # These flags have no default variant.
@@ -132,12 +132,3 @@ def as_source(stack):
         mirror.sync()
         compare(origin, copies, project)
     check("unchanged" in mirror.sync(), "the same flags make a new version")
-
-
-with ExitStack() as processes:
-    as_client(DAEMON or CORE, processes)
-if DAEMON and TRIALS.exists():
-    with ExitStack() as processes:
-        as_source(processes)
-else:
-    print(f"SKIPPED the flagd daemon as a mirror's source: it needs the daemon's path in FLAGD, and {TRIALS}")

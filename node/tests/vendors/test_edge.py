@@ -1,17 +1,18 @@
 """What the matrix of clients leaves out of Unleash Edge: streams, metrics, browsers, a mirror of it, and revocation."""
 
 import json
-import sys
-from contextlib import ExitStack, closing
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-from cluster import Node, check
+import pytest
 from driver import Driver, Source, wait_for
 from following import KEYS, Application, document
+from harness import check
 from mirror import Mirror
 from programs.server import request
 from programs.unleash_edge import PROGRAM, SDK, proxy
+from testbed import demo_node
 
 
 def sdk_follows(node, edge):
@@ -55,14 +56,15 @@ def revoked_key_is_refused(node, edge):
     wait_for(lambda: request(edge.http, "/api/client/features", edge.key), None, "the features of a revoked key")
 
 
-def main(binary, stack):
-    node = Node(binary, Path("edge-node").resolve())
-    stack.callback(node.stop)
+def test_edge_agrees_with_the_manual(isolated, binary, keep):
+    if not (PROGRAM.exists() and SDK.command[0].exists()):
+        pytest.skip("Unleash Edge is not installed (node/tests/sdk/run.sh - --install unleash-edge)")
+    node = keep(demo_node(binary))
     upstream = Source(KEYS["unleash"], http=node.http)
     node.meridian("env", "create", "demo/unleash")
     node.meridian("key", "create", "demo/unleash", "--import", upstream.key)
     node.publish("demo/unleash", document("unleash", True), "unleash")
-    edge = stack.enter_context(proxy(upstream))
+    edge = keep(proxy(upstream))
     sdk_follows(node, edge)
     # The SDK polls, because Edge passes only the first version of a node on to its own streams.
     with proxy(upstream, "--streaming") as streaming:
@@ -70,11 +72,3 @@ def main(binary, stack):
     public_key_reads_only_values(node, edge)
     mirror_follows(node, edge)
     revoked_key_is_refused(node, edge)
-    print("ok: Unleash Edge")
-
-
-if PROGRAM.exists() and SDK.command[0].exists():
-    with ExitStack() as processes:
-        main(sys.argv[1], processes)
-else:
-    print("SKIPPED Unleash Edge: it is not installed (node/tests/sdk/run.sh - --install unleash-edge)")

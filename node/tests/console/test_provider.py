@@ -1,0 +1,15 @@
+"""Gives sign-in.mjs a node. run.sh has found the browser, which is the word, and has installed its driver."""
+
+import subprocess
+from pathlib import Path
+
+from harness import install, reserve_address
+
+PROVIDER = install("npm", "console-provider", "oidc-provider@9.16.1") / "node_modules/oidc-provider/lib/index.js"
+
+
+def test_browser_signs_in_at_a_certified_provider(start_node, words, tmp_path):
+    console = reserve_address()
+    node = start_node(listen={"console": console})
+    command = ["node", Path(__file__).with_name("sign-in.mjs"), node.binary, *words, console, tmp_path]
+    subprocess.run(command, env=node.environment | {"PROVIDER": PROVIDER}, check=True)

@@ -67,12 +67,10 @@ pub(super) async fn start(
     log: LogStore,
     machine: StateMachine,
 ) -> Result<Engine, StartError> {
-    let started = async {
-        let engine = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await?;
-        // The metrics lack the membership until the core runs.
-        engine.with_raft_state(|_| ()).await.map(|()| engine)
-    };
-    let engine = started.await.map_err(|error| StartError::Storage(error.to_string()))?;
+    let started = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await;
+    let engine = started.map_err(|error| StartError::Storage(error.to_string()))?;
+    // The metrics lack the membership until the core runs.
+    engine.with_raft_state(|_| ()).await.map_err(|error| StartError::Storage(error.to_string()))?;
     raft.resume(engine.clone());
     Ok(engine)
 }

@@ -16,7 +16,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from nodes import ENVIRONMENT, Node, cluster, document, free_ports, key, request, running, until
+from harness import ENVIRONMENT, fetch, running, until
+from nodes import Node, cluster, document, key
 from results import Results, main
 
 PROJECT = "shop"
@@ -46,17 +47,13 @@ def application(python: str, endpoint: str) -> Iterator[Application]:
 
 def agent(upstreams: list[Node]) -> Node:
     """An agent that prefers the first upstream."""
-    first = upstreams[0]
-    settings = {"MERIDIAN_SDK_KEY": key(PROJECT), "MERIDIAN_ENDPOINTS": ",".join(f"http://{it.endpoint}" for it in upstreams)}
-    node = Node(first.binary, first.data_dir.with_name("agent"), "agent", free_ports(3), settings)
-    node.command += ["--cache-dir", str(node.data_dir)]
-    node.config = {"listen": node.config["listen"]}
-    return node
+    endpoints = ",".join(f"http://{it.grpc}" for it in upstreams)
+    return Node.agent(upstreams[0], upstreams[0].data_dir.with_name("agent"), key(PROJECT), endpoints)
 
 
 def publish(leader: Node, is_on: bool) -> None:
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on" if is_on else "off"}
-    leader.run("publish", f"{PROJECT}/live", "-", "--format", "flagd", stdin=json.dumps({"flags": {"new": flag}}))
+    leader.publish(f"{PROJECT}/live", {"flags": {"new": flag}}, "flagd")
 
 
 @contextmanager
@@ -73,7 +70,7 @@ def shop(binary: str) -> Iterator[tuple[Node, Node]]:
 def fault(name: str, node: Node, leader: Node) -> Iterator[None]:
     with ExitStack() as stack:
         if name == "killed":
-            node.stop_at_once()
+            node.end()
         elif name == "frozen":
             node.process.send_signal(signal.SIGSTOP)
         else:
@@ -88,8 +85,8 @@ def failover(args: argparse.Namespace, results: Results) -> None:
         for _ in range(args.rounds):
             with shop(args.binary) as (leader, follower), agent([follower, *leader.nodes]) as sidecar:
                 publish(leader, False)
-                until(sidecar.is_ready, "the agent")
-                with application(args.python, sidecar.endpoint) as app:
+                sidecar.wait_until_ready()
+                with application(args.python, sidecar.grpc) as app:
                     app.sees(False)
                     with fault(name, follower, leader):
                         # A cut shows only after a while, which belongs to the wait.
@@ -104,16 +101,16 @@ def restart(args: argparse.Namespace, results: Results) -> None:
         publish(leader, True)
         sidecar = agent(leader.nodes)
         with sidecar:
-            until(sidecar.is_ready, "the agent")
+            sidecar.wait_until_ready()
         for node in leader.nodes:
-            node.stop_at_once()
+            node.end()
         serves, evaluates = [], []
         for _round in range(args.rounds):
             began = time.time()
             with sidecar:
-                until(sidecar.is_ready, "the agent", interval_s=0.005)
+                sidecar.wait_until_ready(interval_s=0.005)
                 serves.append(time.time() - began)
-                with application(args.python, sidecar.endpoint) as app:
+                with application(args.python, sidecar.grpc) as app:
                     evaluates.append(app.sees(True) - began)
     results.row("all nodes are dead: a new agent serves", serves, "s")
     results.row("all nodes are dead: a new application has the last flags", evaluates, "s", at_most=1)
@@ -122,8 +119,8 @@ def restart(args: argparse.Namespace, results: Results) -> None:
 def delay(args: argparse.Namespace, results: Results) -> None:
     with shop(args.binary) as (leader, follower), agent([follower]) as sidecar:
         publish(leader, False)
-        until(sidecar.is_ready, "the agent")
-        with application(args.python, follower.endpoint) as direct, application(args.python, sidecar.endpoint) as behind:
+        sidecar.wait_until_ready()
+        with application(args.python, follower.grpc) as direct, application(args.python, sidecar.grpc) as behind:
             added_ms = []
             for number in range(102):
                 value = number % 2 == 1
@@ -138,12 +135,12 @@ def idle(args: argparse.Namespace, results: Results) -> None:
         if args.statsig:
             leader.run("publish", f"{PROJECT}/live", args.statsig, "--format", "statsig")
         else:
-            leader.publish(PROJECT, document(432_000))
-        until(sidecar.is_ready, "the agent")
+            leader.publish(f"{PROJECT}/live", document(432_000))
+        sidecar.wait_until_ready()
         with sidecar.watch(PROJECT) as watch:
             until(watch.versions, "the document")
             if args.statsig:
-                request(sidecar.http, f"/v2/download_config_specs/{key(PROJECT)}.json")
+                fetch(sidecar.http, f"/v2/download_config_specs/{key(PROJECT)}.json")
             before_s = sidecar.cpu_seconds()
             time.sleep(IDLE_S)
             results.row("idle: share of a core", (sidecar.cpu_seconds() - before_s) / IDLE_S * 100, "%", at_most=1)

@@ -1,73 +1,29 @@
 """Measures the time from an acknowledged publish to clients in three regions that are 80 ms apart.
 
 A relay delays all traffic between the nodes. Each client has a connection of its own to the node of its region. The publisher
-is beside the leader, where the acknowledgement arrives first.
+is beside the leader, where the acknowledgement arrives first. It needs root or user namespaces.
 """
 
 import argparse
-import asyncio
 import sys
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from functools import partial
+from itertools import combinations
 
+from harness import REGIONS
 from nodes import UNLIMITED, cluster, report, spawn
 from results import Results, main
 
 MAX_P99_MS = 300
 
 
-async def delay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay_s: float) -> None:
-    """Copies one direction of a connection. The windows of HTTP/2 bound the bytes under way."""
-
-    def send(data: bytes) -> None:
-        if not writer.is_closing():
-            writer.write(data)
-
-    loop = asyncio.get_running_loop()
-    with suppress(OSError):
-        while data := await reader.read(1 << 18):
-            loop.call_later(delay_s, send, data)
-    loop.call_later(delay_s, writer.close)
-
-
-async def relay(port: int, delay_s: float, near_reader: asyncio.StreamReader, near_writer: asyncio.StreamWriter) -> None:
-    try:
-        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
-    except OSError:
-        near_writer.close()
-        return
-    await asyncio.gather(delay(near_reader, far_writer, delay_s), delay(far_reader, near_writer, delay_s))
-
-
-@contextmanager
-def links(round_trip_ms: float) -> Iterator[Callable[[int], int]]:
-    """Yields a function that opens a relay to a local port, and returns the relay's port."""
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, daemon=True).start()
-    servers: list[asyncio.Server] = []
-
-    def open_relay(port: int) -> int:
-        starting = asyncio.start_server(partial(relay, port, round_trip_ms / 2_000), "127.0.0.1", 0)
-        servers.append(asyncio.run_coroutine_threadsafe(starting, loop).result())
-        return int(servers[-1].sockets[0].getsockname()[1])
-
-    try:
-        yield open_relay
-    finally:
-        for server in servers:
-            loop.call_soon_threadsafe(server.close)
-
-
 def push(args: argparse.Namespace, results: Results) -> None:
     settings = UNLIMITED | {"MERIDIAN_RAFT__PROFILE": "wan"}
-    with links(args.round_trip_ms) as open_relay, cluster(args.binary, settings, peer_port=open_relay) as leader:
+    round_trips_ms = dict.fromkeys(combinations(REGIONS, 2), args.round_trip_ms)
+    with cluster(args.binary, settings, round_trips_ms=round_trips_ms) as leader:
         term = leader.term()
-        endpoints = ",".join(f"http://{node.endpoint}" for node in leader.nodes)
+        endpoints = ",".join(f"http://{node.grpc}" for node in leader.nodes)
         load = [f"--streams={args.clients}", f"--connections={args.clients}", f"--size={args.document_bytes}"]
         load += [f"--publishes={args.publishes}", f"--endpoints={endpoints}", "--output=json"]
-        results.details["distance"] = seen = report(spawn(args.binary, "bench", "watch", *load))
+        results.details["distance"] = seen = report(spawn(*leader.in_region, args.binary, "bench", "watch", *load))
         elections = leader.term() - term
     doubt = "a commit took less than one round trip" if seen["acknowledged"]["p50_ms"] < args.round_trip_ms else ""
     what = f"{args.clients} clients, {args.round_trip_ms} ms apart"

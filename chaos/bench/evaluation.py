@@ -6,21 +6,20 @@ The loads take turns under wrk, and the median of the rounds' ratios counts. Nee
 import argparse
 import http.client
 import json
-import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 
 import peers
-from nodes import HIGH_LIMITS, Node, cluster, until
-from polls import number
+import polls
+from harness import until
+from nodes import HIGH_LIMITS, Node, cluster
 from results import Figures, Results, in_turns, main, ratios
 
 # Shedding would refuse the evaluations of a node that is as busy as wrk makes it.
@@ -33,7 +32,7 @@ MANY_FLAGS = 1_000
 @dataclass
 class Load:
     pid: int
-    port: int
+    address: str
     path: str
     headers: dict[str, str]
     body: str | None = None
@@ -50,15 +49,12 @@ class Load:
 
     def first_answer(self) -> tuple[bytes, str]:
         """Waits for the server."""
-        answers = []
 
-        def is_answered() -> bool:
-            with suppress(OSError), closing(http.client.HTTPConnection("127.0.0.1", self.port)) as connection:
-                answers.append(self.ask(connection))
-            return bool(answers)
+        def answer() -> tuple[bytes, str]:
+            with closing(http.client.HTTPConnection(self.address)) as connection:
+                return self.ask(connection)
 
-        until(is_answered, f"an answer to {self.path}", timeout_s=30)
-        return answers[0]
+        return until(answer, f"an answer to {self.path}", timeout_s=30, despite=OSError)
 
     def unchanged(self) -> "Load":
         return replace(self, headers=self.headers | {"if-none-match": self.first_answer()[1]})
@@ -67,19 +63,13 @@ class Load:
         with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
             script.write(f'wrk.method = "POST"\nwrk.body = [[{self.body}]]\n' if self.body else "")
             script.flush()
-            command = ["wrk", "--threads=1", f"--connections={self.connections}", f"--duration={seconds}s", "--timeout=10s"]
-            command += [f"--script={script.name}", *(f"--header={name}: {value}" for name, value in self.headers.items())]
-            cpu = -time.clock_gettime(~self.pid << 3 | 2)
-            output = subprocess.check_output([*command, f"http://127.0.0.1:{self.port}{self.path}"], text=True)
-            cpu += time.clock_gettime(~self.pid << 3 | 2)
-        requests = number(r"(\d+) requests in", output)
-        assert number(r"Non-2xx or 3xx responses: (\d+)", output) < requests / 100, output
-        return {"rate": number(r"Requests/sec: +([\d.]+)", output), "cpu": 1e6 * cpu / requests}
+            load = polls.Load([self.pid], f"http://{self.address}{self.path}", self.headers)
+            return load.under_wrk(seconds, self.connections, "--timeout=10s", f"--script={script.name}")
 
     def latency_ms(self, seconds: int) -> float:
         """The median of requests that follow each other on one connection."""
         times, end = [], time.perf_counter() + seconds
-        with closing(http.client.HTTPConnection("127.0.0.1", self.port)) as connection:
+        with closing(http.client.HTTPConnection(self.address)) as connection:
             while (began := time.perf_counter()) < end:
                 self.ask(connection)
                 times.append(1e3 * (time.perf_counter() - began))
@@ -119,7 +109,7 @@ def serving(args: argparse.Namespace, document_format: str, documents: dict[str,
             node.run("env", "create", f"shop/{environment}")
             for headers, options in zip(tokens(environment), ([], ["--public"]), strict=True):
                 node.run("key", "create", f"shop/{environment}", *options, "--import", "-", stdin=headers["authorization"])
-            node.run("publish", f"shop/{environment}", "-", "--format", document_format, stdin=document)
+            node.publish(f"shop/{environment}", document, document_format)
         yield node
 
 
@@ -149,7 +139,7 @@ def ofrep(args: argparse.Namespace, results: Results) -> None:
         with peers.flagd(args.flagd, flag_set(MANY_FLAGS)) as daemon:
             # With more connections, the daemon would still work on its queue during the node's turn.
             for what, ours in ("one flag", one), ("1,000 flags", replace(every, connections=8)):
-                theirs = replace(ours, pid=daemon.process.pid, port=daemon.ofrep_port)
+                theirs = replace(ours, pid=daemon.process.pid, address=daemon.ofrep)
                 assert reasons(ours) == reasons(theirs), (reasons(ours), reasons(theirs))
                 compare(args, results, f"OFREP, {what}: rate beside the flagd daemon", ours, theirs, 2)
 
@@ -183,9 +173,6 @@ def unleash(args: argparse.Namespace, results: Results) -> None:
 
 
 if __name__ == "__main__":
-    if not shutil.which("wrk"):
-        print("SKIPPED evaluations: install wrk")
-        sys.exit(0)
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement")

@@ -10,11 +10,12 @@ import http.client
 import json
 import random
 import sys
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from nodes import UNLIMITED, Node, cluster, key, report
+from results import Results, main
 
 BATCH, USERS, BATCHES = 1_000, 1_000_000, 100
 EVENTS_PER_CORE_S = 20_000
@@ -41,7 +42,7 @@ def batch(pick: random.Random) -> bytes:
 
 
 def send(node: Node, bodies: list[bytes], ends: float, statuses: list[int]) -> None:
-    connection = http.client.HTTPConnection("127.0.0.1", node.http)
+    connection = http.client.HTTPConnection(node.http)
     headers = {"statsig-api-key": key("shop"), "content-type": "application/json", "content-encoding": "gzip"}
     while time.monotonic() < ends:
         connection.request("POST", "/v1/log_event", random.choice(bodies), headers)
@@ -50,12 +51,7 @@ def send(node: Node, bodies: list[bytes], ends: float, statuses: list[int]) -> N
         statuses.append(answer.status)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("binary")
-    parser.add_argument("--seconds", type=int, default=10)
-    parser.add_argument("--reads", type=int, default=1_000, help="a second")
-    args = parser.parse_args()
+def ingest(args: argparse.Namespace, results: Results) -> None:
     pick = random.Random(7)
     plain = [batch(pick) for _ in range(BATCHES)]
     bodies = [gzip.compress(body) for body in plain]
@@ -65,25 +61,21 @@ def main() -> int:
         memory, cpu, began = node.memory_mb(), node.cpu_seconds(), time.monotonic()
         statuses: list[int] = []
         reads = node.flood("shop", rate=args.reads, duration=f"{args.seconds}s")
-        ends = began + args.seconds
-        senders = [threading.Thread(target=send, args=(node, bodies, ends, statuses)) for _ in range(2)]
-        for sender in senders:
-            sender.start()
-        for sender in senders:
-            sender.join()
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda _: send(node, bodies, began + args.seconds, statuses), range(2)))
         seen = report(reads)
         cpu, took, peak = node.cpu_seconds() - cpu, time.monotonic() - began, node.memory_mb("VmHWM")
     taken = BATCH * statuses.count(202)
-    served, growth = seen["served"], peak - memory
-    lost = seen["refused"]["count"] + sum(seen["failed"].values())
-    print(f"{taken} events in {took:.1f} s, {len(plain[0]) / BATCH:.0f} bytes each: {taken / took:.0f} a second")
-    print(f"{taken / cpu:.0f} for each second of a core ({cpu:.1f} s in all), at least {EVENTS_PER_CORE_S}")
-    print(f"{served['count']} reads beside them, p99 {served['p99_ms']:.1f} ms; {lost} not served")
-    print(f"memory grew by {growth:.0f} MB, at most {GROWTH_MB}")
-    met = taken / cpu >= EVENTS_PER_CORE_S and lost == 0 and growth <= GROWTH_MB and set(statuses) == {202}
-    print("MET" if met else f"MISSED (answers: {sorted(set(statuses))})")
-    return 0 if met else 1
+    results.row(f"events of {len(plain[0]) / BATCH:.0f} bytes, each second", taken / took)
+    results.row("  for each second of a core", taken / cpu, at_least=EVENTS_PER_CORE_S)
+    results.row("  refused batches", len(statuses) - statuses.count(202), at_most=0)
+    results.row(f"{seen['served']['count']} reads beside them: p99", seen["served"]["p99_ms"], "ms")
+    results.row("  not served", seen["refused"]["count"] + sum(seen["failed"].values()), at_most=0)
+    results.row("growth of memory", peak - memory, "MB", at_most=GROWTH_MB)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=10)
+    parser.add_argument("--reads", type=int, default=1_000, help="a second")
+    sys.exit(main(parser, {"ingest": ingest}, enforce=True))

@@ -14,7 +14,7 @@ from contextlib import closing
 from functools import partial
 
 from evaluation import SETTINGS, USER, features, flag_set
-from nodes import Node, cluster
+from nodes import Node, cluster, create
 from results import Figures, Results, in_turns, main, ratios
 
 FLAGS = "/ofrep/v1/evaluate/flags"
@@ -32,20 +32,10 @@ def costly_set() -> str:
     return json.dumps({"flags": {f"flag-{index}": flag | {"targeting": rule} for index, rule in enumerate(rules)}})
 
 
-def create(node: Node, project: str, document_format: str, document: str) -> str:
-    """Returns the key of the project's environment."""
-    key = f"key-of-the-project-{project}"
-    node.run("project", "create", project)
-    node.run("env", "create", f"{project}/live")
-    node.run("key", "create", f"{project}/live", "--import", "-", stdin=key)
-    node.run("publish", f"{project}/live", "-", "--format", document_format, stdin=document)
-    return key
-
-
 def repeat(node: Node, key: str, path: str, body: str | None, seconds: int) -> list[tuple[int, float]]:
     """Returns the status and the milliseconds of each request."""
     answers, end = [], time.perf_counter() + seconds
-    with closing(http.client.HTTPConnection("127.0.0.1", node.http)) as connection:
+    with closing(http.client.HTTPConnection(node.http)) as connection:
         while (began := time.perf_counter()) < end:
             connection.request("POST" if body else "GET", path, body and body.encode(), {"authorization": f"Bearer {key}"})
             response = connection.getresponse()

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from nodes import HIGH_LIMITS, Node, cluster, until
+from nodes import HIGH_LIMITS, Node, cluster
 from results import Results, main
 
 AT = "shop/live"
@@ -39,7 +39,7 @@ def publish_all(node: Node, flag_count: int, releases: int) -> list[float]:
         changed["defaultVariant"] = "on" if changed["defaultVariant"] == "off" else "off"
         document = json.dumps({"flags": flags})
         began = time.perf_counter()
-        node.run("publish", AT, "-", "--format", "flagd", stdin=document)
+        node.publish(AT, document, "flagd")
         seconds.append(time.perf_counter() - began)
     return seconds
 
@@ -71,14 +71,11 @@ def questions(args: argparse.Namespace, results: Results) -> None:
         }
         first = {what: ask() for what, ask in asked.items()}
         repeated = {what: [ask() for _ in range(args.rounds)] for what, ask in asked.items()}
-        node.stop()
         for what, ask in asked.items():
             restarted = []
             for _ in range(args.rounds):
-                with node:
-                    until(node.is_ready, "the node to be ready")
-                    restarted.append(ask())
-                    node.stop()
+                node.restart()
+                restarted.append(ask())
             target_s = TARGET_S if what.startswith("flag history") else float("inf")
             results.row(f"{what}: the first", first[what], "s", at_most=target_s)
             results.row("  repeated", repeated[what], "s", at_most=target_s)

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from nodes import NO_SHEDDING, Node, cluster, running
+from harness import running
+from nodes import NO_SHEDDING, Node, cluster
 from results import Figures, Results, in_turns, main, ratios
 
 ENVIRONMENT = "shop/live"
@@ -31,7 +32,7 @@ class Stream:
     """A stream of Statsig's Server Core. It grants room only for what it awaits, so it hangs when it stops reading."""
 
     def __init__(self, node: Node) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", int(node.endpoint.rpartition(":")[2])))
+        self.socket = socket.create_connection(("127.0.0.1", node.port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.unread = bytearray()
         self.missing = 0
@@ -117,7 +118,7 @@ def serving(binary: str, size_bytes: int) -> Iterator[Node]:
         node.run("env", "create", ENVIRONMENT)
         node.run("env", "set", ENVIRONMENT, "--large-documents", "on")
         node.run("key", "create", ENVIRONMENT, "--import", "-", stdin=KEY)
-        node.run("publish", ENVIRONMENT, "-", "--format", "statsig", stdin=project(size_bytes))
+        node.publish(ENVIRONMENT, project(size_bytes), "statsig")
         yield node
 
 

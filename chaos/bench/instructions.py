@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from nodes import Node, cluster, create, document, until
+from harness import require
+from nodes import Node, cluster, create, document
 from polls import project
 from results import Results, main
 from sizing import SETTINGS, Clients, Poller, bearer, config_path, unchanged_specs_path, watcher
@@ -94,18 +95,17 @@ class Callgrind:
 @contextmanager
 def under_callgrind(args: argparse.Namespace, projects: dict[str, tuple[str, str]]) -> Iterator[Callgrind]:
     """`projects` has a format and a document for each name."""
+    require("valgrind")
     # Pages poll too, and their headers cost instructions.
     settings = SETTINGS | {"MERIDIAN_HTTP__ALLOWED_ORIGINS": "*"}
     with tempfile.TemporaryDirectory() as dumps, cluster(args.binary, settings, size=1) as node:
         for name, (document_format, text) in projects.items():
             create(node, name, document_format, text)
-        node.stop()
         node.command[:0] = [*CALLGRIND.split(), f"--callgrind-out-file={dumps}/out"]
-        with node:
-            until(node.is_ready, "the node to be ready")
-            yield Callgrind(node, Path(dumps), args.keep)
-            # A killed valgrind leaves its pipes behind.
-            node.stop()
+        node.restart()
+        yield Callgrind(node, Path(dumps), args.keep)
+        # A killed valgrind leaves its pipes behind.
+        node.stop()
 
 
 def rows(results: Results, what: str, count: Count, size: int, at_most: int, doubt: str = "") -> None:
@@ -138,7 +138,7 @@ def polls(args: argparse.Namespace, results: Results) -> None:
 def deliveries(args: argparse.Namespace, results: Results) -> None:
     def publish(name: str) -> None:
         for _ in range(PUBLISHES):
-            node.publish(name, document(1_000))
+            node.publish(f"{name}/live", document(1_000))
             clients.await_next(watchers[name])
 
     sizes = {"few": FEW_WATCHERS, "many": FEW_WATCHERS + WATCHERS}
@@ -152,9 +152,6 @@ def deliveries(args: argparse.Namespace, results: Results) -> None:
 
 
 if __name__ == "__main__":
-    if not shutil.which("valgrind"):
-        print("SKIPPED instructions: install valgrind")
-        sys.exit(0)
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep callgrind's files here")
     sys.exit(main(parser, {"polls": polls, "deliveries": deliveries}, enforce=False))

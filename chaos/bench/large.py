@@ -19,7 +19,8 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from nodes import HIGH_LIMITS, REGIONS, CommandError, Node, cluster, key, lap, report, running, unserved
+from harness import REGIONS, CommandError, running
+from nodes import HIGH_LIMITS, Node, cluster, key, lap, report, unserved
 from results import Results, main
 
 ENVIRONMENT = "large/live"
@@ -166,9 +167,9 @@ def writes(args: argparse.Namespace, results: Results) -> None:
     results.row("polls that were not served", unserved(large.busy_polls), at_most=0)
 
 
-def download(port: int, start: threading.Barrier) -> bool:
+def download(address: str, start: threading.Barrier) -> bool:
     """Downloads the project as Statsig's SDKs do, and returns whether the node served it."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=120)) as connection:
+    with closing(http.client.HTTPConnection(address, timeout=120)) as connection:
         start.wait()
         connection.request("GET", f"/v2/download_config_specs/{key('large')}.json", headers={"accept-encoding": "gzip"})
         response, buffer = connection.getresponse(), bytearray(1 << 18)

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from nodes import CommandError, Node, cluster, document, lap, repeating, report, running, unserved
+from harness import CommandError, running
+from nodes import Node, cluster, document, lap, repeating, report, unserved
 from results import Results, main
 
 CALM = [f"calm-{number}" for number in range(1, 5)]
@@ -56,7 +57,7 @@ def spike(args: argparse.Namespace, results: Results) -> None:
     def publish() -> None:
         project, began = next(turns), time.monotonic()
         try:
-            newest[project] = node.publish(project, document(10_000))
+            newest[project] = node.publish(f"{project}/live", document(10_000))["version"]
             published_ms.append(1e3 * (time.monotonic() - began))
         except CommandError as error:
             failures.append(str(error))

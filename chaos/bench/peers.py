@@ -4,14 +4,13 @@ import argparse
 import json
 import os
 import shutil
-import subprocess
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from nodes import CommandError, Process, free_ports, request, running, until
+from harness import Process, fetch, reserve_address, reserve_ports, started, until
 
 
 @dataclass(frozen=True)
@@ -40,31 +39,30 @@ UNLEASH_EDGE = Peer("Unleash Edge", "unleash-edge")
 @dataclass
 class Etcd:
     processes: list[Process]
-    ports: list[int]
+    addresses: list[str]
 
     def leader(self) -> str:
         """Returns an empty address while there is no leader."""
-        for port in self.ports:
+        for address in self.addresses:
             with suppress(OSError):
-                status = json.loads(request(port, "/v3/maintenance/status", "POST", "{}"))
+                status = json.loads(fetch(address, "/v3/maintenance/status", "{}"))
                 if status.get("leader") == status["header"]["member_id"]:
-                    return f"127.0.0.1:{port}"
+                    return address
         return ""
 
 
 @contextmanager
 def etcd(program: str) -> Iterator[Etcd]:
     """Three durable members with default settings."""
-    ports = free_ports(6)
-    cluster, peers = Etcd([], ports[:3]), [f"http://127.0.0.1:{port}" for port in ports[3:]]
+    cluster, peers = Etcd([], [reserve_address() for _ in range(3)]), [f"http://{reserve_address()}" for _ in range(3)]
     members = ",".join(f"n{index}={peer}" for index, peer in enumerate(peers))
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory, ExitStack() as stack:
         for index, peer in enumerate(peers):
             options = [f"--name=n{index}", f"--data-dir={directory}/n{index}", f"--initial-cluster={members}"]
-            options += [f"--{kind}-client-urls=http://127.0.0.1:{cluster.ports[index]}" for kind in ("listen", "advertise")]
+            options += [f"--{kind}-client-urls=http://{cluster.addresses[index]}" for kind in ("listen", "advertise")]
             options += [f"--{kind}-peer-urls={peer}" for kind in ("listen", "initial-advertise")]
             command = [program, *options, "--logger=zap", "--log-level=error"]
-            cluster.processes.append(stack.enter_context(started(command)))
+            cluster.processes.append(stack.enter_context(started(command)).process)
         until(cluster.leader, "a leader of etcd", 30)
         yield cluster
 
@@ -73,7 +71,7 @@ def etcd(program: str) -> Iterator[Etcd]:
 class Flagd:
     process: Process
     sync: str
-    ofrep_port: int
+    ofrep: str
     source_file: Path
 
 
@@ -83,13 +81,8 @@ def flagd(program: str, document: str, certified: Path | None = None) -> Iterato
 
     The daemon has no option for an address, so it listens on all interfaces.
     """
-    ports = dict(zip(("port", "management-port", "sync-port", "ofrep-port"), free_ports(4), strict=True))
-
-    def has_flags() -> bool:
-        with suppress(OSError):
-            return bool(json.loads(request(ports["ofrep-port"], "/ofrep/v1/evaluate/flags", "POST", "{}"))["flags"])
-        return False
-
+    ports = {name: reserve_ports() for name in ("port", "management-port", "sync-port", "ofrep-port")}
+    ofrep = f"127.0.0.1:{ports['ofrep-port']}"
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory:
         file = Path(directory, "flags.json")
         file.write_text(document)
@@ -97,33 +90,19 @@ def flagd(program: str, document: str, certified: Path | None = None) -> Iterato
         command += [f"--{name}={port}" for name, port in ports.items()]
         if certified:
             command += [f"--server-cert-path={certified}/certificate.pem", f"--server-key-path={certified}/key.pem"]
-        with started(command, has_flags) as process:
-            yield Flagd(process, f"127.0.0.1:{ports['sync-port']}", ports["ofrep-port"], file)
+        with started(command, lambda: json.loads(fetch(ofrep, "/ofrep/v1/evaluate/flags", "{}"))["flags"]) as daemon:
+            yield Flagd(daemon.process, f"127.0.0.1:{ports['sync-port']}", ofrep, file)
 
 
 @contextmanager
-def unleash_edge(program: str, document: str, server_token: str, page_token: str) -> Iterator[tuple[int, int]]:
-    """Runs the offline mode, and yields the process id and the port."""
-    [port] = free_ports(1)
-
-    def is_healthy() -> bool:
-        with suppress(OSError):
-            return bool(request(port, "/internal-backstage/health"))
-        return False
-
+def unleash_edge(program: str, document: str, server_token: str, page_token: str) -> Iterator[tuple[int, str]]:
+    """Runs the offline mode, and yields the process id and the address."""
+    port = reserve_ports()
+    address = f"127.0.0.1:{port}"
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
         file.write(document)
         file.flush()
         command = [program, "--interface=127.0.0.1", f"--port={port}", "offline", f"--bootstrap-file={file.name}"]
-        with started([*command, f"--client-tokens={server_token}", f"--frontend-tokens={page_token}"], is_healthy) as process:
-            yield process.pid, port
-
-
-@contextmanager
-def started(command: list[str], is_ready: Callable[[], object] = lambda: True) -> Iterator[Process]:
-    """Shows the program's log only if it exits before it is ready."""
-    with tempfile.NamedTemporaryFile() as log, running(subprocess.Popen(command, text=True, stdout=log, stderr=log)) as process:
-        until(lambda: process.poll() is not None or is_ready(), f"{command[0]} to be ready", 60)
-        if process.poll() is not None:
-            raise CommandError(f"{command[0]} exited with {process.returncode}: {Path(log.name).read_text()[-1500:]}")
-        yield process
+        command += [f"--client-tokens={server_token}", f"--frontend-tokens={page_token}"]
+        with started(command, lambda: fetch(address, "/internal-backstage/health")) as edge:
+            yield edge.process.pid, address

@@ -12,21 +12,21 @@ import math
 import os
 import random
 import re
-import shutil
 import ssl
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from signal import SIGTERM
 
-from nodes import HIGH_LIMITS, Node, cluster, free_ports, key, next_line, running, spawn, until
+from harness import require, reserve_ports, run, running, started, until
+from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, next_line, spawn
 from results import Figures, Results, in_turns, main, ratios
 
 PROJECT = "polled"
@@ -64,17 +64,17 @@ class Load:
     url: str
     headers: dict[str, str] = field(default_factory=dict)
 
-    def cpu_seconds(self) -> float:
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
-
     def measure(self, seconds: int) -> Figures:
         # Few connections close at once, because each one keeps its port for a minute.
-        connections = 32 if "connection" in self.headers else 200
+        return self.under_wrk(seconds, 32 if "connection" in self.headers else 200)
+
+    def under_wrk(self, seconds: int, connections: int, *options: str) -> Figures:
+        require("wrk")
         headers = [f"--header={name}: {value}" for name, value in self.headers.items()]
-        command = ["wrk", "--threads=1", f"--connections={connections}", f"--duration={seconds}s", *headers, self.url]
-        cpu = self.cpu_seconds()
-        output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-        cpu = self.cpu_seconds() - cpu
+        command = ["wrk", "--threads=1", f"--connections={connections}", f"--duration={seconds}s", *options, *headers]
+        cpu = cpu_seconds(*self.pids)
+        output = run(*command, self.url).stdout
+        cpu = cpu_seconds(*self.pids) - cpu
         requests = number(r"(\d+) requests in", output)
         refused = number(r"Non-2xx or 3xx responses: (\d+)", output)
         assert refused < requests / 100, output
@@ -114,34 +114,28 @@ def project(gates: int = 850) -> str:
 def get(url: str, headers: dict[str, str], directory: Path) -> tuple[bytes, str]:
     """Waits for the server, and returns the body and its ETag."""
     context = ssl.create_default_context(cafile=directory / "certificate.pem")
-    responses = []
 
-    def is_answered() -> bool:
-        with suppress(OSError), urllib.request.urlopen(urllib.request.Request(url, headers=headers), context=context) as response:
-            responses.append((response.read(), response.headers.get("etag", "")))
-        return bool(responses)
+    def answer() -> tuple[bytes, str]:
+        with urllib.request.urlopen(urllib.request.Request(url, headers=headers), context=context) as response:
+            return response.read(), response.headers.get("etag", "")
 
-    until(is_answered, "a response", timeout_s=20)
-    return responses[0]
+    return until(answer, "a response", timeout_s=20, despite=OSError)
 
 
 @contextmanager
 def nginx(directory: Path, body: bytes, scheme: str) -> Iterator[Load]:
     (directory / "project.json").write_bytes(body)
     (directory / "project.json.gz").write_bytes(gzip.compress(body, 6))
-    [port] = free_ports(1)
+    port = reserve_ports()
     config = directory / "nginx.conf"
     ssl_word = "ssl" if scheme == "https" else ""
     config.write_text(NGINX_CONFIG.format(workers=os.cpu_count(), directory=directory, port=port, ssl=ssl_word))
-    with subprocess.Popen(["nginx", "-e", directory / "log", "-c", config]) as process:
-        try:
-            url = f"{scheme}://127.0.0.1:{port}/project.json"
-            _, tag = get(url, {}, directory)
-            workers = Path(f"/proc/{process.pid}/task/{process.pid}/children")
-            until(lambda: len(workers.read_text().split()) == os.cpu_count(), "nginx's workers")
-            yield Load([int(pid) for pid in workers.read_text().split()], url, {"if-none-match": tag})
-        finally:
-            process.terminate()
+    with started(["nginx", "-e", directory / "log", "-c", config], ending=SIGTERM) as master:
+        url = f"{scheme}://127.0.0.1:{port}/project.json"
+        _, tag = get(url, {}, directory)
+        workers = Path(f"/proc/{master.process.pid}/task/{master.process.pid}/children")
+        until(lambda: len(workers.read_text().split()) == os.cpu_count(), "nginx's workers")
+        yield Load([int(pid) for pid in workers.read_text().split()], url, {"if-none-match": tag})
 
 
 @contextmanager
@@ -162,25 +156,17 @@ def bare_hyper(binary: str, directory: Path, like: Load) -> Iterator[Load]:
 @contextmanager
 def polled_node(args: argparse.Namespace, directory: Path, scheme: str) -> Iterator[Node]:
     with cluster(args.binary, SETTINGS, size=1) as node:
-        node.run("project", "create", PROJECT)
-        node.run("env", "create", f"{PROJECT}/live")
-        node.run("key", "create", f"{PROJECT}/live", "--import", "-", stdin=key(PROJECT))
-        document = args.document.read_text() if args.document else project()
-        node.run("publish", f"{PROJECT}/live", "-", "--format", "statsig", stdin=document)
-        with restarted(node, directory if scheme == "https" else None):
-            yield node
+        create(node, PROJECT, "statsig", args.document.read_text() if args.document else project())
+        restart(node, directory if scheme == "https" else None)
+        yield node
 
 
-@contextmanager
-def restarted(node: Node, certified: Path | None) -> Iterator[None]:
+def restart(node: Node, certified: Path | None) -> None:
     """Restarts a lone node, with TLS if it gets a directory with a certificate."""
-    node.stop()
     if certified:
         node.config["tls"] = {"certificate_file": f"{certified}/certificate.pem", "key_file": f"{certified}/key.pem"}
-    node.is_killed = True
-    with node:
-        until(node.is_ready, "the node to be ready")
-        yield
+        node.environment |= {"MERIDIAN_ENDPOINTS": f"https://{node.grpc}", "MERIDIAN_CA": f"{certified}/certificate.pem"}
+    node.restart()
 
 
 @contextmanager
@@ -213,8 +199,9 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
                     f"{what}: bare hyper's {title} beside nginx", ratios(seen["hyper", figure], seen["nginx", figure]), "x"
                 )
 
+    require("nginx", "openssl")
     with certified_directory() as directory, polled_node(args, directory, scheme) as node:
-        base = f"{scheme}://127.0.0.1:{node.http}"
+        base = f"{scheme}://{node.http}"
         ours = partial(Load, [node.process.pid])
         specs = f"{base}/v2/download_config_specs/{key(PROJECT)}.json"
         body, _ = get(specs, {}, directory)
@@ -235,9 +222,6 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
 
 
 if __name__ == "__main__":
-    if missing := [tool for tool in ("nginx", "openssl", "wrk") if not shutil.which(tool)]:
-        print(f"SKIPPED polls beside nginx: install {', '.join(missing)}")
-        sys.exit(0)
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement")

@@ -6,7 +6,6 @@ All settings are defaults except the rate limits of Meridian, because the whole 
 
 import argparse
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -14,7 +13,8 @@ from functools import partial
 from pathlib import Path
 
 import peers
-from nodes import HIGH_LIMITS, REGIONS, Node, Process, cluster, report, spawn, unserved
+from harness import REGIONS, Process
+from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, report, spawn, unserved
 from results import Figures, Results, in_turns, main, ratios
 
 NAMES = [f"written-{number}" for number in range(64)]
@@ -30,7 +30,7 @@ class Contender:
     options: list[str]
 
     def cpu_seconds(self) -> float:
-        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
+        return cpu_seconds(*(process.pid for process in self.processes))
 
     def write(self, binary: str, *options: str) -> Figures:
         seen = report(spawn(Path(binary).with_name("meridian-baseline"), "write", *self.options, *options, self.leader(), *NAMES))
@@ -53,7 +53,7 @@ def clusters(args: argparse.Namespace) -> Iterator[tuple[Node, dict[str, Contend
 
     def contender(node: Node) -> Contender:
         node.create(NAMES, keys=0)
-        return Contender([member.process for member in node.nodes], lambda: node.leader().endpoint, [])
+        return Contender([member.process for member in node.nodes], lambda: node.leader().grpc, [])
 
     with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
         contenders = {"Meridian": contender(node)}

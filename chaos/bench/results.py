@@ -10,6 +10,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from unittest import SkipTest
 
 COLOURS = ("#16a34a", "#dc2626", "#2563eb", "#d97706", "#7c3aed", "#0891b2", "#475569")
 LEFT, RIGHT, TOP, BOTTOM, PANEL_HEIGHT = 70, 850, 44, 214, 250
@@ -162,6 +163,9 @@ def main(parser: argparse.ArgumentParser, parts: Mapping[str, Part], *, enforce:
     try:
         for part in args.parts.split(","):
             parts[part](args, results)
+    except SkipTest as reason:
+        print(f"SKIPPED {parser.prog}: {reason}")
+        return 0
     except Exception:  # noqa: BLE001 (an uncaught exception would exit with 1, which means a missed target)
         traceback.print_exc()
         return 2

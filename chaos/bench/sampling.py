@@ -6,21 +6,17 @@ Target: a fixed ratio that logs ten requests of each small project needs at leas
 
 import argparse
 import collections
-import http.client
 import json
 import random
 import sys
 
-from nodes import TOKEN, UNLIMITED, cluster, report
+from nodes import UNLIMITED, cluster, report
+from results import Results, main
 
 SMALL, SKEW, FIRST, RATE = 100, 100, 10, 20_000
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("binary")
-    parser.add_argument("--requests", type=int, default=200_000, help="of the large project")
-    args = parser.parse_args()
+def sampling(args: argparse.Namespace, results: Results) -> None:
     each = args.requests // SKEW // SMALL
     assert each >= FIRST, f"at least {FIRST * SKEW * SMALL} requests"
     settings = {"MERIDIAN_TELEMETRY__LOG_REQUESTS": "true", "MERIDIAN_LOG__FORMAT": "json"}
@@ -28,14 +24,7 @@ def main() -> int:
     with cluster(args.binary, UNLIMITED | settings, size=1) as node:
         node.create(["shop"])
         node.create(names, 16, keys=0)
-        connection = http.client.HTTPConnection("127.0.0.1", node.http)
-        for name in names * each:
-            connection.request(
-                "GET", f"/v1/projects/{name}/environments/live/config", headers={"authorization": f"Bearer {TOKEN}"}
-            )
-            answer = connection.getresponse()
-            answer.read()
-            assert answer.status == 200, answer.status
+        node.read(names * each)
         large = 0
         while large < args.requests:
             large += report(node.flood("shop", rate=RATE, in_flight=64, requests=max(args.requests - large, 1_000)))["served"][
@@ -49,16 +38,12 @@ def main() -> int:
     pick = random.Random(7)
     needed = max(sorted(pick.random() for _ in range(each))[FIRST - 1] for _ in names)
     by_ratio = needed * (large + each * SMALL)
-    print(
-        f"{large} requests of a large project, {each} of each of {SMALL} small ones: {len(reads)} lines, {fewest} or more of each"
-    )
-    print(
-        f"a fixed ratio that shows {FIRST} of each is {needed:.2f}: {by_ratio:.0f} lines, {by_ratio / len(reads):.0f} times as many"
-    )
-    met = fewest >= FIRST and by_ratio >= 100 * len(reads)
-    print("MET" if met else "MISSED: at least 100 times")
-    return 0 if met else 1
+    results.row(f"lines for {large} requests, and {each} of each of {SMALL} small projects", len(reads))
+    results.row("  the fewest of a small project", fewest, at_least=FIRST)
+    results.row(f"lines of the fixed ratio {needed:.2f} beside these", by_ratio / len(reads), at_least=100)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--requests", type=int, default=200_000, help="of the large project")
+    sys.exit(main(parser, {"sampling": sampling}, enforce=True))

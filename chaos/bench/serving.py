@@ -15,7 +15,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from nodes import HIGH_LIMITS, Node, Process, Server, cluster, key, lap, next_line, report, running, spawn, unserved, until
+from harness import Process, running, until
+from nodes import HIGH_LIMITS, Node, Server, cluster, key, lap, next_line, report, spawn, unserved
 from results import Figures, Results, in_turns, main, ratios
 
 # Streams arrive all at once here; shedding them is the subject of overload.py.
@@ -31,7 +32,7 @@ WARM_UP_S = 0.3
 
 @contextmanager
 def bare(kind: str, node: Node, project: str) -> Iterator[Server]:
-    with running(spawn(Path(node.binary).with_name("meridian-baseline"), "serve", kind, node.endpoint, key(project))) as process:
+    with running(spawn(Path(node.binary).with_name("meridian-baseline"), "serve", kind, node.grpc, key(project))) as process:
         server = Server(node.binary, next_line(process))
         server.process = process
         yield server

@@ -26,8 +26,8 @@ from typing import TypeVar
 
 from evaluation import features, flag_set
 from hung import DATA, GO_AWAY, HEADERS, PING, RESET, SETTINGS_FRAME, WINDOW_UPDATE, frame
-from nodes import NO_SHEDDING, Node, cluster, create, document, free_ports, key, report, spawn, until
-from polls import GZIP, certified_directory, project, restarted
+from nodes import NO_SHEDDING, Node, cluster, create, document, key
+from polls import GZIP, certified_directory, project, restart
 from results import Results, main
 
 # The clients arrive all at once and share one key. Refusing them is the subject of overload.py.
@@ -73,7 +73,7 @@ class Poller(Client):
         self.headers: Headers = {}
         self.body = b""
         lines = [f"GET {path} HTTP/1.1", "host: 127.0.0.1", *(f"{name}: {value}" for name, value in headers.items())]
-        super().__init__(node.http, tls, "\r\n".join([*lines, "", ""]).encode())
+        super().__init__(node.port + 2, tls, "\r\n".join([*lines, "", ""]).encode())
 
     def take_head(self) -> bool:
         """Returns whether the head of the current response has arrived."""
@@ -133,7 +133,7 @@ class GrpcStream(Client):
         request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS_FRAME, 0, 0, (4).to_bytes(2) + window)
         request += frame(WINDOW_UPDATE, 0, 0, window) + frame(HEADERS, 4, 1, block)
         request += frame(DATA, 1, 1, b"\0" + len(message).to_bytes(4) + message)
-        super().__init__(int(node.endpoint.rpartition(":")[2]), tls, request)
+        super().__init__(node.port, tls, request)
 
     def parse(self) -> None:
         while len(self.unread) >= 9 and len(self.unread) >= (end := 9 + int.from_bytes(self.unread[:3])):
@@ -230,8 +230,8 @@ def serving(args: argparse.Namespace, *, has_tls: bool) -> Iterator[tuple[Node, 
     with certified_directory() as directory, cluster(args.binary, SETTINGS, size=1) as node:
         create(node, "small", "json", document(1_000))
         create(node, "statsig", "statsig", statsig_project(args))
-        with restarted(node, directory if has_tls else None):
-            yield node, ssl.create_default_context(cafile=directory / "certificate.pem") if has_tls else None
+        restart(node, directory if has_tls else None)
+        yield node, ssl.create_default_context(cafile=directory / "certificate.pem") if has_tls else None
 
 
 def memory(args: argparse.Namespace, results: Results) -> None:
@@ -339,18 +339,12 @@ def followers(args: argparse.Namespace, results: Results) -> None:
     """What real edges and agents, with one client each, cost their upstream. They connect without TLS."""
 
     def follower(verb: str, number: int) -> Node:
-        one = Node(node.binary, node.data_dir.with_name(f"{verb}-{number}"), verb, free_ports(3), {})
-        if verb == "edge":
-            one.config |= {"insecure": True, "upstream": {"endpoints": [f"http://{node.endpoint}"], "token": token}}
-            return one
-        one.settings = {"MERIDIAN_SDK_KEY": key("statsig"), "MERIDIAN_ENDPOINTS": f"http://{node.endpoint}"}
-        one.command += ["--cache-dir", str(one.data_dir)]
-        one.config = {"listen": one.config["listen"]}
-        return one
+        data_dir = node.data_dir.with_name(f"{verb}-{number}")
+        return Node.edge(node, data_dir, token) if verb == "edge" else Node.agent(node, data_dir, key("statsig"))
 
     def sent_bytes() -> dict[str, int]:
         """By the address of the follower."""
-        command = ["ss", "--tcp", "--info", "--numeric", "--oneline", "--no-header", "src", node.endpoint]
+        command = ["ss", "--tcp", "--info", "--numeric", "--oneline", "--no-header", "src", node.grpc]
         sockets = re.findall(r"^(?:\S+ +){4}(\S+).* bytes_acked:(\d+)", subprocess.check_output(command, text=True), re.MULTILINE)
         return {address: int(count) for address, count in sockets}
 
@@ -360,7 +354,7 @@ def followers(args: argparse.Namespace, results: Results) -> None:
             alone_s = cpu_seconds(node, partial(time.sleep, 5))
             watchers = []
             for one in [stack.enter_context(follower(verb, number)) for number in range(args.followers)]:
-                until(one.is_ready, f"an {verb} to be ready")
+                one.wait_until_ready()
                 watchers += clients.open(1, partial(watcher, one, "statsig"))
             added_s = cpu_seconds(node, partial(time.sleep, 5)) - alone_s
             results.row(f"idle {verb}: processor time of its upstream, each second", 1e6 * added_s / 5 / args.followers, "us")
@@ -388,13 +382,10 @@ def full(args: argparse.Namespace, results: Results) -> None:
         before_kb = slab_kb()
         watchers = clients.open(count, partial(watcher, node, "small", tls))
         results.row("memory for a connection: the kernel, for one end", (slab_kb() - before_kb) / count / 2, "KB")
-        # `Node.publish` would speak plaintext.
-        command = [node.binary, "publish", "small/live", "-", "--format", "json", "--output", "json"]
-        command += ["--endpoints", f"https://{node.endpoint}", "--ca", node.config["tls"]["certificate_file"]]
         times_ms = []
         for _ in range(5):
             began = time.monotonic()
-            report(spawn(*command), document(1_000))
+            node.publish("small/live", document(1_000))
             clients.await_next(watchers)
             times_ms.append(1e3 * (time.monotonic() - began))
         what = f"{count:,} gRPC streams over TLS"

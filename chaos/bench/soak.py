@@ -34,24 +34,8 @@ from functools import partial
 from statistics import median
 
 import agent
-from nodes import (
-    NO_SHEDDING,
-    Node,
-    Process,
-    Server,
-    cluster,
-    create,
-    document,
-    free_ports,
-    key,
-    lap,
-    repeating,
-    report,
-    request,
-    running,
-    unserved,
-    until,
-)
+from harness import Process, fetch, running, until
+from nodes import NO_SHEDDING, Node, Server, cluster, create, document, key, lap, repeating, report, unserved
 from results import Figures, Results, main
 from soak_flags import MAX_DELAY_S, Client, Flags, Mirror, Values, flagd_document, unleash_document
 
@@ -133,13 +117,13 @@ class Polls:
         self.waiting: list[Poll] = []
 
     def open_and_abandon(self) -> int:
-        client = socket.create_connection(("127.0.0.1", self.server.http))
+        client = socket.create_connection(("127.0.0.1", self.server.port + 2))
         path = f"/v1/projects/{self.project}/environments/live/config?since={self.version}&wait=60s"
         client.sendall(f"GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key(self.project)}\r\n\r\n".encode())
         self.turn += 1
         if self.turn % 20 == 0:
             # Waits for the server, so that polls come no faster than it accepts them.
-            request(self.server.http, "/readyz")
+            fetch(self.server.http, "/readyz")
         heapq.heappush(self.waiting, Poll(self.turn + random.uniform(0, 300), self.version, client))
         abandoned = 0
         while self.waiting[0].last_turn < self.turn:
@@ -164,12 +148,12 @@ class Churn:
         self.over = threading.Event()
 
     def edge(self, name: str) -> Node:
-        edge = Node(self.node.binary, self.node.data_dir.with_name(name), "edge", free_ports(3), NO_SHEDDING)
-        edge.config["upstream"] = {"endpoints": [self.node.endpoint], "token": self.edge_token}
+        edge = Node.edge(self.node, self.node.data_dir.with_name(name), self.edge_token)
+        edge.variables |= NO_SHEDDING
         return edge
 
     def publish(self) -> int:
-        self.node.publish(WATCHED, document(DOCUMENT_BYTES, next(self.publishes) % DOCUMENTS))
+        self.node.publish(f"{WATCHED}/live", document(DOCUMENT_BYTES, next(self.publishes) % DOCUMENTS))
         return 1
 
     def watch(self, server: Node, project: str) -> int:
@@ -190,7 +174,7 @@ class Churn:
         if turn % 3 == 0:
             shutil.rmtree(edge.data_dir, ignore_errors=True)
         with edge:
-            until(edge.is_ready, "a guest edge")
+            edge.wait_until_ready()
             report(edge.start("get", "quiet/live", token=key("quiet")))
             self.over.wait(random.uniform(1, 6))
             if turn % 2 == 0:
@@ -219,10 +203,10 @@ def flag_loads(source: Node, servers: dict[str, Node]) -> list[Load]:
     node = servers["node"]
 
     def publish_flagd(on: Values) -> None:
-        node.run("publish", f"{PUBLISHED}/live", "-", "--format", "flagd", stdin=flagd_document(on))
+        node.publish(f"{PUBLISHED}/live", flagd_document(on), "flagd")
 
     def publish_unleash(on: Values) -> None:
-        source.run("publish", f"{MIRRORED}/live", "-", "--format", "unleash", stdin=unleash_document(on))
+        source.publish(f"{MIRRORED}/live", unleash_document(on), "unleash")
 
     ofrep = {name: Client(servers[name], public_key(PUBLISHED), "flagd") for name in ("node", "edge")}
     frontend = {name: Client(servers[name], public_key(MIRRORED), "unleash") for name in ("node", "edge")}
@@ -251,8 +235,7 @@ def soak(args: argparse.Namespace, results: Results) -> None:
         create(node, PUBLISHED, "flagd", flagd_document(Values()))
         create(source, MIRRORED, "unleash", unleash_document(Values()))
         node.run("project", "create", MIRRORED)
-        mirror = Mirror(args.binary, node.endpoint)
-        stack.enter_context(mirror.following(source, MIRRORED))
+        mirror = stack.enter_context(Mirror(node, source, MIRRORED))
         node.run("key", "create", f"{MIRRORED}/live", "--import", "-", stdin=key(MIRRORED))
         for project in PUBLISHED, MIRRORED:
             node.run("key", "create", f"{project}/live", "--public", "--import", "-", stdin=public_key(project))
@@ -260,7 +243,8 @@ def soak(args: argparse.Namespace, results: Results) -> None:
         churn = Churn(node)
         edge = stack.enter_context(churn.edge("edge"))
         sidecar = stack.enter_context(agent.agent([node]))
-        until(lambda: edge.is_ready() and sidecar.is_ready(), "the edge and the agent")
+        edge.wait_until_ready()
+        sidecar.wait_until_ready()
         servers = {"node": node, "edge": edge, "agent": sidecar}
         with (
             churn.readers("node", node, WATCHED, polled="quiet", watches=20) as at_node,

@@ -3,14 +3,14 @@
 import http.client
 import json
 import os
-import subprocess
 import uuid
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
 from evaluation import Load, features, flag_set
-from nodes import ENVIRONMENT, TOKEN, CommandError, Node, Server, key, running, until
+from harness import Daemon, until
+from nodes import Node, Server, key
 
 # Each combination is a document. Documents repeat, because each new one adds its index to a cache of 64 MB.
 SWITCHES = [f"switch-{bit}" for bit in range(5)]
@@ -55,7 +55,7 @@ class Client:
 
     def evaluate(self, users: int) -> list[Values]:
         """No user comes twice, so a server that keeps anything for a user grows."""
-        with closing(http.client.HTTPConnection("127.0.0.1", self.server.http, timeout=MAX_DELAY_S)) as connection:
+        with closing(http.client.HTTPConnection(self.server.http, timeout=MAX_DELAY_S)) as connection:
             ask = self.ofrep if self.document_format == "flagd" else self.frontend
             return [ask(connection, str(uuid.uuid4())) for _ in range(users)]
 
@@ -121,28 +121,18 @@ def without_rollouts(values: Values) -> Values:
     return values & {*SWITCHES, STOPPED}
 
 
-class Mirror(Server):
+class Mirror(Daemon, Server):
     """Copies an Unleash environment from a source to a node of another cluster."""
 
-    @contextmanager
-    def following(self, source: Node, project: str) -> Iterator[None]:
+    def __init__(self, node: Node, source: Node, project: str) -> None:
+        Server.__init__(self, node.binary, node.grpc)
         key_file = source.data_dir.with_name("source.key")
         key_file.write_text(key(project))
-        options = [f"{project}/live", "--from=unleash", f"--url=http://127.0.0.1:{source.http}/api", f"--key-file={key_file}"]
+        options = [f"{project}/live", "--from=unleash", f"--url=http://{source.http}/api", f"--key-file={key_file}"]
         self.run("mirror", "add", *options)
         self.run("mirror", "run", *options, "--once")
-        command = [self.binary, "mirror", "run", *options, "--interval=200ms", f"--endpoints=http://{self.endpoint}"]
-        # A pipe would fill up and stall the mirror.
-        self.log = source.data_dir.with_name("mirror.log")
-        with self.log.open("w") as log:
-            environment = ENVIRONMENT | {"MERIDIAN_TOKEN": TOKEN}
-            self.process = subprocess.Popen(command, env=environment, text=True, stdout=log, stderr=log)
-        with running(self.process):
-            yield
+        command = [self.binary, "mirror", "run", *options, "--interval=200ms"]
+        Daemon.__init__(self, command, source.data_dir.with_name("mirror.log"), self.environment)
 
     def descriptors(self) -> int:
         return len(os.listdir(f"/proc/{self.process.pid}/fd"))
-
-    def check_alive(self) -> None:
-        if self.process.poll() is not None:
-            raise CommandError(f"the mirror exited with {self.process.returncode}: {self.log.read_text()[-1500:]}")

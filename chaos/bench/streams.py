@@ -21,8 +21,9 @@ from pathlib import Path
 from typing import Any
 
 import peers
-from nodes import NO_SHEDDING, Node, Process, cluster, create, document, key, next_line, running, spawn
-from polls import certified_directory, project, restarted
+from harness import Process, running
+from nodes import NO_SHEDDING, Node, cluster, create, document, key, next_line, spawn
+from polls import certified_directory, project, restart
 from results import Figures, Results, in_turns, main, ratios
 
 PROJECT = "streamed"
@@ -103,8 +104,8 @@ class Contest:
     def add_node(self, name: str, binary: str, protocol: str, changes: Changes, certified: Path, *options: str) -> None:
         """A lone node with TLS. Each contender has its own, so that none finds a message that another has paid for."""
         node = self.stack.enter_context(serving(binary, protocol, next(changes.documents), size=1))
-        self.stack.enter_context(restarted(node, certified))
-        self.add(name, protocol, node.endpoint, changes, f"--ca={certified}/certificate.pem", *options)
+        restart(node, certified)
+        self.add(name, protocol, node.grpc, changes, f"--ca={certified}/certificate.pem", *options)
 
     def run(self, results: Results, what: str, rounds: int, max_kb: Mapping[str, float]) -> dict[str, list[float]]:
         """Returns each round's time to the last stream, by contender."""
@@ -170,7 +171,7 @@ def etcd(args: argparse.Namespace, results: Results) -> None:
             if binary:
                 changes = small_changes()
                 leader = stack.enter_context(serving(binary, "json", next(changes.documents), size=3))
-                contest.add(name, "native", leader.endpoint, changes)
+                contest.add(name, "native", leader.grpc, changes)
         contest.add("etcd", "etcd", stack.enter_context(peers.etcd(args.etcd)).leader(), small_changes())
         # A round is short, so one pause of a server would weigh much among few.
         last = contest.run(results, "a change of 1 KB", 5 * args.rounds, {})

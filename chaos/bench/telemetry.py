@@ -7,12 +7,13 @@ low and at a high rate, and the difference is the cost of fetches. Targets: metr
 import argparse
 import http.server
 import re
-import shutil
 import sys
 import tempfile
 import threading
 
+from harness import require
 from nodes import UNLIMITED, cluster, report
+from results import Results, main
 
 # Reads a second. Under valgrind a node is some fifty times slower.
 FEW, MANY = 40, 400
@@ -48,14 +49,8 @@ def run(binary: str, directory: str, settings: dict[str, str], rate: int, second
     return seen["served"]["count"], int(collected[1])
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("binary")
-    parser.add_argument("--seconds", type=int, default=12, help="of each run")
-    args = parser.parse_args()
-    if not shutil.which("valgrind"):
-        print("SKIPPED the cost of telemetry: valgrind is not installed")
-        return 0
+def cost(args: argparse.Namespace, results: Results) -> None:
+    require("valgrind")
     collector = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Collector)
     threading.Thread(target=collector.serve_forever, daemon=True).start()
     kinds: dict[str, dict[str, str]] = {
@@ -72,14 +67,12 @@ def main() -> int:
         for name, settings in kinds.items():
             (few, less), (many, more) = (run(args.binary, directory, settings, rate, args.seconds) for rate in (FEW, MANY))
             takes[name] = (more - less) / (many - few)
-            print(f"{name:<10} {takes[name]:.0f} instructions for a fetch", flush=True)
-    missed = 0
+            results.row(f"{name}: instructions for a fetch", takes[name])
     for name, (beside, most) in TARGETS.items():
-        ratio = takes[name] / takes[beside]
-        missed += ratio > most
-        print(f"{'MISSED' if ratio > most else 'MET'}: {name} takes {ratio:.3f} times as much as {beside}, at most {most}")
-    return min(missed, 1)
+        results.row(f"{name} beside {beside}", 100 * takes[name] / takes[beside], "%", at_most=100 * most)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=12, help="of each run")
+    sys.exit(main(parser, {"cost": cost}, enforce=True))

@@ -63,8 +63,9 @@ scripts:
     ruff check
     pytest --quiet -p no:cacheprovider .ci/proof
     python3 -m doctest chaos/bench/results.py chaos/bench/soak.py
-    # Tests need no types.
-    git ls-files '*.py' ':!node/tests' ':!node/packaging' ':!*/test_*.py' | xargs mypy --strict --cache-dir target/mypy
+    # Tests need no types. Two runs, because .ci and the benchmarks each have a module `results`.
+    git ls-files '.ci/*.py' ':!*/test_*.py' | xargs mypy --strict --cache-dir target/mypy
+    git ls-files '*.py' ':!node/tests' ':!node/packaging' ':!.ci' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
 
 # Lint the workflows of this repository and of the manual. Needs actionlint.

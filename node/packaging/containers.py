@@ -7,8 +7,9 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
+
+from harness import Failed, until
 
 # Must match the Dockerfile.
 USER = 65532
@@ -93,15 +94,10 @@ class Containers:
 
     def until(self, what, holds):
         """Also retries after a failed request or command."""
-        deadline, failure = time.monotonic() + 90, None
-        while time.monotonic() < deadline:
-            try:
-                if holds():
-                    return
-            except (OSError, subprocess.CalledProcessError) as error:
-                failure = error
-            time.sleep(0.3)
-        self.fail(f"not in time: {what} ({failure})")
+        try:
+            until(holds, what, timeout_s=90, interval_s=0.3, despite=(OSError, subprocess.CalledProcessError))
+        except Failed as failure:
+            self.fail(str(failure))
 
     def fail(self, why):
         sys.exit("".join(f"{log.name}:\n{log.read_text()[-1500:]}" for log in self.work.glob("*.log")) + why)

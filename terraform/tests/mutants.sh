@@ -9,7 +9,8 @@ work=$(mktemp -d)
 packaging=$work/node/packaging
 trap 'rm -rf "$work"' EXIT
 cd "$(dirname "$0")/../.."
-git ls-files Cargo.toml terraform node/packaging node/tests/{harness.sh,prometheus} docs | xargs cp --parents --target-directory "$work"
+git ls-files Cargo.toml terraform node/packaging chaos/harness node/tests/{{harness,run}.sh,conftest.py,pytest.ini,prometheus} docs |
+    xargs cp --parents --target-directory "$work"
 cd "$work/terraform/modules"
 
 # Passes the alert rules through sed, so that a fault in them needs no compiler.
@@ -29,15 +30,15 @@ passes() {
     cdn) node ../tests/uncacheable.js "${programs[0]}" ;;
     packaging) "$packaging/check.sh" "${programs[0]}" ;;
     debian) "$packaging/install.sh" "$package" ;;
-    prometheus) "$work/node/tests/prometheus/run.sh" ./meridian ;;
+    prometheus) "$work/node/tests/run.sh" ./meridian prometheus ;;
     *) ../tests/days/run.sh "${programs[@]}" "$1" ;;
     esac >"$work/said" 2>&1
 }
 
 unnoticed=0
 # Any other failure means that the test did not run.
-failed_test='Test assertion failed|Missing expected failure|Unknown condition value|ERR_ASSERTION|^ *FAILED(:| [a-z]+_| at line| http)'
-failed_test+='|^AssertionError: (not true|mounts|\{)|not in time: each job'
+failed_test='Test assertion failed|Missing expected failure|Unknown condition value|ERR_ASSERTION|^ *FAILED(:| [a-z]+_| at line)'
+failed_test+='|^AssertionError: (not true|mounts|\{)|not within 90 s: each job|^E .*(FAILED:|does not open)'
 # What a guard is against; the test or day that has to notice; the file; what stands there; what stands there instead.
 breaks() {
     local what=$1 test=$2 file=$3 text

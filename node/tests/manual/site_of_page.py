@@ -6,10 +6,10 @@ import select
 import shlex
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
+from harness import until
 from page import OPERATOR
 
 HERE = Path(__file__).resolve().parent
@@ -122,10 +122,7 @@ class Site:
         return printed
 
     def until(self, what: str, holds: Callable[[], object]) -> None:
-        deadline = time.monotonic() + PATIENCE_S
-        while not holds():
-            assert time.monotonic() < deadline, f"not within {PATIENCE_S} s: {what}"
-            time.sleep(0.3)
+        until(holds, what, PATIENCE_S, interval_s=0.3)
 
     def jobs(self) -> str:
         return self.jobs_file.read_text(errors="replace")

@@ -11,10 +11,11 @@ import secrets
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from harness import checks, processes
 
 # Addresses on the test's own bridge.
 OPERATOR, ENDPOINTS, METADATA, BALANCER = "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"
@@ -35,22 +36,12 @@ UNITS = {
 
 
 def run(*command: object, stdin: str = "") -> str:
-    done = subprocess.run([str(word) for word in command], input=stdin, capture_output=True, text=True, timeout=600, check=False)
-    assert done.returncode == 0, f"{command} ended with {done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout.strip()
+    return processes.run(*command, stdin=stdin).stdout.strip()
 
 
 def until(what: str, condition: Callable[[], object]) -> None:
     """Waits until the condition is true and none of its commands fails."""
-    deadline, last = time.monotonic() + 120, ""
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except AssertionError as error:
-            last = str(error)
-        time.sleep(0.5)
-    raise AssertionError(f"not within two minutes: {what}. {last}")
+    checks.until(condition, what, interval_s=0.5, despite=AssertionError)
 
 
 class Instance:

@@ -1,0 +1,95 @@
+"""Raft between this build and an earlier release, whose program is the only word. `just chaos-upgrade` runs this.
+
+The first node runs one program and the others run the other, so each majority of the first node crosses releases.
+"""
+
+import base64
+import itertools
+import random
+
+import pytest
+from harness.checks import until
+from harness.cluster import cluster
+from harness.node import NO_SHEDDING, Node
+from harness.processes import CommandError
+
+ENVIRONMENT = "shop/live"
+# A busy machine must not cause an election.
+TIMERS = {"heartbeat_interval_ms": 400, "election_timeout_min_ms": 1900, "election_timeout_max_ms": 2000}
+
+
+@pytest.fixture(params=["one new node", "one old node"])
+def nodes(request, binary, words, tmp_path, keep):
+    assert len(words) == 1, "name the earlier program, whose path chaos/previous.sh prints"
+    first, others = (binary, words[0]) if request.param == "one new node" else (words[0], binary)
+    nodes = Node.voters([first, others, others], tmp_path, raft=TIMERS, limits=NO_SHEDDING)
+    keep(cluster(nodes, tls=True))
+    nodes[0].meridian("project", "create", "shop")
+    nodes[0].create_environment(ENVIRONMENT)
+    yield nodes
+    nodes[0].meridian("status", "--wait=healthy", "--timeout=60s")
+    assert [raft(node, "restarts_total") for node in nodes] == [0, 0, 0]
+
+
+def raft(node, metric):
+    return node.metrics()[f"meridian_raft_{metric}"]
+
+
+def make_leader(node):
+    command = ["leader", "transfer", "--to", node.config["node_id"]]
+    until(lambda: node.call(*command), "the transfer", despite=CommandError)
+    assert raft(node, "is_leader")
+
+
+def publish(node, document):
+    node.publish(ENVIRONMENT, document, "json", "--deadline=60s")
+
+
+def served(node):
+    return node.meridian("get", ENVIRONMENT, "--linearizable", "--deadline=60s")
+
+
+def test_each_transfer_takes_one_term(nodes):
+    for number, (leader, successor) in enumerate(itertools.permutations(nodes, 2)):
+        make_leader(leader)
+        publish(leader, number)
+        term = raft(leader, "term")
+        make_leader(successor)
+        assert [served(node) for node in nodes] == [str(number)] * 3
+        assert raft(successor, "term") == term + 1
+
+
+def test_voter_that_is_behind_elects_the_other_release_and_catches_up(nodes):
+    candidate, leader, voter = nodes
+    make_leader(leader)
+    voter.end()
+    for number in range(40):
+        publish(leader, number)
+    leader.end()
+    voter.restart()
+    assert served(voter) == "39"
+    assert raft(candidate, "is_leader")
+    publish(candidate, 40)
+    leader.restart()
+    assert served(leader) == "40"
+
+
+def test_voter_installs_the_snapshot_of_the_other_release_and_leads(nodes):
+    leader, _, voter = nodes
+    make_leader(leader)
+    voter.end()
+    last_held = raft(leader, "last_index")
+
+    def fill_log():
+        publish(leader, [base64.b64encode(random.randbytes(3_000_000)).decode()])
+        metrics = leader.metrics()
+        return metrics["meridian_raft_last_index"] - metrics["meridian_log_entries"] > last_held + 1
+
+    until(fill_log, "the purge of the entries that the voter lacks")
+    publish(leader, 1)
+    assert raft(leader, "is_leader")
+    voter.restart()
+    assert served(voter) == "1"
+    make_leader(voter)
+    publish(voter, 2)
+    assert [served(node) for node in nodes] == ["2"] * 3

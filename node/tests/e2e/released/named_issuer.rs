@@ -33,7 +33,9 @@ impl NamedIssuer {
         let issuer = Issuer::named(|_| URL.to_owned());
         let made = rcgen::generate_simple_self_signed([URL.replace("https://", "")]).unwrap();
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        let config = ServerConfig::builder().with_no_client_auth();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let config = config.unwrap().with_no_client_auth();
         let config = config.with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap();
         let (tls, address) = (TlsAcceptor::from(Arc::new(config)), issuer.address);
 

@@ -64,7 +64,7 @@ scripts:
     pytest --quiet -p no:cacheprovider .ci/proof
     python3 -m doctest chaos/bench/results.py chaos/bench/soak.py
     # Tests need no types. Two runs, because .ci and the benchmarks each have a module `results`.
-    git ls-files '.ci/*.py' ':!*/test_*.py' | xargs mypy --strict --cache-dir target/mypy
+    git ls-files '.ci/*.py' ':!.ci/proof/test_*' | xargs mypy --strict --cache-dir target/mypy
     git ls-files '*.py' ':!node/tests' ':!node/packaging' ':!.ci' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
 

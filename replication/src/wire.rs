@@ -282,15 +282,11 @@ impl Wire for AppendEntriesRequest<TypeConfig> {
     }
 
     fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
-        let vote: Vote = required("AppendRequest.vote", message.vote)?;
-        let commit: Option<LogId> = optional(message.leader_commit)?;
         let request = Self {
-            vote,
+            vote: required("AppendRequest.vote", message.vote)?,
             prev_log_id: optional(message.prev_log_id)?,
             entries: message.entries.into_iter().map(Entry::from_message).collect::<Result<_, _>>()?,
-            // A leader of 0.3.0 that has lost and regained the lead can pair old entries with its new commit (openraft's
-            // issue 2245). openraft would apply these entries, although a leader in between may have replaced them.
-            leader_commit: commit.filter(|commit| commit.leader_id <= vote.leader_id),
+            leader_commit: optional(message.leader_commit)?,
         };
         check_leader("AppendRequest.vote", &request.vote)?;
         check_chain(&request)?;

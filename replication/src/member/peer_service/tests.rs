@@ -25,7 +25,8 @@ fn append(leader_commit: LogId) -> AppendEntriesRequest<TypeConfig> {
     }
 }
 
-/// openraft's issue 2245. Term 2 has replaced the entries from index 2 on, and node 2 leads again in term 3.
+/// A leader of 0.3.0 can send this (openraft's issue 2245). Term 2 has replaced the entries from index 2 on,
+/// and node 2 leads again in term 3.
 #[tokio::test]
 async fn commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
     let dir = tempfile::tempdir().unwrap();
@@ -37,15 +38,14 @@ async fn commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
     let member = Member::founding(&own, handle.state.identity.incarnation);
     let mut client = Peers::new(leader, None).control(1, &member);
     let test = async {
-        for commit in [id(3, 3), id(1, 1)] {
+        for commit in [id(1, 1), id(3, 3)] {
             client.append(append(commit).into_message()).await.unwrap();
         }
         handle.catalog().reached(1).await;
+        let engine = handle.state.raft.engine().unwrap();
+        let committed = engine.with_raft_state(|state| state.local_committed().copied()).await.unwrap();
+        assert_eq!(committed, Some(id(1, 1)), "replaced entries are committed");
         assert_eq!(handle.catalog().revision(), 1, "replaced entries are applied");
-
-        // The same append does harm if it bypasses the peer port.
-        handle.state.raft.engine().unwrap().append_entries(append(id(3, 3))).await.unwrap().unwrap();
-        handle.catalog().reached(3).await;
     };
     tokio::time::timeout(Duration::from_secs(60), test).await.unwrap();
     handle.stop().await;

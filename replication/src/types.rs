@@ -6,6 +6,10 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use meridian_model::Outcome;
 
+pub(crate) use self::membership_edit::MembershipEdit;
+
+mod membership_edit;
+
 openraft::declare_raft_types!(
     /// Commands travel encoded: they are encoded once, by the proposer, and decoded once per node, by
     /// `apply`.
@@ -13,6 +17,7 @@ openraft::declare_raft_types!(
         D = EncodedCommand,
         R = Reply,
         Node = Member,
+        MembershipEdit = MembershipEdit,
 );
 
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;

@@ -22,8 +22,9 @@ use super::shared_settings::{self, Comparison};
 use super::{Coordinator, enrollment, leadership, list_ids};
 use crate::network::certificate::cannot_vote;
 use crate::network::identify::may_vote;
+use crate::raft::Engine;
 use crate::storable::{self, Proposal};
-use crate::types::{Member, Membership, TypeConfig};
+use crate::types::{LogId, Member, Membership, MembershipEdit, TypeConfig};
 
 /// About one round trip.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
@@ -66,6 +67,9 @@ impl Actor {
 }
 
 type Changes = ChangeMembers<u64, Member>;
+
+/// Keeps only the newer set of voters.
+const LEAVE_JOINT: Changes = ChangeMembers::AddVoterIds(BTreeSet::new());
 
 /// The exclusive right to change the membership, with the current roster.
 pub(super) struct ChangeLock {
@@ -263,7 +267,7 @@ fn finishing(roster: &Roster) -> Step {
     let removes =
         roster.members.values().any(|progress| progress.voter && progress.member.forget_after_ms == LEAVING);
     Step {
-        changes: vec![ChangeMembers::AddVoterIds(BTreeSet::new())],
+        changes: vec![LEAVE_JOINT],
         retain: !removes,
         by: Actor::internal(CLUSTER),
         note: "members: finished a change whose leader was lost".to_owned(),
@@ -312,11 +316,9 @@ pub(super) async fn write(
     let written = tokio::spawn(async move {
         let ChangeLock { roster, guard } = lock;
         let Step { changes, retain, by, note } = step;
-        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: roster.log_id };
-        let changes = ChangeMembers::Batch(changes);
         let engine = cluster.raft.engine().map_err(|_| not_leader(&cluster))?;
-        match engine.change_membership_if(changes, retain, [unchanged]).await {
-            Ok(_) => tracing::info!(actor = by.actor, "{note}"),
+        match commit(&engine, roster.log_id, changes, retain).await {
+            Ok(()) => tracing::info!(actor = by.actor, "{note}"),
             Err(error) => return Err(failed(&cluster, &roster, error)),
         }
         write_note(&cluster, by, note).await;
@@ -327,6 +329,24 @@ pub(super) async fn write(
         // Still under way, or ended with the runtime.
         Ok(Err(_)) | Err(_) => Err(ChangeError::Unknown),
     }
+}
+
+/// Commits changes to the membership of the entry `base`, and leaves the joint configuration if they need one.
+async fn commit(
+    engine: &Engine,
+    base: Option<LogId>,
+    changes: Vec<Changes>,
+    retain: bool,
+) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+    let edit = |changes, last_membership_log_id| {
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
+        engine.change_membership_if(MembershipEdit(changes), retain, [unchanged])
+    };
+    let written = edit(ChangeMembers::Batch(changes), base).await?;
+    if written.membership.is_some_and(|membership| membership.get_joint_config().len() > 1) {
+        edit(LEAVE_JOINT, Some(written.log_id)).await?;
+    }
+    Ok(())
 }
 
 /// The largest membership on the way of these changes: the joint one if the voters change.

@@ -13,8 +13,18 @@ const run = promisify(execFile);
 /** Timeout of each step. */
 const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
 
+/** A busy machine must not cause an election. */
+const PATIENT_TIMERS = {
+  MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS: "400",
+  MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS: "1400",
+  MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS: "1500",
+};
+
 export async function start(binary, executablePath, screenshots) {
-  const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], { stdio: ["pipe", "pipe", "inherit"] });
+  const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], {
+    stdio: ["pipe", "pipe", "inherit"],
+    env: { ...process.env, ...PATIENT_TIMERS },
+  });
   const { value: line } = await createInterface(dev.stdout)[Symbol.asyncIterator]().next();
   if (!line) throw new Error("meridian dev did not start");
   const cluster = JSON.parse(line);

@@ -16,6 +16,8 @@ fn refusals_during_a_rollout_name_whole_commands() {
     team.ann.publish(11, 1, "").ok();
     team.ann.run("rollout pause ENV --reason lunch").ok();
     let paused = team.bob.publish(12, 1, "").fails(4, &["lunch"]);
+    let late = team.bob.run("rollout wait ENV --wait-for 1s").fails(11, &["the rollout waits"]);
+    assert_eq!(advised(&late, "rollout resume"), advised(&paused, "rollout resume"));
     team.bob.run(advised(&paused, "rollout resume")).ok();
 
     let running = team.bob.publish(12, 1, "").fails(4, &[]);
@@ -23,4 +25,18 @@ fn refusals_during_a_rollout_name_whole_commands() {
     let untested = team.bob.run("rollback ENV --to 2").fails(4, &[]);
     team.bob.run(advised(&untested, "rollout abort")).ok();
     assert_eq!(team.bob.run(advised(&running, "rollout wait")).code, 13);
+}
+
+#[test]
+fn writes_say_what_is_paused() {
+    let team = Team::staged("hints-queue");
+    team.ann.publish(11, 1, "").ok();
+    team.bob.run("flag enable ENV banner --queue").ok();
+    let replaced = team.ann.publish(12, 1, "--replace");
+    let resume = advised(&replaced.stderr, "queue resume");
+    assert_eq!(advised(&team.bob.run("queue list ENV").ok(), "queue resume"), resume);
+    team.bob.run(resume).ok();
+
+    team.ann.run("rollout pause ENV --reason lunch").ok();
+    team.bob.run("flag disable ENV cart --now --reason broken").says(&["stays paused"]);
 }

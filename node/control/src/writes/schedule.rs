@@ -44,8 +44,9 @@ pub(super) fn of_switch(rollout: &Rollout, newest: Version, directory: &Director
         format!("{} of {} min", baked_s / 60, bake_s / 60)
     };
     let (version, stage, stages) = (rollout.version, rollout.stage(), rollout.policy.stage_count());
+    let verb = if rollout.state == RolloutState::Paused { "stays paused" } else { "goes on" };
     let text = format!(
-        "the rollout of {version} goes on with it as {newest}, stage {stage} of {stages}, {baked} baked"
+        "the rollout of {version} {verb} with it as {newest}, stage {stage} of {stages}, {baked} baked"
     );
     Schedule { version, text, everywhere_in_s: 0, blocks_for_s: 0 }
 }

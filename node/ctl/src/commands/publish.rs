@@ -10,7 +10,10 @@ use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
 use meridian_client::{Accept, Client};
 use serde::Serialize;
+use tokio::time::timeout;
 
+use super::environments::GLANCE_TIME;
+use super::queue;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
 use crate::connection::Connection;
@@ -174,6 +177,9 @@ pub(crate) async fn publish(
     let response = write::send(&client, request, KEEPS).await.map_err(|error| error.hint_if_missing(at))?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
+    if publish.replace || publish.now {
+        glance_at_queue(&client, at, output).await;
+    }
     change.show_and_wait(&client, at, publish.wait, output).await
 }
 
@@ -191,7 +197,13 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     };
     let response = write::send(client, request, keeps).await?;
     let change = Change::written(ChangeKind::Rollback, &environment, response);
+    glance_at_queue(client, &environment, output).await;
     change.show_and_wait(client, &environment, wait, output).await
+}
+
+/// Gives up soon, because the answer to an urgent write waits for it.
+async fn glance_at_queue(client: &Client, at: &EnvironmentName, output: Output) {
+    let _ = timeout(GLANCE_TIME, queue::note_if_paused(client, at, output)).await;
 }
 
 #[derive(Serialize)]

@@ -80,6 +80,18 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
     }
 }
 
+/// Follows a write that can end a rollout early, because that pauses the queue.
+pub(super) async fn note_if_paused(client: &Client, at: &EnvironmentName, output: Output) {
+    let Ok(mut details) = environments::details(client, Some(at), |_| true).await else { return };
+    let queue = details.take(|environment| &mut environment.queue);
+    if let paused @ 1.. = queue.iter().filter(|change| change.item.paused).count() {
+        output.note(&format!(
+            "the queue is paused with {}: `meridian queue list {at}` shows it, and `meridian queue resume {at}` lets it go on",
+            counted(paused, "change")
+        ));
+    }
+}
+
 #[derive(Serialize)]
 struct Queue {
     #[serde(skip)]
@@ -101,10 +113,11 @@ impl View for Queue {
             return writeln!(to, "no change is queued");
         }
         write_table(&COLUMNS[usize::from(self.is_one_environment)..], &self.queue, now_ms, to)?;
-        if self.queue.iter().any(|row| row.item.paused) {
+        if let Some(row) = self.queue.iter().find(|row| row.item.paused) {
+            let at = format!("{}/{}", row.project, row.environment);
             writeln!(
                 to,
-                "a paused change waits for `meridian queue resume PROJECT/ENV` or `meridian queue remove PROJECT/ENV ID`"
+                "a paused change waits for `meridian queue resume {at}` or `meridian queue remove {at} OBJECT`"
             )?;
         }
         Ok(())

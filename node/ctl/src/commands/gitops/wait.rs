@@ -23,7 +23,7 @@ use super::undone::{Cause, Item, Problem};
 use super::work::Work;
 use super::{check, release};
 use crate::commands::rollout::results::Results;
-use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL};
+use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL, wait_again};
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;
@@ -332,11 +332,7 @@ impl Waiter {
         let Self { at, last_seen, .. } = self;
         let hint = match self.goal {
             Goal::Idle(_) => "its files are not applied; repeat the command".to_owned(),
-            Goal::Done(version) => {
-                format!(
-                    "the version stays published; `meridian rollout wait {at} --version {version}` waits again"
-                )
-            }
+            Goal::Done(version) => wait_again(at, version, self.noted.as_ref().map(|step| step.state)),
         };
         let error =
             CommandError::new(Kind::NotInTime, format!("{at} is not in time: {last_seen}")).hint(hint);

@@ -12,11 +12,10 @@ use meridian_client::proto::admin_v2::{Abort, Options};
 use serde::Serialize;
 
 use super::Step;
-use crate::commands::{environments, write};
+use crate::commands::{queue, write};
 use crate::findings;
-use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::{clean, counted};
+use crate::text::clean;
 use crate::view::View;
 
 pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(), Exit> {
@@ -53,19 +52,8 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
         warnings: response.warnings.into_iter().map(FindingView::from).collect(),
         pins: response.pins.into_iter().map(MetPin::from).collect(),
     })?;
-    note_paused_queue(client, at, output).await;
+    queue::note_if_paused(client, at, output).await;
     Ok(())
-}
-
-async fn note_paused_queue(client: &Client, at: &EnvironmentName, output: Output) {
-    let Ok(mut details) = environments::details(client, Some(at), |_| true).await else { return };
-    let queue = details.take(|environment| &mut environment.queue);
-    if let paused @ 1.. = queue.iter().filter(|change| change.item.paused).count() {
-        output.note(&format!(
-            "the queue is paused with {}: `meridian queue list {at}` shows it, and `meridian queue resume {at}` lets it go on",
-            counted(paused, "change")
-        ));
-    }
 }
 
 #[derive(Serialize)]

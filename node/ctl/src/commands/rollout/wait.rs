@@ -185,7 +185,9 @@ impl Wait {
                 Err(error) if began.elapsed() >= limit => {
                     let message =
                         format!("not in time: the progress of version {version} is unknown: {error}");
-                    return Err(CommandError::new(Kind::NotInTime, message).hint(wait_again(at, version)));
+                    return Err(
+                        CommandError::new(Kind::NotInTime, message).hint(wait_again(at, version, None))
+                    );
                 }
                 Err(error) => output.note(&clean(&format!("still waiting: {error}"))),
             }
@@ -221,8 +223,14 @@ fn position(rollout: admin::Rollout) -> String {
     super::status::position(&DescribedRollout::new(rollout, None).into()) + &hold
 }
 
-fn wait_again(at: &EnvironmentName, version: u64) -> String {
-    format!("the version stays published; `meridian rollout wait {at} --version {version}` waits again")
+pub(crate) fn wait_again(at: &EnvironmentName, version: u64, state: Option<State>) -> String {
+    let resume = match state {
+        Some(State::Paused) => format!("`meridian rollout resume {at} --reason TEXT` ends the pause, and "),
+        _ => String::new(),
+    };
+    format!(
+        "the version stays published; {resume}`meridian rollout wait {at} --version {version}` waits again"
+    )
 }
 
 /// The end of a wait.
@@ -293,10 +301,11 @@ impl Waited {
             .map(|it| it.base.clone())
             .filter(|it| it.state() == state)
             .map_or_else(|| format!("{}: {reason}", state_name(state)), position);
-        let late = |why: String| {
-            Err(CommandError::new(Kind::NotInTime, format!("not in time: {share}{why}"))
-                .hint(wait_again(at, version)))
-        };
+        let late =
+            |why: String| {
+                Err(CommandError::new(Kind::NotInTime, format!("not in time: {share}{why}"))
+                    .hint(wait_again(at, version, Some(state))))
+            };
         let result = match state {
             State::Unspecified => Err(CommandError::local(format!(
                 "{at} has had two rollouts since version {version}, so its end is no longer kept"
@@ -307,7 +316,8 @@ impl Waited {
                     .reason(&state_name(state))
                     .hint(format!("`meridian history {at}` shows what is served now")))
             }
-            State::Baking | State::Paused if !reached => late(format!("; the rollout goes on: {ended}")),
+            State::Baking if !reached => late(format!("; the rollout goes on: {ended}")),
+            State::Paused if !reached => late(format!("; the rollout waits: {ended}")),
             State::Done if !reached && in_all_regions => late(String::new()),
             State::Done if !reached => {
                 late(format!("; not all regions are known to serve version {version}"))

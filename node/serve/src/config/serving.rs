@@ -19,6 +19,14 @@ pub struct Freshness {
     pub bound: Duration,
 }
 
+impl Freshness {
+    /// Whether a node or an edge of this staleness is *current*: it has proved a moment ago that it holds every
+    /// change. One that only answers, or that has no proof yet, is *stale*.
+    pub fn is_current(&self, staleness: Option<Duration>) -> bool {
+        staleness.is_some_and(|staleness| staleness <= self.degraded_after)
+    }
+}
+
 impl Default for Freshness {
     fn default() -> Self {
         reader::unset(Self::read)

@@ -20,7 +20,7 @@ def balancer(name, node, grpc, http):
     addresses = {r":?\b8400": grpc, r":?\b8402": http, "10.1.0.1:7400": node.grpc, "10.1.0.1:7402": node.http}
     if name == "haproxy":
         own = {r"\b7403": node.port + 3, "defaults": f"defaults\n    source {PROXY}"}
-        Path("haproxy.cfg").write_text(example(PAGE, name, addresses | own))
+        Path("haproxy.cfg").write_text(example(PAGE, name, addresses | own, "One region"))
         return started(["haproxy", "-db", "-f", "haproxy.cfg"], lambda: fetch(http, "/readyz"))
     if not STREAM_MODULE.exists():
         pytest.skip("libnginx-mod-stream is not installed")

@@ -20,7 +20,7 @@ use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::leader_clock::Reading;
-use crate::reads::readiness::Readiness;
+use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
 use crate::state::compaction;
 use crate::storable::{self, Proposal};
@@ -394,6 +394,10 @@ impl Replica for Handle {
 
     fn readiness(&self) -> Readiness {
         self.readiness()
+    }
+
+    fn catching_up(&self) -> Option<NotReady> {
+        self.state.catching_up()
     }
 
     fn is_read_only(&self) -> bool {

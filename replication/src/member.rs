@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
+use self::catch_up::CatchUp;
 use self::daemon::Daemon;
 use self::supervisor::Supervision;
 use crate::error::signal::FatalSignal;
@@ -32,13 +33,14 @@ use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
 use crate::state::machine::StateMachine;
-use crate::state::restart_floor::RestartFloor;
+use crate::state::publisher::Publisher;
 use crate::state::store::Store;
 use crate::state::{compaction, disk};
 use crate::storage::identity::DataDir;
 use crate::time::{millis, now_ms};
 use crate::types::Member;
 
+mod catch_up;
 pub(crate) mod daemon;
 mod lateness;
 mod outage;
@@ -78,7 +80,8 @@ pub(crate) struct MemberState {
     complete: AtomicBool,
     /// Latched: a membership is never taken away.
     has_membership: AtomicBool,
-    restart_floor: RestartFloor,
+    publisher: Arc<Publisher>,
+    catch_up: CatchUp,
     append_stream_closed: Arc<Notify>,
     pub(crate) prover: Prover,
     pub(crate) daemon: Daemon,
@@ -142,7 +145,6 @@ impl MemberState {
     }
 
     pub(crate) fn readiness(&self) -> Readiness {
-        let applied = self.catalog.revision();
         let behind = |otherwise| self.local.receiving.lock().clone().unwrap_or(otherwise);
         Readiness::NotReady(if let Some(fatal) = self.fatal.error() {
             NotReady::Failed(fatal.to_string())
@@ -150,14 +152,21 @@ impl MemberState {
             NotReady::Stopping
         } else if !self.has_membership() {
             behind(NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() })
-        } else if let Some(target) = self.restart_floor.missing(applied) {
-            behind(NotReady::CatchingUp { applied, target })
-        } else if !self.complete.load(Ordering::Acquire) {
+        } else if let Some(awaited) = self.catch_up.awaited_at_start() {
+            behind(awaited)
+        } else if self.catalog.revision() == 0 || !self.complete.load(Ordering::Acquire) {
             // The node started empty, so it may hold only a part of the state.
-            behind(NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied) })
+            let applied = self.publisher.revision();
+            behind(NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied).max(1) })
         } else {
             return Readiness::Ready;
         })
+    }
+
+    /// See [`crate::Replica::catching_up`].
+    pub(crate) fn catching_up(&self) -> Option<NotReady> {
+        let step = self.catch_up.step()?;
+        Some(self.local.receiving.lock().clone().unwrap_or(step))
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
@@ -292,6 +301,7 @@ async fn run(
     tasks.spawn(lateness::warn(Duration::from_millis(raft.config().heartbeat_interval)));
     tasks.spawn(outage::survey(state.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
+    tasks.spawn(catch_up::run(state.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
     tasks.spawn(slow_leader::run(coordinator.clone()));
@@ -359,10 +369,11 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         restored => restored.map(|applied| (applied, None)),
     })?;
     let usage = store.usage.clone();
-    let (committed, last_index) = (applied.last, usage.stats().last_index);
     let raft = Raft::new(node_id, config, applied.membership.clone());
     let catalog = Arc::new(Catalog::new(region, View::default()));
-    let machine = StateMachine::new(applied, catalog.clone(), store.clone(), store.lock_machine().await)?;
+    let publisher = Arc::new(Publisher::new(catalog.clone()));
+    let machine = StateMachine::new(applied, publisher.clone(), store.clone(), store.lock_machine().await)?;
+    let catch_up = CatchUp::new(publisher.clone());
 
     let identity = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
     let peers = Peers::new(identity.clone(), tls);
@@ -410,7 +421,8 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         initialized,
         complete,
         has_membership: AtomicBool::new(false),
-        restart_floor: RestartFloor::new(committed.map(|id| id.index), last_index),
+        publisher,
+        catch_up,
         append_stream_closed: Arc::default(),
         prover,
         daemon: Daemon::new(software_version),

@@ -6,7 +6,7 @@ pub(crate) mod disk;
 pub(crate) mod documents;
 mod legacy_catalog;
 pub(crate) mod machine;
-pub(crate) mod restart_floor;
+pub(crate) mod publisher;
 pub(crate) mod store;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Logs how far a joining or restarted node has come, until it is ready for the first time.
+//! Logs how far a joining, restarted or returning node has come.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,21 +13,28 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn log(health: Health, stopping: CancellationToken) -> Result<(), Infallible> {
     let mut ticks = meridian_serve::ticks(INTERVAL);
     let mut logged = None;
+    let mut was_ready = false;
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
-        match health.ready() {
+        let step = match health.ready() {
             Ok(()) => {
-                tracing::info!("ready to serve");
-                stopping.cancelled().await;
+                let step = health.replica().and_then(|replica| replica.catching_up());
+                if !std::mem::replace(&mut was_ready, true) {
+                    tracing::info!("ready to serve");
+                } else if step.is_none() && logged.is_some() {
+                    tracing::info!("serving the newest state of this node again");
+                }
+                step
+            }
+            Err(HealthError::NotReady(step @ (NotReady::Receiving { .. } | NotReady::CatchingUp { .. }))) => {
+                Some(step)
             }
             // Replication logs what a node without a membership waits for.
-            Err(HealthError::NotReady(step @ (NotReady::Receiving { .. } | NotReady::CatchingUp { .. })))
-                if logged.as_ref() != Some(&step) =>
-            {
-                tracing::info!("{step}");
-                logged = Some(step);
-            }
-            Err(_) => {}
+            Err(_) => None,
+        };
+        if let Some(step) = step.as_ref().filter(|_| step != logged) {
+            tracing::info!("{step}");
         }
+        logged = step;
     }
     Ok(())
 }

@@ -128,6 +128,8 @@ impl Service {
         if request.vote.leader_id.node_id == self.state.identity.node_id {
             return Err(Status::invalid_argument("an append in this node's own name"));
         }
+        let commit = request.leader_commit.map_or(0, |id| id.index);
+        self.state.catch_up.hear_leader(Some(commit), self.state.prover.staleness());
         Ok(request)
     }
 
@@ -275,10 +277,12 @@ impl PeerService for Service {
             let _receiving = receiving;
             let installed = async {
                 let report = |received_bytes, size_bytes| {
+                    state.catch_up.hear_leader(None, state.prover.staleness());
                     *state.local.receiving.lock() = Some(NotReady::Receiving { received_bytes, size_bytes });
                 };
                 let received =
                     snapshot::receive(&state.store.snapshots, &mut parts, &progress, report).await?;
+                state.catch_up.hear_leader(None, state.prover.staleness());
                 let offset = received.file.size_bytes();
                 let snapshot =
                     crate::storage::snapshot::Snapshot { meta: received.meta, snapshot: received.file };

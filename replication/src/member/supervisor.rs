@@ -50,7 +50,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Supervision {
     pub(crate) restarts: AtomicU64,
     pub(crate) free_bytes: AtomicU64,
-    /// The catalog's revision at the last restart. The store lacks a part of it until Raft has applied it again.
+    /// The newest view's revision at the last restart. The store lacks a part of it until Raft has applied it again.
     pub(crate) restarted_at: AtomicU64,
 }
 
@@ -108,16 +108,16 @@ pub(super) async fn run(state: &MemberState, mut engine: Option<Engine>) {
 
 /// `old_log` keeps a log whose unsynced records are not discarded yet for the next attempt.
 async fn restart(state: &MemberState, old_log: &mut Option<LogStore>) -> Result<Engine, StartError> {
-    let MemberState { raft, peers, store, catalog, supervision, .. } = state;
+    let MemberState { raft, peers, store, publisher, supervision, .. } = state;
     let (machine_lock, _snapshots) = (store.lock_machine().await, store.lock_snapshots().await);
-    supervision.restarted_at.store(catalog.revision(), Ordering::Release);
+    supervision.restarted_at.store(publisher.revision(), Ordering::Release);
     supervision.free_bytes.store(u64::MAX, Ordering::Relaxed);
     let machine = block_in_place(|| {
         *old_log = old_log.take().or_else(|| store.detach_log());
         old_log.iter().try_for_each(LogStore::discard_unsynced)?;
         *old_log = None;
         let applied = disk::restore(state.data_dir.lock().as_mut().ok_or(Error::Closed)?, store)?;
-        StateMachine::new(applied, catalog.clone(), store.clone(), machine_lock)
+        StateMachine::new(applied, publisher.clone(), store.clone(), machine_lock)
     })?;
     let engine = start(raft, peers, store.log()?, machine).await?;
     supervision.restarts.fetch_add(1, Ordering::Relaxed);

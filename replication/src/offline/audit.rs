@@ -87,7 +87,12 @@ impl Handle {
         let lock = store.lock_snapshots().await;
         self.state.check_store()?;
         let snapshot = store.newest_snapshot();
-        let directory = self.state.catalog.view().directory.clone();
+        let view = self.state.catalog.view();
+        // While the member catches up, its disk is ahead of its view.
+        if snapshot.as_ref().is_some_and(|file| file.index() > view.revision) {
+            return Err(ReadError::Busy);
+        }
+        let directory = view.directory.clone();
         // The commit index of the view may not be in the file yet.
         let log = store.log().map_err(|_| ReadError::Stopping)?;
         log.sync().await.map_err(|error| ReadError::Machine(error.to_string()))?;

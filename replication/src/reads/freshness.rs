@@ -101,6 +101,18 @@ impl Prover {
         }
     }
 
+    /// Asks once what the view must have, without waiting for it.
+    pub(crate) async fn ask(&self, timeout: Duration) -> Result<ReadPoint, BarrierError> {
+        let asked_at = Instant::now();
+        let proof = (self.source)(ProofRequest { confirm: false, timeout, oldest_edge: None }).await?;
+        Ok(ReadPoint { index: proof.revision, asked_at })
+    }
+
+    /// Records that the view has reached this point.
+    pub(crate) fn prove(&self, point: ReadPoint) {
+        self.freshness.prove(point.asked_at, Duration::ZERO);
+    }
+
     /// See [`crate::Replica::barrier`].
     pub(crate) async fn barrier(&self, timeout: Duration) -> Result<u64, BarrierError> {
         let deadline = Instant::now() + timeout;
@@ -112,7 +124,7 @@ impl Prover {
         let point = self.barriers.share(timeout, request).await?;
         let reached = timeout_at(deadline.into(), self.catalog.reached(point.index)).await;
         reached.map_err(|_| BarrierError::TimedOut)?;
-        self.freshness.prove(point.asked_at, Duration::ZERO);
+        self.prove(point);
         Ok(self.catalog.revision())
     }
 }

@@ -2,7 +2,7 @@
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// It holds data and has applied what it may have served before it started.
+    /// It holds data and has caught up since its start, or has given that up.
     Ready,
     NotReady(NotReady),
 }
@@ -21,7 +21,10 @@ pub enum NotReady {
         *.received_bytes as f64 / 1e6, *.size_bytes as f64 / 1e6
     )]
     Receiving { received_bytes: u64, size_bytes: u64 },
-    /// It may have served more than it has applied.
+    /// A starting node does not know yet how far it is behind.
+    #[error("catching up: waiting for the commit index of a leader")]
+    NoCommitIndex,
+    /// The cluster has committed more than the node has applied.
     #[error("catching up: applied {applied} of {target}")]
     CatchingUp { applied: u64, target: u64 },
     /// An edge or an agent that has not received a copy yet.

@@ -10,7 +10,7 @@ use meridian_model::{Document, Release};
 use super::barrier::BarrierError;
 use super::catalog::Catalog;
 use super::leader_clock::Reading;
-use super::readiness::Readiness;
+use super::readiness::{NotReady, Readiness};
 use crate::error::ReadError;
 
 /// A copy of the state, and its freshness. Only the methods that return futures wait.
@@ -24,6 +24,11 @@ pub trait Replica: Debug + Send + Sync {
     fn node_id(&self) -> u64;
 
     fn readiness(&self) -> Readiness;
+
+    /// How far a member has come while a leader sends it what it has missed. Its view stays as it was meanwhile.
+    fn catching_up(&self) -> Option<NotReady> {
+        None
+    }
 
     /// Whether the replica cannot write to its disk. It serves all the same.
     fn is_read_only(&self) -> bool;

@@ -17,9 +17,10 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::applied::AppliedState;
 use super::documents::missing;
+use super::publisher::{Changes, Publisher};
 use super::store::{Capture, Store};
 use crate::platform::block_in_place;
-use crate::reads::catalog::{Catalog, Served, View};
+use crate::reads::catalog::{Served, View};
 use crate::storage::Error;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::trace::{Cause, Step};
@@ -31,7 +32,7 @@ const MAX_BATCH_ENTRIES: usize = 256;
 pub(crate) struct StateMachine {
     applied: AppliedState,
     view: View,
-    catalog: Arc<Catalog>,
+    publisher: Arc<Publisher>,
     store: Arc<Store>,
     /// See [`Store::lock_machine`].
     _lock: OwnedMutexGuard<()>,
@@ -53,24 +54,24 @@ impl StateMachine {
     /// Reads the served documents from disk and publishes the first view.
     pub(crate) fn new(
         applied: AppliedState,
-        catalog: Arc<Catalog>,
+        publisher: Arc<Publisher>,
         store: Arc<Store>,
         lock: OwnedMutexGuard<()>,
     ) -> Result<Self, Error> {
-        let view = view_of(&applied, catalog.region(), &store)?;
-        let machine = Self { applied, view, catalog, store, _lock: lock };
+        let view = view_of(&applied, publisher.catalog().region(), &store)?;
+        let machine = Self { applied, view, publisher, store, _lock: lock };
         machine.replace_view();
         Ok(machine)
     }
 
-    /// After a restart of Raft the catalog may show entries that never reached this disk.
-    fn is_behind_catalog(&self) -> bool {
-        self.view.revision < self.catalog.revision()
+    /// After a restart of Raft an earlier view may have entries that never reached this disk.
+    fn is_behind_publisher(&self) -> bool {
+        self.view.revision < self.publisher.revision()
     }
 
     fn replace_view(&self) {
-        if !self.is_behind_catalog() {
-            self.catalog.replace(self.view.clone());
+        if !self.is_behind_publisher() {
+            self.publisher.publish(self.view.clone(), None);
         }
     }
 
@@ -120,7 +121,7 @@ impl StateMachine {
     }
 
     fn publish(&mut self, mut batch: Batch) -> Result<(), Error> {
-        let was_behind = self.is_behind_catalog();
+        let was_behind = self.is_behind_publisher();
         self.view.revision = self.applied.index();
         self.view.next_expiry_ms = self.applied.state.next_expiry_ms();
         self.view.directory = self.applied.state.directory().clone();
@@ -128,7 +129,8 @@ impl StateMachine {
         batch.touched.dedup();
         let mut arrived = Vec::new();
         for at in &batch.touched {
-            let Some(release) = self.view.directory.served(at, self.catalog.region()).cloned() else {
+            let Some(release) = self.view.directory.served(at, self.publisher.catalog().region()).cloned()
+            else {
                 self.view.served.remove_mut(at);
                 // One batch may end a rollout and delete its environment.
                 self.view.canary.remove_mut(at);
@@ -171,16 +173,29 @@ impl StateMachine {
             self.replace_view();
             return Ok(());
         }
-        let touched = batch.touched.into_iter().map(|at| (batch.causes.remove(&at), at));
-        self.catalog.publish(self.view.clone(), touched, batch.row_keys.iter().map(Vec::as_slice));
-        self.catalog.arrived(&arrived);
+        let touched = batch.touched.into_iter().map(|at| (batch.causes.remove(&at), at)).collect();
+        self.publisher
+            .publish(self.view.clone(), Some(Changes { touched, row_keys: batch.row_keys, arrived }));
         Ok(())
+    }
+
+    /// Runs `answer` once readers see what is applied now. That takes time only for a leader that was just deposed or elected.
+    fn when_shown(&self, answer: impl FnOnce() + Send + 'static) {
+        let (catalog, revision) = (self.publisher.catalog(), self.view.revision);
+        if catalog.revision() >= revision {
+            return answer();
+        }
+        let catalog = catalog.clone();
+        tokio::spawn(async move {
+            catalog.reached(revision).await;
+            answer();
+        });
     }
 
     fn install(&mut self, file: &SnapshotFile) -> Result<(), Error> {
         self.applied = AppliedState::load(file)?;
         self.store.install(file)?;
-        self.view = view_of(&self.applied, self.catalog.region(), &self.store)?;
+        self.view = view_of(&self.applied, self.publisher.catalog().region(), &self.store)?;
         self.replace_view();
         Ok(())
     }
@@ -247,8 +262,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 replies.extend(responder.map(|responder| (responder, reply)));
             }
             self.publish(batch).map_err(io::Error::other)?;
-            for (responder, reply) in replies {
-                responder.send(reply);
+            if !replies.is_empty() {
+                self.when_shown(|| replies.into_iter().for_each(|(responder, reply)| responder.send(reply)));
             }
         }
         Ok(())

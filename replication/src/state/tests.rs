@@ -13,6 +13,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage as _, RaftStateMachine as _};
 
 use super::disk::Disk;
 use super::machine::StateMachine;
+use super::publisher::Publisher;
 use crate::reads::catalog::{Catalog, View};
 use crate::storage::identity::DataDir;
 use crate::storage::snapshot::newest_first;
@@ -108,7 +109,8 @@ async fn follower_writes_the_next_entry_before_it_applies_the_newest_commit() {
     let (mut log, store) = (disk.log, Arc::new(disk.store));
     let catalog = Arc::new(Catalog::new("eu-west".parse().unwrap(), View::default()));
     let lock = store.lock_machine().await;
-    let mut machine = StateMachine::new(disk.applied, catalog, store, lock).unwrap();
+    let mut machine =
+        StateMachine::new(disk.applied, Arc::new(Publisher::new(catalog)), store, lock).unwrap();
     let leader_id = LeaderId { term: 1, node_id: 1 };
     let entry = |index| Entry { log_id: LogId { leader_id, index }, payload: EntryPayload::Blank };
 

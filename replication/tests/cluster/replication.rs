@@ -127,7 +127,10 @@ async fn node_behind_purged_log_gets_snapshot() {
     }
     cluster.publish(&at, "after").await;
     cluster.start(3).await;
-    cluster.served(3, &at, "after").await;
+    let served = || cluster.up[&3].catalog().view().served(&at).unwrap().document.open().unwrap();
+    let first_change =
+        eventually("the view changes", async || Some(served()).filter(|it| it != "before")).await;
+    assert!(first_change == "after", "the node has shown the snapshot, or a part of the log after it");
     cluster.agree().await;
 }
 

@@ -121,9 +121,12 @@ async fn admit(
     if let Some(name) = flag_set {
         check_target(access, &reader, name)?;
     }
-    // Clients send no version, so a lagging node would roll them back. Without a leader it serves anyway.
-    if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS) {
-        let _ = access.checker.catch_up().await;
+    // Clients send no version, so a lagging node would roll them back. A node that cannot catch up serves anyway.
+    if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS)
+        && access.checker.catch_up().await.is_err()
+        && let Some(step) = access.replica.catching_up()
+    {
+        return Err(Status::unavailable(format!("this node is {step}: another one may serve")));
     }
     let limit = MessageLimit::from_headers(headers)?;
     let coding = encoding::choose(headers, &[Coding::Gzip]);

@@ -1,0 +1,129 @@
+//! A node that catches up over a slow link shows its old state and then the present one.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
+
+use meridian_proto::flagd::FetchAllFlagsRequest;
+use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
+use serde_json::json;
+use tonic::{Code, Status};
+
+use crate::support::{ManualCluster, Node, bearer, channel, file, http_post_with, until};
+
+/// Heartbeats and votes stay below this on their connection, and documents exceed it.
+const FREE_BYTES: usize = 64 << 10;
+
+/// Stands before a peer port. Documents pass only as far as the test allows.
+#[derive(Default)]
+struct Link {
+    allowance: Mutex<usize>,
+    raised: Condvar,
+}
+
+impl Link {
+    fn between(front: SocketAddr, back: SocketAddr) -> Arc<Self> {
+        let (link, listener) = (Arc::<Self>::default(), TcpListener::bind(front).unwrap());
+        let shared = link.clone();
+        thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                let Ok(far) = TcpStream::connect(back) else { continue };
+                let (mut answers, mut caller) = (far.try_clone().unwrap(), near.try_clone().unwrap());
+                thread::spawn(move || {
+                    let _ = io::copy(&mut answers, &mut caller);
+                    caller.shutdown(Shutdown::Both)
+                });
+                let link = shared.clone();
+                thread::spawn(move || link.carry(near, far));
+            }
+        });
+        link
+    }
+
+    fn carry(&self, mut near: TcpStream, mut far: TcpStream) -> io::Result<()> {
+        let (mut buffer, mut carried) = ([0; 4_096], 0);
+        while let Ok(count @ 1..) = near.read(&mut buffer) {
+            carried += count;
+            if carried > FREE_BYTES {
+                *self.raised.wait_while(self.allowance.lock().unwrap(), |left| *left < count).unwrap() -=
+                    count;
+            }
+            far.write_all(&buffer[..count])?;
+        }
+        far.shutdown(Shutdown::Both)
+    }
+
+    fn allow(&self, bytes: usize) {
+        *self.allowance.lock().unwrap() = bytes;
+        self.raised.notify_all();
+    }
+}
+
+/// The filler does not compress, and exceeds [`FREE_BYTES`].
+fn publish(cluster: &ManualCluster, value: &str) {
+    let filler: String = std::iter::repeat_with(fastrand::alphanumeric).take(150_000).collect();
+    let flag = |value| json!({"state": "ENABLED", "variants": {"only": value}, "defaultVariant": "only"});
+    let document = file(json!({"flags": {"checkout": flag(value), "filler": flag(&filler)}}).to_string());
+    cluster.meridian(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", "flagd"]).ok();
+}
+
+/// `None` while the server is not ready.
+fn value(server: &Node, key: &str) -> Option<String> {
+    let (address, authorization) = (server.listen.http.to_string(), format!("authorization: Bearer {key}"));
+    let path = "/ofrep/v1/evaluate/flags/checkout";
+    let (_, body) = http_post_with(&address, path, &[&authorization], r#"{"context":{}}"#)?;
+    Some(serde_json::from_str::<serde_json::Value>(&body).ok()?["value"].as_str()?.to_owned())
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn fetch_as_flagd(node: &Node, key: &str) -> Result<(), Status> {
+    let mut client = FlagSyncServiceClient::new(channel(&node.listen.grpc.to_string()).await);
+    client.fetch_all_flags(bearer(key, FetchAllFlagsRequest::default())).await.map(drop)
+}
+
+#[test]
+fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
+    let mut cluster = ManualCluster::new(3);
+    let back = cluster.joiner(1, "r1", "learner", "none").listen.peer;
+    let link = Link::between(cluster.nodes[2].listen.peer, back);
+    link.allow(usize::MAX);
+    let (back, front) = (back.to_string(), cluster.nodes[2].listen.peer.to_string());
+    let behind_link = [("MERIDIAN_LISTEN__PEER", back.as_str()), ("MERIDIAN_ADVERTISE__PEER", &front)];
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    cluster.nodes[2].start_with(&behind_link);
+    cluster.nodes.iter().for_each(Node::wait_ready);
+    until("node 1 leads", || cluster.meridian(&["leader", "transfer", "--to", "1"]).code == 0);
+    cluster.meridian(&["project", "create", "shop"]).ok();
+    cluster.meridian(&["env", "create", "shop/live"]).ok();
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+    publish(&cluster, "old");
+    let mut agent = cluster.agent(0, &cluster.nodes[2].listen.grpc.to_string(), &key);
+    agent.start();
+    until("the agent has the flag", || value(&agent, &key).as_deref() == Some("old"));
+
+    link.allow(0);
+    ["launched", "launched", "launched", "stopped"].iter().for_each(|value| publish(&cluster, value));
+    let node = &cluster.nodes[2];
+    until("the node sends flagd's providers elsewhere", || {
+        fetch_as_flagd(node, &key)
+            .is_err_and(|it| it.code() == Code::Unavailable && it.message().contains("catching up"))
+    });
+    until("the node and its agent have the stop", || {
+        link.allow(FREE_BYTES);
+        let values = [node, &agent].map(|server| value(server, &key).expect("it stays ready"));
+        assert!(values.iter().all(|value| value != "launched"), "{values:?}");
+        values == ["stopped"; 2]
+    });
+    link.allow(usize::MAX);
+    until("flagd's providers are served", || fetch_as_flagd(node, &key).is_ok());
+
+    cluster.nodes[2].kill();
+    link.allow(0);
+    ["launched", "stopped again"].iter().for_each(|value| publish(&cluster, value));
+    cluster.nodes[2].start_with(&behind_link);
+    cluster.nodes[2].wait_unready("catching up: applied");
+    link.allow(usize::MAX);
+    cluster.nodes[2].wait_ready();
+    assert_eq!(value(&cluster.nodes[2], &key).as_deref(), Some("stopped again"));
+}

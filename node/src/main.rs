@@ -9,8 +9,8 @@ use meridian::commands::{
     audit, backup, bench, bundle, cert, dev, doctor, health, init, interface, recover, restore, token,
 };
 use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
-use meridian::observability::telemetry;
 use meridian::server::{self, Load, Process, Reloader};
+use meridian_api::output_queue::STDERR;
 use meridian_ctl::exit::{FAILED, USAGE};
 use meridian_ctl::{Global, OutputFormat};
 use rustix::fs::Mode;
@@ -160,7 +160,7 @@ fn run_process<C>(
     log: fn(&C) -> &Log,
     process: impl FnOnce(C, Reloader) -> Result<Process, ConfigError>,
 ) -> CommandResult {
-    telemetry::start(log(&loaded.config));
+    let _flush = server::log::start(log(&loaded.config))?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -218,5 +218,5 @@ fn print(text: &str) -> io::Result<()> {
 
 /// If stderr is closed, only the exit code reports the error.
 fn print_error(problem: &str) {
-    let _ = writeln!(io::stderr(), "error: {problem}");
+    let _ = STDERR.write(format!("error: {problem}\n").as_bytes());
 }

@@ -41,6 +41,7 @@ mod drain;
 pub mod edge;
 pub mod edge_upstream;
 mod frontend;
+pub mod log;
 mod reload;
 mod signals;
 pub mod supervisor;

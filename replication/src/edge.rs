@@ -15,6 +15,7 @@ mod decoder;
 mod excerpts;
 mod log;
 mod sender;
+mod writer;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,7 +30,6 @@ use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
 use parking_lot::Mutex;
 
 use crate::error::{ReadError, StartError};
-use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::{ProofSource, Prover};
@@ -38,6 +38,7 @@ use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
 use decoder::Decoder;
 use log::EdgeLog;
+use writer::{Write, Writer};
 
 pub use excerpts::{Change, Excerpts};
 pub use sender::{Scope, SendError, Sender};
@@ -56,7 +57,7 @@ struct Inner {
     prover: Prover,
     /// The reason why there is no copy yet, for the readiness check.
     waits_for: Mutex<String>,
-    is_read_only: AtomicBool,
+    is_read_only: Arc<AtomicBool>,
 }
 
 /// The writing side of an edge's copy.
@@ -66,11 +67,13 @@ pub struct Receiver {
     decoder: Decoder,
     /// Whether the decoder's last state is the served one, so that its changes apply to that.
     is_in_step: bool,
-    /// `None` during a write.
-    log: Option<EdgeLog>,
-    marked_at: Instant,
-    /// An agent's upstreams serve their own regions' versions, so a later revision can have an older release.
-    is_agent: bool,
+    writer: Writer,
+    /// Names the owner of the copy on disk.
+    beginning: Beginning,
+    /// `None` if the next state must be written, even without a change.
+    marked_at: Option<Instant>,
+    /// The key of an agent's stream. `None` for an edge.
+    key: Option<KeyId>,
     /// Whether the agent has kept a newer release than the last one of its upstream.
     is_ahead: bool,
 }
@@ -111,7 +114,7 @@ pub fn open(
 ) -> Result<(EdgeReplica, Receiver), StartError> {
     let beginning =
         Beginning { cluster_id: cluster_id.to_string(), region: region.to_string(), key_id: String::new() };
-    open_as(dir, beginning, region, proofs)
+    open_as(dir, beginning, None, region, proofs)
 }
 
 /// Like [`open`], for an agent. The region only labels its responses.
@@ -121,18 +124,18 @@ pub fn open_for_key(
     region: &Name,
     proofs: ProofSource,
 ) -> Result<(EdgeReplica, Receiver), StartError> {
-    open_as(dir, Beginning { key_id: key.to_string(), ..Beginning::default() }, region, proofs)
+    open_as(dir, Beginning { key_id: key.to_string(), ..Beginning::default() }, Some(key), region, proofs)
 }
 
 fn open_as(
     dir: &Path,
     beginning: Beginning,
+    key: Option<KeyId>,
     region: &Name,
     proofs: ProofSource,
 ) -> Result<(EdgeReplica, Receiver), StartError> {
-    let is_agent = !beginning.key_id.is_empty();
     let scope = Scope { region: region.clone(), projects: Vec::new() };
-    let opened = EdgeLog::open(dir, beginning, scope);
+    let opened = EdgeLog::open(dir, beginning.clone(), scope);
     let (log, view) = opened.map_err(|error| StartError::Storage(error.with_cause()))?;
     let cluster_id = log.cluster_id().map_or_else(OnceLock::new, |id| id.to_owned().into());
     let view = view.unwrap_or_default();
@@ -143,15 +146,16 @@ fn open_as(
         prover: Prover::new(catalog.clone(), covering(catalog.clone(), proofs)),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
-        is_read_only: AtomicBool::new(false),
+        is_read_only: Arc::default(),
     }));
     let receiver = Receiver {
         edge: edge.clone(),
         decoder,
         is_in_step: false,
-        log: Some(log),
-        marked_at: Instant::now(),
-        is_agent,
+        writer: Writer::new(log, edge.0.is_read_only.clone()),
+        beginning,
+        marked_at: Some(Instant::now()),
+        key,
         is_ahead: false,
     };
     Ok((edge, receiver))
@@ -181,10 +185,11 @@ impl Receiver {
     }
 
     /// Applies a message. A complete state is written to disk and then published, unless it is older than the
-    /// served one. It is published even if the write fails.
+    /// served one. It is published even if the write fails or hangs.
     pub async fn take(&mut self, message: FollowResponse) -> Result<Taken, TakeError> {
-        if let Some(Beginning { cluster_id, .. }) = &message.beginning {
+        if let Some(Beginning { cluster_id, key_id, .. }) = &message.beginning {
             self.check_cluster(cluster_id)?;
+            self.take_key(key_id);
         }
         let taken = self.decoder.take(message).map_err(|error| TakeError::Malformed(error.to_string()))?;
         let Some(changed) = taken else { return Ok(Taken::Part) };
@@ -194,7 +199,10 @@ impl Receiver {
             self.is_in_step = false;
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
         }
-        let is_as_told = !(self.is_agent && keep_newer_releases(&before, &mut view));
+        // An agent's upstreams serve their own regions' versions, so a later revision can have an older release. But a
+        // key that the copy does not know may not read what the copy has.
+        let keeps_releases = self.key.is_some_and(|key| before.directory.key_by_id(key).is_some());
+        let is_as_told = !(keeps_releases && keep_newer_releases(&before, &mut view));
         if !std::mem::replace(&mut self.is_ahead, !is_as_told) && !is_as_told {
             tracing::warn!(
                 "the upstream serves an older version, as before a stage or after a restore: the agent keeps its own \
@@ -206,10 +214,12 @@ impl Receiver {
             false => before.difference(&view),
         };
         let view = Arc::new(view);
-        if !changed.is_empty() || self.marked_at.elapsed() >= MARK_INTERVAL {
-            self.marked_at = Instant::now();
+        if !changed.is_empty() || self.marked_at.is_none_or(|at| at.elapsed() >= MARK_INTERVAL) {
+            self.marked_at = Some(Instant::now());
             let base = sender::Base { directory: before.directory.clone(), changed: changed.clone() };
-            self.write(base, view.clone()).await;
+            self.writer
+                .write(Write { beginning: self.beginning.clone(), base: Some(base), view: view.clone() })
+                .await;
         }
         let keys = changed.iter().filter_map(|key| RowKey::decode(key).ok());
         // The old view knows the readers of a revoked key, the new view those of a new release.
@@ -227,41 +237,32 @@ impl Receiver {
         Ok(Taken::Shown(revision))
     }
 
+    /// The key that an agent follows with. `None` for an edge.
+    pub fn key(&self) -> Option<KeyId> {
+        self.key
+    }
+
     fn check_cluster(&mut self, found: &str) -> Result<(), TakeError> {
         let expected = self.edge.0.cluster_id.get_or_init(|| found.to_owned()).clone();
         if found != expected {
             let found = found.to_owned();
-            return Err(match self.is_agent {
+            return Err(match self.key.is_some() {
                 true => TakeError::OtherClusterThanCache { found, expected },
                 false => TakeError::OtherCluster { found, expected },
             });
         }
-        if let Some(log) = &mut self.log {
-            log.set_cluster_id(expected);
-        }
+        self.beginning.cluster_id = expected;
         Ok(())
     }
 
-    async fn write(&mut self, base: sender::Base, view: Arc<View>) {
-        let Some(mut log) = self.log.take() else { return };
-        let written = offload(move || {
-            let written = log.write(base, &view);
-            (log, written)
-        });
-        match written.await {
-            Ok((log, written)) => {
-                if self.edge.0.is_read_only.swap(log.is_behind(), Ordering::Relaxed) && !log.is_behind() {
-                    tracing::info!("the copy on disk has caught up");
-                }
-                self.log = Some(log);
-                if let Err(error) = written {
-                    tracing::warn!(
-                        error = error.with_cause(),
-                        "the copy on disk is behind: a restart without upstream would serve it"
-                    );
-                }
-            }
-            Err(error) => tracing::error!(%error, "writing the copy panicked: nothing more is written"),
+    /// A running agent gets another key when its file changes.
+    fn take_key(&mut self, key_id: &str) {
+        if let (Some(key), Ok(told)) = (&mut self.key, key_id.parse::<KeyId>())
+            && *key != told
+        {
+            *key = told;
+            self.beginning.key_id = told.to_string();
+            self.marked_at = None;
         }
     }
 }

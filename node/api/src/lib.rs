@@ -1,4 +1,5 @@
-//! What the daemon and the command share: JSON views, calls to issuers of identity tokens, and new secrets.
+//! What the daemon and the command share: JSON views, calls to issuers of identity tokens, new secrets, and the
+//! queue of their output.
 //!
 //! This crate is internal: its API may change in any release.
 //!
@@ -6,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod output_queue;
 pub mod provider;
 pub mod released_texts;
 pub mod rollouts;

@@ -17,8 +17,9 @@ use crate::health::Circuit;
 use crate::pool::Pool;
 use crate::read::ReadMode;
 use crate::stubs::Stubs;
+use crate::sync::lock;
 use crate::upstream::Role;
-use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
+use crate::{Endpoint, Error, Fetched, Options, Secret, Tls, Upstream, Watch};
 
 /// A client of one cluster. Clones are cheap, and share connections and node health.
 ///
@@ -45,6 +46,23 @@ impl Client {
         F: Future<Output = Result<Secret, Error>> + Send + 'static,
     {
         Self::build(options, Some(Box::new(move || Box::pin(renew()))))
+    }
+
+    /// Calls the `renew` of [`Client::renewing`] now, and returns whether it gave another token. Open streams keep the
+    /// token that they began with.
+    pub async fn renew_token(&self) -> Result<bool, Error> {
+        self.caller.credential.renew().await
+    }
+
+    /// Uses the authorities and the client certificate of `tls` for new connections. The server name stays.
+    ///
+    /// Fails with [`Error::Options`] if the client was made without TLS, and with [`Error::Tls`] as [`Client::new`] does.
+    pub fn replace_certificates(&self, tls: &Tls) -> Result<(), Error> {
+        let own =
+            self.caller.pool.dialer.tls.as_ref().ok_or(Error::Options("this client was made without TLS"))?;
+        let config = lock(&tls.ready()?.config).clone();
+        *lock(&own.config) = config;
+        Ok(())
     }
 
     fn build(options: Options, renew: Option<Renew>) -> Result<Self, Error> {

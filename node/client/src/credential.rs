@@ -40,6 +40,14 @@ impl Credential {
         self.renew.is_some() && matches!(failure, AttemptError::Final(Error::PermissionDenied { .. }))
     }
 
+    /// Asks for a token although none was denied. Returns whether it is another one.
+    pub(crate) async fn renew(&self) -> Result<bool, Error> {
+        let Some(renew) = &self.renew else { return Ok(false) };
+        let _renewing = self.renewed_at.lock().await;
+        let header = bearer(&renew().await?)?;
+        Ok(lock(&self.header).replace(header.clone()) != Some(header))
+    }
+
     /// Returns whether the client now has a token other than `denied`. Cancel safe, because a task does the work.
     pub(crate) async fn replace(self: &Arc<Self>, denied: Option<Header>) -> bool {
         let this = self.clone();

@@ -26,6 +26,7 @@ use turmoil::net::TcpStream;
 use crate::Endpoint;
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
+use crate::sync::lock;
 use crate::tls::{self, Ready};
 
 /// Covers TCP and TLS across the world (a third of a second each), or one lost SYN (one second).
@@ -97,7 +98,7 @@ impl Dialer {
                     Some(name) => name.clone(),
                     None => tls::server_name(endpoint.host()).map_err(|error| error.to_string())?,
                 };
-                Security::Tls { config: ready.config.clone(), name }
+                Security::Tls { config: lock(&ready.config).clone(), name }
             }
         };
         Ok(Target { address, endpoint: endpoint.clone(), security })

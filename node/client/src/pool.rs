@@ -23,7 +23,7 @@ const MAX_HINTED_PEERS: usize = 16;
 pub(crate) struct Pool {
     /// In order of rank.
     endpoints: Vec<Arc<ResolvedEndpoint>>,
-    dialer: Arc<Dialer>,
+    pub(crate) dialer: Arc<Dialer>,
     /// Newest last.
     hinted: Mutex<VecDeque<Arc<Peer>>>,
     /// The node that made this client's last change.

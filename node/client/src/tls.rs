@@ -3,7 +3,7 @@
 //! Certificates and keys are parsed when the client is created, so that a wrong file fails early.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -61,7 +61,8 @@ const HTTP_2: &[u8] = b"h2";
 
 /// [`Tls`], ready for handshakes.
 pub(crate) struct Ready {
-    pub(crate) config: Arc<ClientConfig>,
+    /// Replaced when certificates are renewed.
+    pub(crate) config: Mutex<Arc<ClientConfig>>,
     pub(crate) server_name: Option<ServerName<'static>>,
 }
 
@@ -84,7 +85,7 @@ impl Tls {
         let mut config = self.rustls()?;
         config.alpn_protocols = vec![HTTP_2.to_vec()];
         let server_name = self.server_name.as_deref().map(server_name).transpose()?;
-        Ok(Ready { config: Arc::new(config), server_name })
+        Ok(Ready { config: Mutex::new(Arc::new(config)), server_name })
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {

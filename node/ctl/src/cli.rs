@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use meridian_client::Client;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
@@ -11,6 +12,8 @@ use crate::commands::{
     login, members, mirror, objects, operators, outcome, pins, placement, projects, publish, queue, quota,
     rollout, slo, status, upgrade,
 };
+use crate::connection::Connection;
+use crate::credential_files::Reloaded;
 use crate::exit::examples;
 use crate::global::Global;
 use crate::names::EnvironmentName;
@@ -293,6 +296,10 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
     }
     let connection = global.connect().await?;
     let client = &connection.clone().client()?;
+    if matches!(command, Command::Follow(_) | Command::Mirror(mirror::MirrorCommand::Run { once: false, .. }))
+    {
+        run_unattended(connection.clone(), client, output)?;
+    }
     match command {
         Command::Context(_) | Command::Login(_) | Command::Logout => unreachable!("it has returned above"),
         Command::Project(command) => projects::project(client, command, output).await,
@@ -334,6 +341,16 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Events(command) => events::run(client, command, output).await,
         Command::Journal { limit } => output.show(&journal::listed(client.events(limit).await?)),
     }
+}
+
+/// Prepares a command that delivers changes until a signal ends it.
+fn run_unattended(connection: Connection, client: &Client, output: Output) -> Result<(), Exit> {
+    output.never_block()?;
+    tokio::spawn(connection.keep_loaded(client.clone(), move |reloaded| match reloaded {
+        Reloaded::Token | Reloaded::Certificates => output.note(&reloaded.to_string()),
+        Reloaded::Failed(_) => output.warn(&reloaded.to_string()),
+    }));
+    Ok(())
 }
 
 #[cfg(test)]

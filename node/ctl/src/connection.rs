@@ -2,12 +2,14 @@
 //!
 //! Flags and variables win. The token of a context goes only to that context's endpoints.
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 
-use meridian_client::tls::{self, Identity};
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
 
 use crate::context::{self, Context, ContextName, Contexts};
+use crate::credential_files::{self, Reloaded, TlsFiles};
 use crate::global::Global;
 use crate::output::Output;
 use crate::pipeline::Pipeline;
@@ -20,9 +22,25 @@ pub struct Connection {
     pub(crate) source: Option<TokenSource>,
     /// Set if the token is that of a pipeline's context.
     pipeline: Option<Pipeline>,
+    tls_files: TlsFiles,
 }
 
 impl Connection {
+    /// For options that were read from these files.
+    pub fn of_files(options: Options, token_file: Option<PathBuf>, tls_files: TlsFiles) -> Self {
+        let source = token_file.filter(|path| path.is_file()).map(TokenSource::File);
+        Self { options, source, pipeline: None, tls_files }
+    }
+
+    /// Gives `client` the token of this connection again on SIGHUP, and its certificates when they change.
+    pub fn keep_loaded(
+        self,
+        client: Client,
+        tell: impl Fn(Reloaded) + Send + 'static,
+    ) -> Pin<Box<dyn Future<Output = Infallible> + Send>> {
+        Box::pin(credential_files::keep_loaded(client, self.tls_files, self.options.tls, tell))
+    }
+
     /// The client asks the source of the token again when a node denies it.
     pub fn client(self) -> Result<Client, Error> {
         let Some(source) = self.source else { return Client::new(self.options) };
@@ -107,8 +125,9 @@ impl Global {
             Some(path) => path.is_file().then(|| TokenSource::File(path.to_owned())),
             None => context.token_source().filter(|_| options.token.is_none() && foreign.is_none()),
         };
+        let tls_files = self.tls_files(&context);
         let pipeline = context.pipeline.filter(|_| options.token.is_none());
-        Ok(Connection { options, source, pipeline })
+        Ok(Connection { options, source, pipeline, tls_files })
     }
 
     /// The context that the command uses. Named endpoints turn off the selected one, so that a script means the same on
@@ -154,27 +173,20 @@ impl Global {
         }
     }
 
+    fn tls_files(&self, context: &Context) -> TlsFiles {
+        let file = |flag, stored| given(flag).or(given(stored)).map(Path::to_owned);
+        TlsFiles {
+            ca: file(&self.ca, &context.ca),
+            certificate: file(&self.client_certificate, &context.client_certificate),
+            key: file(&self.client_key, &context.client_key),
+        }
+    }
+
     /// Returns `None` without TLS settings, so that the endpoints' schemes decide.
     fn tls(&self, context: &Context) -> Result<Option<Tls>, Error> {
-        let ca = given(&self.ca).or(given(&context.ca));
-        let ca_pem = ca.map(|path| read("CA certificate", path)).transpose()?;
-        let certificate = given(&self.client_certificate).or(given(&context.client_certificate));
-        let identity = match (certificate, given(&self.client_key).or(given(&context.client_key))) {
-            (None, None) => None,
-            (Some(certificate), Some(key)) => Some(Identity {
-                certificate_pem: read("client certificate", certificate)?,
-                key_pem: read("client key", key)?,
-            }),
-            (Some(_), None) => {
-                return Err(Error::Options("a client certificate takes its key: --client-key"));
-            }
-            (None, Some(_)) => {
-                return Err(Error::Options("a client key takes its certificate: --client-certificate"));
-            }
-        };
         let server_name =
             [&self.server_name, &context.server_name].into_iter().flatten().find(|it| !it.is_empty());
-        let tls = Tls { ca_pem, identity, server_name: server_name.cloned() };
+        let tls = self.tls_files(context).read(server_name.cloned())?;
         let is_asked = tls.ca_pem.is_some() || tls.identity.is_some() || tls.server_name.is_some();
         Ok((is_asked || self.require_tls).then_some(tls))
     }
@@ -187,9 +199,4 @@ pub(crate) fn absolute(path: &Option<PathBuf>) -> Result<Option<PathBuf>, Error>
 
 fn given(path: &Option<PathBuf>) -> Option<&Path> {
     path.as_deref().filter(|path| !path.as_os_str().is_empty())
-}
-
-fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, tls::Error> {
-    std::fs::read(path)
-        .map_err(|error| tls::Error::Pem { what, why: format!("cannot read {}: {error}", path.display()) })
 }

@@ -2,10 +2,11 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::io::{self, ErrorKind, Write};
+use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
+use meridian_api::output_queue::{STDERR, STDOUT};
 use meridian_client::{Error, StaleAlarm};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -50,8 +51,8 @@ impl Output {
 
     /// Prints one result. A closed pipe ends the command with success, as in `meridian get … | head`.
     pub(crate) fn show(self, view: &impl View) -> Result<(), Exit> {
-        let mut stdout = io::stdout().lock();
-        let written = write_view(view, self.format, now_ms(), &mut stdout).and_then(|()| stdout.flush());
+        let mut text = Vec::new();
+        let written = write_view(view, self.format, now_ms(), &mut text).and_then(|()| STDOUT.write(&text));
         written.map_err(|error| match error.kind() {
             ErrorKind::BrokenPipe => Exit::Code(exit::OK),
             _ => CommandError::local(format!("cannot write the result: {error}")).into(),
@@ -87,24 +88,39 @@ impl Output {
     /// Prints a remark on stderr, in text mode only.
     pub(crate) fn note(self, text: &str) {
         if self.is_text() {
-            // A closed stderr cannot be reported anywhere.
-            let _ = writeln!(io::stderr().lock(), "{text}");
+            print_on_stderr(text);
         }
     }
 
     /// Tells a person on stderr what to do for the command to go on, also as JSON.
     pub(crate) fn ask(self, text: &str, json: &serde_json::Value) {
         let text = if self.is_text() { text.to_owned() } else { json.to_string() };
-        let _ = writeln!(io::stderr().lock(), "{text}");
+        print_on_stderr(&text);
     }
 
     /// Prints a warning on stderr at once, also as JSON.
     pub(crate) fn warn(self, message: &str) {
-        let text = match self.format {
+        print_on_stderr(&self.warning(message));
+    }
+
+    fn warning(self, message: &str) -> String {
+        match self.format {
             OutputFormat::Text => format!("warning: {}", clean(message)),
             OutputFormat::Json => serde_json::json!({ "warning": { "message": message } }).to_string(),
+        }
+    }
+
+    /// From now on, a reader of the output that hangs loses lines instead of stopping the command.
+    pub(crate) fn never_block(self) -> Result<(), CommandError> {
+        let report = move |name: &'static str| {
+            move |count| {
+                let warning =
+                    self.warning(&format!("{count} lines were dropped, because {name} was not read in time"));
+                let _ = STDERR.push(format!("{warning}\n").as_bytes());
+            }
         };
-        let _ = writeln!(io::stderr().lock(), "{text}");
+        let started = STDOUT.start(report("stdout")).and_then(|()| STDERR.start(report("stderr")));
+        started.map_err(|error| CommandError::local(format!("cannot start a thread: {error}")))
     }
 
     /// Prints an error and returns its exit code.
@@ -113,7 +129,7 @@ impl Output {
             OutputFormat::Text => error.text(),
             OutputFormat::Json => error.json(),
         };
-        let _ = writeln!(io::stderr().lock(), "{text}");
+        print_on_stderr(&text);
         error.exit_code()
     }
 
@@ -125,6 +141,11 @@ impl Output {
             Err(Exit::Code(code)) => code,
         })
     }
+}
+
+fn print_on_stderr(text: &str) {
+    // A closed stderr cannot be reported anywhere.
+    let _ = STDERR.write(format!("{text}\n").as_bytes());
 }
 
 /// Warnings held back in JSON mode until a result is printed, because scripts expect only the error on the

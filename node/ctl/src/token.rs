@@ -29,7 +29,11 @@ pub(crate) enum TokenSource {
 impl TokenSource {
     pub(crate) async fn read(&self) -> Result<Secret, Error> {
         match self {
-            Self::File(path) => read_file(path),
+            Self::File(path) => {
+                let path = path.clone();
+                let read = tokio::task::spawn_blocking(move || read_file(&path)).await;
+                read.unwrap_or_else(|error| Err(no_token(format!("the token file was not read: {error}"))))
+            }
             Self::Command(command) => {
                 let printed = run(command).await.and_then(|bytes| one_token(&bytes));
                 printed.map_err(|why| no_token(format!("the context's token command {why}")))

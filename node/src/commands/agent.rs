@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use meridian_client::Options;
-use meridian_ctl::Global;
+use meridian_ctl::{Connection, Global};
 
 use crate::config::edge::NO_FILE;
 use crate::config::{Config, ConfigError, Sources};
@@ -49,13 +48,14 @@ impl Args {
         Sources::of_process(self.config.clone(), flags)
     }
 
-    pub fn upstream(&self, global: Global, config: &Config) -> Result<Options, ConfigError> {
+    pub fn upstream(&self, global: Global, config: &Config) -> Result<Connection, ConfigError> {
         // A shell that has both variables has an operator's token in the second.
         let key = self.key.clone().filter(|key| !key.trimmed().is_empty());
         let global = if key.is_some() { Global { token: key, token_file: None, ..global } } else { global };
         // Leaves out the token of a context, which is an operator's too.
-        let options =
-            global.prepare().map_err(|error| ConfigError::source("agent", error.to_string()))?.options;
+        let mut connection =
+            global.prepare().map_err(|error| ConfigError::source("agent", error.to_string()))?;
+        let options = &mut connection.options;
         if options.token.is_none() {
             let problem = "is not set: make a key with `meridian key create PROJECT/ENVIRONMENT`";
             return Err(ConfigError::source("MERIDIAN_SDK_KEY", problem));
@@ -78,6 +78,7 @@ impl Args {
         {
             tracing::warn!(region, "no endpoint has this region: write them as REGION=https://HOST:PORT");
         }
-        Ok(Options { region: Some(config.region.to_string()), ..options })
+        options.region = Some(config.region.to_string());
+        Ok(connection)
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use anyhow::{Context as _, anyhow};
-use meridian_client::Options;
+use meridian_ctl::Connection;
 use meridian_model::KeyHash;
 use tokio::runtime::{self, Runtime};
 
@@ -11,7 +11,7 @@ use super::edge::{Listeners, run_with};
 use super::edge_upstream::Follower;
 use super::reload::Reloader;
 use super::{Process, asked_to_stop};
-use crate::config::{Config, Edge};
+use crate::config::Config;
 
 /// Each thread keeps memory, and a sidecar sees all cores of its machine.
 const THREADS: usize = 2;
@@ -21,13 +21,18 @@ pub fn runtime() -> io::Result<Runtime> {
 }
 
 /// Runs an agent until a signal arrives or stdin closes.
-pub fn process(config: Config, upstream: Options, reloader: Reloader, until_stdin_closes: bool) -> Process {
+pub fn process(
+    config: Config,
+    upstream: Connection,
+    reloader: Reloader,
+    until_stdin_closes: bool,
+) -> Process {
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
-        let key = KeyHash::of(upstream.token.as_ref().context("an agent needs an sdk key")?.trimmed()).id();
+        let key =
+            KeyHash::of(upstream.options.token.as_ref().context("an agent needs an sdk key")?.trimmed()).id();
         let listeners = Listeners::bind(&config.listen)
             .map_err(|error| anyhow!("{error:#}; --base-port moves all ports of the agent"))?;
-        run_with(Edge { common: config, upstream }, Follower::Agent { key }, listeners, stop, Some(reloader))
-            .await
+        run_with(config, upstream, Follower::Agent { key }, listeners, stop, Some(reloader)).await
     })
 }

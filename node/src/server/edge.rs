@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::FutureExt as _;
-use meridian_client::Client;
+use meridian_ctl::{Connection, Reloaded, TlsFiles};
 use meridian_replication::platform;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::frontend::Frontend;
@@ -19,7 +20,8 @@ use super::{
     STREAM_SHUTDOWN_WINDOW, Stop, TASK_STOP_TIMEOUT, raise_descriptor_limit, unless_stopping,
     wait_for_streams,
 };
-use crate::config::Edge;
+use crate::config::edge::UpstreamFiles;
+use crate::config::{Config, Edge};
 use crate::server::edge_upstream::{self, Follower};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
@@ -58,17 +60,25 @@ pub fn process(edge: Edge, reloader: Reloader, until_stdin_closes: bool) -> Proc
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
         let listeners = Listeners::bind(&edge.common.listen)?;
-        run_with(edge, Follower::Edge, listeners, stop, Some(reloader)).await
+        let upstream = connection(&edge);
+        run_with(edge.common, upstream, Follower::Edge, listeners, stop, Some(reloader)).await
     })
 }
 
 /// Runs an edge until `stop` resolves or a task fails. Needs a multi-threaded runtime.
 pub async fn run(edge: Edge, listeners: Listeners, stop: impl Future<Output = Stop>) -> anyhow::Result<()> {
-    run_with(edge, Follower::Edge, listeners, stop, None).await
+    let upstream = connection(&edge);
+    run_with(edge.common, upstream, Follower::Edge, listeners, stop, None).await
+}
+
+fn connection(edge: &Edge) -> Connection {
+    let UpstreamFiles { token, ca, certificate, key } = edge.upstream_files.clone();
+    Connection::of_files(edge.upstream.clone(), token, TlsFiles { ca, certificate, key })
 }
 
 pub(super) async fn run_with(
-    Edge { common: config, upstream }: Edge,
+    config: Config,
+    connection: Connection,
     follower: Follower,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
@@ -81,7 +91,7 @@ pub(super) async fn run_with(
     let (admin, _stops_admin) =
         frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;
 
-    let client = Client::new(upstream).context("cannot follow the upstream")?;
+    let client = connection.clone().client().context("cannot follow the upstream")?;
     let upstream = match follower {
         Follower::Edge => client.upstream(),
         Follower::Agent { .. } => client.agent_upstream(),
@@ -104,6 +114,9 @@ pub(super) async fn run_with(
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(reloader) = reloader {
         reloader.spawn(&config, &frontend, &tasks);
+        let new_token = sync.new_token.clone();
+        let loading = connection.keep_loaded(client, move |reloaded| note_reloaded(&reloaded, &new_token));
+        tasks.spawn("credentials", Policy::Dispensable, unless_stopping(stopping.clone(), loading.map(Err)));
     }
     tasks.spawn("follower", Policy::Essential, sync.run(stopping.clone()));
     let awaited = replica.clone();
@@ -135,5 +148,16 @@ pub(super) async fn run_with(
     match tasks.failed().now_or_never() {
         Some(failure) => Err(failure.into()),
         None => Ok(()),
+    }
+}
+
+fn note_reloaded(reloaded: &Reloaded, new_token: &Notify) {
+    match reloaded {
+        Reloaded::Token => {
+            tracing::info!("{reloaded}");
+            new_token.notify_one();
+        }
+        Reloaded::Certificates => tracing::info!("{reloaded}"),
+        Reloaded::Failed(_) => tracing::error!("{reloaded}"),
     }
 }

@@ -1,6 +1,7 @@
 //! Keeps the copy of an edge or an agent up to date from one upstream. The client library replaces a lost or stale one.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::{Error, News, Upstream, Witness};
@@ -13,6 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use prost::Message as _;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -62,8 +64,9 @@ pub(crate) enum Follower {
 }
 
 pub(crate) struct UpstreamSync {
-    follower: Follower,
     upstream: Upstream,
+    /// Ends the stream, because an upstream matches a stream and the proofs of freshness by their credential.
+    pub(super) new_token: Arc<Notify>,
     receiver: Receiver,
     replica: EdgeReplica,
     metrics: Metrics,
@@ -92,7 +95,7 @@ pub(crate) async fn open(
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
     let sync = UpstreamSync {
-        follower,
+        new_token: Arc::default(),
         upstream: upstream.stale_after(config.freshness.degraded_after),
         receiver,
         replica: replica.clone(),
@@ -129,7 +132,11 @@ impl UpstreamSync {
     }
 
     async fn step(&mut self) {
-        match self.upstream.next(|| self.receiver.begin()).await {
+        let news = tokio::select! {
+            news = self.upstream.next(|| self.receiver.begin()) => news,
+            () = self.new_token.notified() => return self.leave("the credential has changed"),
+        };
+        match news {
             Ok(News::Connected { endpoint }) => {
                 tracing::info!(%endpoint, "following");
                 self.replica.waits_for(format!("{endpoint} has begun to send one"));
@@ -162,7 +169,7 @@ impl UpstreamSync {
     }
 
     fn note_version(&mut self) {
-        let Follower::Agent { key } = self.follower else { return };
+        let Some(key) = self.receiver.key() else { return };
         let view = self.replica.catalog().view();
         let Some(environment) = view.directory.key_by_id(key).map(|key| &key.environment) else { return };
         let version = view.served(environment).map_or(0, |served| served.release.version);
@@ -179,7 +186,7 @@ impl UpstreamSync {
         if !std::mem::replace(&mut self.logged_refusal, true) {
             tracing::error!(
                 why,
-                "the upstream refuses the credential, so no change arrives: restart with a valid one"
+                "the upstream refuses the credential, so no change arrives: replace its file, or restart with a valid one"
             );
         }
         self.replica.waits_for(why);

@@ -73,6 +73,7 @@ impl Frontend {
         let registry = metrics.registry();
         let admission = Admission::new(&config.limits);
         admission.register(registry);
+        registry.register_collector(Box::new(super::log::DroppedLines));
         let telemetry_metrics = telemetry::Metrics::register(registry);
         let requests = Requests::new(&config.telemetry, telemetry_metrics.clone());
         let collector = config.telemetry.collector.as_ref();

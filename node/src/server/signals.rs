@@ -33,6 +33,7 @@ pub fn asked_to_stop(until_stdin_closes: bool) -> io::Result<impl Future<Output 
         let _ = signalled.send(next().await);
         next().await;
         tracing::warn!("a second signal: ending at once");
+        meridian_api::output_queue::STDERR.flush();
         std::process::exit(1);
     });
     let stdin_end = if until_stdin_closes { Some(end_of_stdin()?) } else { None };

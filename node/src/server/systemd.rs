@@ -7,6 +7,8 @@
 //! does not trigger it, because reads are served from memory.
 
 use std::convert::Infallible;
+use std::io;
+use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use sd_notify::NotifyState;
@@ -27,7 +29,7 @@ pub async fn report_status(
     pulse: impl AsyncFn(),
     stopping: CancellationToken,
 ) -> Result<(), Infallible> {
-    notify(&[NotifyState::Ready]);
+    let mut has_told_start = notify(&[NotifyState::Ready]);
     let timeout = sd_notify::watchdog_enabled().unwrap_or(INTERVAL * 2);
     let mut ticks = tokio::time::interval((timeout / 2).clamp(Duration::from_millis(1), INTERVAL));
     let mut sign_of_life = async || {
@@ -35,6 +37,7 @@ pub async fn report_status(
         pulse().await;
     };
     while stopping.run_until_cancelled(sign_of_life()).await.is_some() {
+        has_told_start = has_told_start || notify(&[NotifyState::Ready]);
         let status =
             health.ready().map_or_else(|unfit| one_line(&unfit.to_string()), |()| "ready".to_owned());
         notify(&[NotifyState::Watchdog, NotifyState::Status(&status)]);
@@ -46,10 +49,18 @@ pub fn stopping() {
     notify(&[NotifyState::Stopping]);
 }
 
-fn notify(states: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "cannot notify systemd");
-    }
+/// Returns whether the message was sent.
+fn notify(states: &[NotifyState<'_>]) -> bool {
+    send(states).inspect_err(|error| tracing::warn!(%error, "cannot notify systemd")).is_ok()
+}
+
+/// Unlike `sd_notify::notify`, this fails on a full socket. It would otherwise block a thread that serves readers.
+fn send(states: &[NotifyState<'_>]) -> io::Result<()> {
+    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
+    let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
+    let message = states.iter().fold(String::new(), |message, state| format!("{message}{state}\n"));
+    socket.send_to(message.as_bytes(), path).map(drop)
 }
 
 /// Prevents injection, because each line is a message and the text can come from other nodes.

@@ -235,3 +235,36 @@ fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
     }
     assert_eq!(terms(), first_terms);
 }
+
+#[test]
+fn edge_with_a_hung_disk_serves_changes_and_writes_them_later() {
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok().trim().to_owned();
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+    let mut edge = cluster.edge(0, &cluster.endpoints(), &token);
+    edge.start_ready();
+    let served = |edge: &Node| {
+        let path = "/v1/projects/shop/environments/live/config";
+        http_get_with(&edge.listen.http.to_string(), path, &[&format!("authorization: Bearer {key}")])
+            .unwrap()
+            .1
+    };
+    let (fault, pid) = ("inject=fdatasync:delay_enter=1000s", edge.pid().to_string());
+    let Some(strace) = attach(&["-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", fault, "-p", &pid])
+    else {
+        return println!("SKIPPED: strace cannot attach");
+    };
+    for document in ["2", "3", "4"] {
+        cluster.publish(document).ok();
+        until("the edge serves the change", || served(&edge) == document);
+    }
+    edge.wait_says("changes are served from memory");
+    wait_read_only(&edge, true);
+
+    drop(strace);
+    wait_read_only(&edge, false);
+    cluster.nodes[0].kill();
+    edge.kill();
+    edge.start_ready();
+    assert_eq!(served(&edge), "4");
+}

@@ -1,12 +1,15 @@
-//! SIGHUP reloads a part of the configuration, and never ends a process.
+//! SIGHUP reloads credentials and a part of the configuration, and never ends a process.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
+use meridian_model::KeyHash;
 use rustix::process::Signal;
 
-use super::support::{ManualCluster, Node, OPERATOR_TOKEN, signal, until};
+use super::support::{
+    ManualCluster, Node, OPERATOR_TOKEN, file, http_get_with, meridian_with, signal, until,
+};
 
 /// The response of the HTTP listener. Empty if the node closes the connection.
 fn response(node: &Node) -> String {
@@ -36,5 +39,63 @@ fn hangup_reloads_lists_and_limits_of_node_and_edge() {
         let log = node.kill_and_read();
         assert!(log.contains("limits.tracked_keys has changed"), "{log}");
         assert!(!log.contains("per_s has changed") && !log.contains("deny has changed"), "{log}");
+    }
+}
+
+fn wait_serves(server: &Node, key: &str, document: &str) {
+    let (address, authorization) = (server.listen.http.to_string(), format!("authorization: Bearer {key}"));
+    let served = || http_get_with(&address, "/v1/projects/shop/environments/live/config", &[&authorization]);
+    until(&format!("{address} serves {document}"), || served() == Some((200, document.to_owned())));
+}
+
+#[test]
+fn edge_and_agent_read_their_credential_again_on_hangup_and_after_a_refusal() {
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let run = |line: &[&str]| cluster.meridian(line).ok().trim().to_owned();
+    let id = |secret: &str| KeyHash::of(secret).id().to_string();
+    let mut token = run(&["operator", "create", "edge", "--role", "edge"]);
+    let mut key = run(&["key", "create", "shop/live"]);
+    let (token_file, key_file) = (file(&token), file(&key));
+    let mut edge = cluster.edge(0, &cluster.endpoints(), "TOKEN");
+    let setting = format!("token_file = {:?}", token_file.path());
+    fs::write(&edge.config, fs::read_to_string(&edge.config).unwrap().replace("token = \"TOKEN\"", &setting))
+        .unwrap();
+    edge.start_ready();
+    let mut agent = cluster.agent(1, &cluster.endpoints(), "");
+    agent.arguments.push(format!("--token-file={}", key_file.path().display()));
+    agent.start_ready();
+
+    for (document, is_hangup) in [("2", true), ("3", false)] {
+        let (old_token, old_key) = (id(&token), id(&key));
+        token = run(&["operator", "rotate", &old_token, "--overlap", "1h"]);
+        key = run(&["key", "rotate", &old_key, "--overlap", "1h"]);
+        fs::write(token_file.path(), &token).unwrap();
+        fs::write(key_file.path(), &key).unwrap();
+        for server in [&edge, &agent].into_iter().filter(|_| is_hangup) {
+            signal(server.pid(), Signal::HUP);
+            server.wait_says("the token is reloaded");
+        }
+        run(&["operator", "revoke", &old_token]);
+        run(&["key", "revoke", &old_key]);
+        cluster.publish(document).ok();
+        wait_serves(&edge, &key, document);
+        wait_serves(&agent, &key, document);
+    }
+
+    cluster.nodes[0].kill();
+    agent.kill();
+    agent.start();
+    wait_serves(&agent, &key, "3");
+}
+
+#[test]
+fn new_token_names_the_expiry_that_it_inherits() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let admin = cluster.meridian(&["operator", "create", "ann", "--role", "admin", "--expires", "90d"]);
+    assert!(!admin.stderr.contains("expires"), "{admin:?}");
+    let variables = [("MERIDIAN_ENDPOINTS", &*cluster.endpoints()), ("MERIDIAN_TOKEN", admin.stdout.trim())];
+    for line in [&["operator", "create", "edge", "--role", "edge"][..], &["operator", "rotate"]] {
+        let made = meridian_with(&variables, line);
+        assert!(made.code == 0 && made.stderr.contains("it expires in 90"), "{made:?}");
     }
 }

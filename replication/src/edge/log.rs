@@ -1,7 +1,7 @@
 //! The file of an edge or an agent: the messages of a full copy, followed by those of each change.
 //!
-//! A change is synced before readers see it, so that a restart never serves an older state. The file is
-//! rewritten once the changes outgrow the copy.
+//! A change is synced before readers see it, unless the disk is too slow, so that a restart serves no older
+//! state. The file is rewritten once the changes outgrow the copy.
 //!
 //! ```text
 //! record*   length u32   inverted length u32   checksum of the message   meridian.relay.v1.FollowResponse
@@ -140,7 +140,7 @@ impl EdgeLog {
             }
         }
         let Some((view, whole)) = last else { return Ok(None) };
-        self.set_cluster_id(cluster_id);
+        self.beginning.cluster_id = cluster_id;
         // If the file cannot be continued, the next write begins a new one.
         let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
         (self.file, self.bytes) = (file.filter(|file| self.cut_and_sync(file, whole).is_ok()), whole);
@@ -190,15 +190,24 @@ impl EdgeLog {
         }
     }
 
-    /// Makes a change durable. After an error, writes pause and then resume with a full copy. A restart
+    /// Makes a change durable, or without a base a full copy. After an error, writes pause and then resume with a full copy. A restart
     /// during that pause serves an older state.
-    pub(super) fn write(&mut self, base: Base, view: &View) -> Result<(), Error> {
+    pub(super) fn write(
+        &mut self,
+        beginning: Beginning,
+        base: Option<Base>,
+        view: &View,
+    ) -> Result<(), Error> {
+        if beginning != self.beginning {
+            self.beginning = beginning;
+            self.file = None;
+        }
         if self.not_before.is_some_and(|moment| Instant::now() < moment) {
             return Ok(());
         }
         let written = match self.file.take() {
-            Some(file) if self.bytes <= 2 * self.copy_bytes + MIN_REWRITE_BYTES => {
-                self.append(&file, &self.path, Some(base), view).map(|bytes| {
+            Some(file) if base.is_some() && self.bytes <= 2 * self.copy_bytes + MIN_REWRITE_BYTES => {
+                self.append(&file, &self.path, base, view).map(|bytes| {
                     self.file = Some(file);
                     self.bytes += bytes;
                 })
@@ -211,10 +220,6 @@ impl EdgeLog {
 
     pub(super) fn cluster_id(&self) -> Option<&str> {
         Some(self.beginning.cluster_id.as_str()).filter(|id| !id.is_empty())
-    }
-
-    pub(super) fn set_cluster_id(&mut self, cluster_id: String) {
-        self.beginning.cluster_id = cluster_id;
     }
 
     pub(super) fn is_behind(&self) -> bool {

@@ -113,6 +113,7 @@ async fn produce(
 }
 
 /// The state that the recipient has, and the keys of the rows that changed since.
+#[derive(Debug)]
 pub(super) struct Base {
     pub(super) directory: Directory,
     pub(super) changed: BTreeSet<Vec<u8>>,

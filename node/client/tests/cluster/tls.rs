@@ -189,6 +189,20 @@ async fn tls_presents_client_certificate() {
 }
 
 #[tokio::test]
+async fn tls_refused_client_connects_with_replaced_certificates() {
+    let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
+    let node = Node::start(Act::Serve).await;
+    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority)).await;
+    let signed_by = |issuer: &Authority| Tls { identity: Some(issuer.client()), ..authority.trusted() };
+    let client = client(&format!("https://{address}"), Some(signed_by(&stranger)));
+    client.projects().await.unwrap_err();
+    client.replace_certificates(&signed_by(&authority)).unwrap();
+    let torn = Tls { ca_pem: Some(Vec::new()), ..signed_by(&authority) };
+    assert!(matches!(client.replace_certificates(&torn), Err(Error::Tls(_))));
+    client.projects().await.unwrap();
+}
+
+#[tokio::test]
 async fn tls_applies_to_leader_hint() {
     let authority = Authority::new("ours");
     let leader = Node::start(Act::Serve).await;

@@ -20,7 +20,7 @@ use crate::flags::{Retry, Validity, or_empty, overlap};
 use crate::names::{self, Name};
 use crate::output::{Exit, Output};
 use crate::table::Column;
-use crate::text::{age, clean, millis, until};
+use crate::text::{age, clean, millis, now_ms, until};
 use crate::view::{View, line, list};
 
 const LIFETIME: &str = "Lifetime, e.g. 90d, 10w [default: that of your own token]";
@@ -134,6 +134,7 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
                 Operator::from(created.map_err(|error| CommandError::hint_if_unknown(error, hint))?);
             let (name, id) = (clean(&operator.name), clean(&operator.id));
             output.note(&format!("operator {name} with token {id}: it is shown this once"));
+            note_inherited_expiry(&validity, operator.expires_at_ms, output);
             output.show(&issued(operator, token, None))
         }
         OperatorCommand::List { project } => {
@@ -163,8 +164,17 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             let (operator, old) = rotated.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
             let (new, old_id) = (clean(&operator.id), clean(&old.id));
             output.note(&format!("token {new} comes in place of {old_id}: it is shown this once"));
+            note_inherited_expiry(&validity, operator.expires_at_ms, output);
             output.show(&issued(operator, token, Some(old)))
         }
+    }
+}
+
+/// An operator who asks for no expiry expects none, and would not rotate the token in time.
+fn note_inherited_expiry(validity: &Validity, expires_at_ms: Option<u64>, output: Output) {
+    if validity.valid_for_ms().is_none() && expires_at_ms.is_some() {
+        let end = until(now_ms(), expires_at_ms);
+        output.note(&format!("it expires {end}, because it cannot last longer than your own token"));
     }
 }
 

@@ -23,6 +23,16 @@ pub struct Edge {
     /// The settings shared with nodes. Membership settings hold unused placeholders.
     pub common: Config,
     pub upstream: Options,
+    pub upstream_files: UpstreamFiles,
+}
+
+/// The files that the upstream's credentials come from.
+#[derive(Clone, Debug)]
+pub struct UpstreamFiles {
+    pub token: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
+    pub certificate: Option<PathBuf>,
+    pub key: Option<PathBuf>,
 }
 
 /// The default of `--config`, because variables and flags are enough to configure an edge.
@@ -52,12 +62,14 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
 
     rules::identity(reader, None, data_dir.as_ref());
     check_listeners(reader, &serving);
-    if let Some(upstream) = upstream.as_ref().filter(|_| !serving.insecure && reader.are_valid(&["insecure"]))
+    if let Some((upstream, _)) =
+        upstream.as_ref().filter(|_| !serving.insecure && reader.are_valid(&["insecure"]))
     {
         encryption(reader, upstream);
     }
     let region = region?;
-    let upstream = Options { region: Some(region.to_string()), ..upstream? };
+    let (upstream, upstream_files) = upstream?;
+    let upstream = Options { region: Some(region.to_string()), ..upstream };
     let common = Config {
         cluster_id: cluster_id?,
         region,
@@ -70,7 +82,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
         bundle_key_file,
         ..serving
     };
-    Some(Edge { common, upstream })
+    Some(Edge { common, upstream, upstream_files })
 }
 
 /// Reads the settings that edges and agents share. The caller replaces the placeholders that it needs.
@@ -139,12 +151,13 @@ fn read_listen(root: &mut Table<'_>) -> Listen {
     }
 }
 
-fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
+fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<(Options, UpstreamFiles)> {
     let mut table = root.table("upstream");
     let endpoints = table.required::<Vec<Endpoint>>("endpoints");
-    let token = joining::read_token(&mut table, directory);
+    let token = joining::read_token_and_file(&mut table, directory);
     let files = ["ca_file", "certificate_file", "key_file"].map(|key| (key, table.find::<PathBuf>(key)));
     let server_name = table.find("server_name");
+    let [ca, certificate, key] = files.clone().map(|(_, path)| Some(directory.join(path?)));
     let [ca_pem, certificate_pem, key_pem] = files.map(|(key, path)| {
         let read = fs::read(directory.join(path?));
         read.map_err(|error| table.refuse(key, format!("cannot be read: {error}"))).ok()
@@ -164,7 +177,7 @@ fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
             return None;
         }
     };
-    let Some(token) = token else {
+    let Some((token, token_file)) = token else {
         table.refuse(
             "token",
             "is missing: make one with `meridian operator create NAME --role edge`, and set it, or upstream.token_file",
@@ -177,7 +190,8 @@ fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
         table.refuse("ca_file", format!("cannot be used: {error}"));
         return None;
     }
-    Some(Options { token: Some(token), tls: is_asked.then_some(tls), ..Options::new(endpoints?) })
+    let options = Options { token: Some(token), tls: is_asked.then_some(tls), ..Options::new(endpoints?) };
+    Some((options, UpstreamFiles { token: token_file, ca, certificate, key }))
 }
 
 fn encryption(reader: &mut Reader, upstream: &Options) {

@@ -58,14 +58,22 @@ impl Join {
 
 /// Reads the table's `token`, or the file that its `token_file` names.
 pub(super) fn read_token(table: &mut Table<'_>, directory: &Path) -> Option<Secret> {
+    read_token_and_file(table, directory).map(|(token, _)| token)
+}
+
+/// Like [`read_token`], with the path of the file.
+pub(super) fn read_token_and_file(
+    table: &mut Table<'_>,
+    directory: &Path,
+) -> Option<(Secret, Option<PathBuf>)> {
     let (token, file) = (table.find::<Secret>("token"), table.find::<PathBuf>("token_file"));
-    let Some(path) = file else { return token };
+    let Some(path) = file else { return Some((token?, None)) };
     // The working directory comes first, because released configurations rely on it.
     let path = if path.exists() { path } else { directory.join(path) };
     let problem = match token {
         Some(_) => format!("is set beside {}: keep one of them", table.path_of("token")),
         None => match token_in(&path) {
-            Ok(token) => return Some(token),
+            Ok(token) => return Some((token, Some(path))),
             Err(problem) => problem,
         },
     };

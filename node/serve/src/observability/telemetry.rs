@@ -47,13 +47,13 @@ const SCOPE: &str = "meridian";
 /// Belongs to the process, as the logger does.
 static IS_RAFT_STOPPING: AtomicBool = AtomicBool::new(false);
 
-/// Starts logging. Once per process: a second call changes nothing.
-pub fn start(log: &Log) {
+/// Starts logging. `stderr` must not block. Once per process: a second call changes nothing.
+pub fn start<W: io::Write + 'static>(log: &Log, stderr: fn() -> W) {
     let filter = EnvFilter::try_new(for_all_crates(&log.filter)).unwrap_or_else(|_| EnvFilter::new("info"));
     // Without a hint, the combined filter would lose the level of the first one.
     let filter =
         filter.and(dynamic_filter_fn(|line, _| !is_expected(line)).with_max_level_hint(Level::TRACE));
-    let lines = fmt::layer().with_writer(io::stderr);
+    let lines = fmt::layer().with_writer(stderr);
     let lines = match log.format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).map_event_format(lines::WithTrace).boxed(),

@@ -34,8 +34,6 @@ enum Kind {
     /// With the node's id.
     Peer(u64),
     Client,
-    /// What an edge shows to its upstream. It reads this one only at its start.
-    EdgeClient,
 }
 
 /// `days` replaces the lifetime of every certificate.
@@ -77,7 +75,7 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
         let purpose = match kind {
             Kind::Public => Purpose::Public(names),
             Kind::Peer(node_id) => Purpose::Peer(*node_id),
-            Kind::Client | Kind::EdgeClient => Purpose::Client,
+            Kind::Client => Purpose::Client,
         };
         files.issue(&authority, purpose, *days)?;
     }
@@ -88,11 +86,6 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
         warnings.push(format!(
             "the authority expires in {left_days} days, before these certificates: see `meridian help renew-certificates`"
         ));
-    }
-    if certificates.iter().any(|renewed| renewed.kind == Kind::EdgeClient) {
-        warnings.push(
-            "restart each edge after the copy, because it reads client.pem only at its start".to_owned(),
-        );
     }
     Ok(Renewal { cluster_id, certificates, warnings })
 }
@@ -132,7 +125,7 @@ fn candidates(folder: &CertificateDir) -> Result<Vec<(Pair, Kind)>> {
     }
     for (_, directory) in numbered(folder.path(), "edge-")? {
         candidates.push((NodeFiles::within(&directory).public, Kind::Public));
-        candidates.push((CertificateDir::at(directory).client(), Kind::EdgeClient));
+        candidates.push((CertificateDir::at(directory).client(), Kind::Client));
     }
     candidates.push((folder.client(), Kind::Client));
     Ok(candidates)

@@ -44,7 +44,7 @@ pub(crate) struct Node {
     pub(crate) listen: Listen,
     pub(crate) config: PathBuf,
     pub(crate) data_dir: PathBuf,
-    arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
     process: Option<Process>,
 }
 

@@ -2,17 +2,19 @@
 //! membership.
 //!
 //! Every founder must answer, because the membership records each incarnation. That exposes a founder that
-//! later returns with an empty disk. A founder that finds a cluster without itself joins like any other node.
+//! later returns with an empty disk. A founder that finds a cluster without itself joins like any other node. It asks its
+//! seeds too, because the cluster may have no founder left, as after a restore on a node that joined later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use meridian_proto::raft as proto;
 use openraft::errors::{InitializeError, RaftError};
 
-use super::join::LocalNode;
+use super::join::{LocalNode, identify_peers};
 use crate::error::FatalError;
+use crate::network::identify::IDENTIFY_TIMEOUT;
 use crate::network::peer::member_of;
 use crate::options::Founder;
 use crate::storable::{self, Proposal};
@@ -20,8 +22,6 @@ use crate::types::{Member, Membership};
 
 /// Operators start nodes by hand, so faster polling would only fill the log.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
-
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs until this node has a membership, or finds that the cluster exists without it. Fails if this node
 /// lost its disk or was removed.
@@ -34,15 +34,16 @@ pub(crate) async fn run(
     *node.waiting_for.lock() = others.map(|id| format!("node {id}, not asked yet")).collect();
     let mut logged = Vec::new();
     while node.cluster.raft.membership().nodes().next().is_none() {
-        let answers = ask(node, &founders).await;
-        if let Some(wiped) = wiped(node, &answers) {
+        let (answers, seeds) = join(ask(node, &founders), identify_peers(node)).await;
+        let heard: Vec<_> = answers.values().flatten().chain(seeds.iter().flatten()).collect();
+        if let Some(wiped) = wiped(node, &heard) {
             return Err(FatalError::Wiped(wiped));
         }
-        let removed_at = answers.values().flatten().map(|answer| answer.caller_removed_at_ms);
+        let removed_at = heard.iter().map(|answer| answer.caller_removed_at_ms);
         if let Some(at_ms) = removed_at.max().filter(|at_ms| *at_ms > 0) {
             return Err(FatalError::Removed { node_id: node.id, at_ms });
         }
-        if founded_without(node.id, &answers) {
+        if heard.iter().any(|answer| answer.initialized && member_of(answer, node.id).is_none()) {
             tracing::info!("the cluster exists without this node, which joins it");
             break;
         }
@@ -84,8 +85,8 @@ async fn ask(node: &LocalNode, founders: &BTreeMap<u64, Founder>) -> Answers {
 }
 
 /// Returns an error message if the cluster knows this node id with another data directory.
-fn wiped(node: &LocalNode, answers: &Answers) -> Option<String> {
-    let known = answers.values().flatten().find_map(|answer| member_of(answer, node.id))?;
+fn wiped(node: &LocalNode, heard: &[&proto::IdentifyResponse]) -> Option<String> {
+    let known = heard.iter().find_map(|answer| member_of(answer, node.id))?;
     (known.incarnation != node.member.incarnation.as_slice()).then(|| {
         format!(
             "the cluster knows node {0} with another data directory: its disk was wiped or replaced. it has forgotten \
@@ -94,10 +95,6 @@ fn wiped(node: &LocalNode, answers: &Answers) -> Option<String> {
             node.id
         )
     })
-}
-
-fn founded_without(own_id: u64, answers: &Answers) -> bool {
-    answers.values().flatten().any(|answer| answer.initialized && member_of(answer, own_id).is_none())
 }
 
 /// Returns the first membership if this node has the lowest id, and all other founders answered and belong to

@@ -225,7 +225,7 @@ async fn diagnose_silence(node: &LocalNode) -> Outcome {
 type Answers = Vec<Result<proto::IdentifyResponse, IdentifyError>>;
 
 /// Sends `Identify` to a random sample of the seeds and known members.
-async fn identify_peers(node: &LocalNode) -> Answers {
+pub(super) async fn identify_peers(node: &LocalNode) -> Answers {
     let mut addresses: BTreeSet<String> = node.cluster.join.seeds.iter().cloned().collect();
     addresses.extend(node.cluster.raft.membership().nodes().map(|(_, member)| member.peer_address.clone()));
     addresses.remove(&node.member.peer_address);

@@ -5,7 +5,7 @@
 //! `force`. Drained nodes are left to the operator, and so are all nodes during a drill.
 //!
 //! Silent learners that joined with `forget_after_ms` are removed too. That requires another responding node
-//! in their region, so that a partitioned region keeps its members.
+//! in their region, so that a partitioned region keeps its members. Their silence counts from the return of the region.
 //!
 //! Each step goes to the cluster's journal and to this node's log, once.
 
@@ -20,6 +20,7 @@ use super::Coordinator;
 use super::change::{ChangeError, MembershipChange};
 use super::execute::{self, Actor, ChangeRequest};
 use super::roster::Roster;
+use crate::raft::quorum_age;
 use crate::time::ticker;
 
 /// The actor in the journal and the audit log.
@@ -57,30 +58,30 @@ struct Observation<'a> {
     led_for: Duration,
     /// The time since each node's last response, or since this leader first saw it.
     silences: BTreeMap<NodeId, Duration>,
+    /// For how long each region has had a node that answers. A silent region is absent.
+    regions: BTreeMap<String, Duration>,
 }
 
 /// Picks a learner to remove, and returns it with its silence.
 fn expired_learner(observation: &Observation<'_>) -> Option<(NodeId, Duration)> {
-    let Observation { own_id: _, roster, fleet, led_for, silences } = observation;
+    let Observation { roster, fleet, led_for, silences, regions, .. } = observation;
     if roster.is_changing() {
         return None;
     }
-    let region_answers = |region: &str| {
-        roster.members.values().any(|progress| progress.answers && progress.member.region == region)
-    };
     let gone = roster.members.iter().filter_map(|(node, progress)| {
         let bound = Duration::from_millis(progress.member.forget_after_ms?);
         let silence = *silences.get(node)?;
-        let silent = !progress.answers && silence.min(*led_for) >= bound;
+        let observed = silence.min(*led_for).min(*regions.get(&progress.member.region)?);
+        let silent = !progress.answers && observed >= bound;
         let gone = !progress.voter && silent && fleet.drained_since_ms(*node).is_none();
-        (gone && region_answers(&progress.member.region)).then_some((*node, silence))
+        gone.then_some((*node, silence))
     });
     gone.max_by_key(|(_, silence)| *silence)
 }
 
 /// Picks the voter that has been silent the longest, if one is due for replacement.
 fn decide(observation: &Observation<'_>) -> Option<Loss> {
-    let Observation { own_id, roster, fleet, led_for, silences } = observation;
+    let Observation { own_id, roster, fleet, led_for, silences, .. } = observation;
     let bound = Duration::from_millis(fleet.placement().repair_after_ms?);
     let voters = roster.members.iter().filter(|(_, progress)| progress.voter);
     let (count, answering) =
@@ -120,14 +121,32 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             tenure = term.map(|term| Tenure::new(&cluster, term));
         }
         let Some(tenure) = &mut tenure else { continue };
-        // Silence proves nothing after a stall of this process, or during a drill.
-        if idle_since.elapsed() > MAX_CHECK_GAP || cluster.peers.drills.now().is_some() {
+        // Silence proves nothing after a stall of this process, without a majority, or during a drill.
+        let lacks_majority = cluster.raft.with_metrics(quorum_age).is_some_and(|age| age > MAX_CHECK_GAP);
+        if idle_since.elapsed() > MAX_CHECK_GAP || lacks_majority || cluster.peers.drills.now().is_some() {
             tenure.observing_since = Instant::now();
             tenure.unheard.clear();
         }
+        tenure.regions.observe(&cluster.roster(), Instant::now());
         if tenure.next_step <= Instant::now() {
             tenure.step().await;
         }
+    }
+}
+
+/// Since when each region has had a node that answers.
+#[derive(Default)]
+struct AnsweringRegions(BTreeMap<String, Instant>);
+
+impl AnsweringRegions {
+    fn observe(&mut self, roster: &Roster, now: Instant) {
+        let answering = roster.members.values().filter(|progress| progress.answers);
+        let regions = answering.map(|progress| &progress.member.region);
+        self.0 = regions.map(|region| (region.clone(), *self.0.get(region).unwrap_or(&now))).collect();
+    }
+
+    fn ages(&self, now: Instant) -> BTreeMap<String, Duration> {
+        self.0.iter().map(|(region, since)| (region.clone(), now - *since)).collect()
     }
 }
 
@@ -139,14 +158,23 @@ struct Tenure<'a> {
     next_step: Instant,
     /// Members that never answered this leader, with the time at which it first saw them.
     unheard: BTreeMap<NodeId, Instant>,
+    regions: AnsweringRegions,
     /// The latest journal notes about each node.
     notes: BTreeMap<NodeId, Vec<String>>,
 }
 
 impl<'a> Tenure<'a> {
     fn new(cluster: &'a Arc<Coordinator>, term: u64) -> Self {
-        let (unheard, notes) = Default::default();
-        Self { cluster, term, observing_since: Instant::now(), next_step: Instant::now(), unheard, notes }
+        let (unheard, regions, notes) = Default::default();
+        Self {
+            cluster,
+            term,
+            observing_since: Instant::now(),
+            next_step: Instant::now(),
+            unheard,
+            regions,
+            notes,
+        }
     }
 
     async fn step(&mut self) {
@@ -163,6 +191,7 @@ impl<'a> Tenure<'a> {
             fleet: view.directory.fleet(),
             led_for: self.observing_since.elapsed(),
             silences: silences.collect(),
+            regions: self.regions.ages(Instant::now()),
         };
         match (decide(&observation), expired_learner(&observation)) {
             (Some(loss), _) => self.replace(loss).await,
@@ -250,6 +279,8 @@ mod tests {
         silences: BTreeMap<NodeId, Duration>,
         repair_after: Option<Duration>,
         drained: Vec<NodeId>,
+        /// How long ago the regions returned from an outage.
+        returned: Option<Duration>,
     }
 
     impl Case {
@@ -260,6 +291,7 @@ mod tests {
                 silences: (2..=6).map(|node| (node, Duration::ZERO)).collect(),
                 repair_after: Some(BOUND),
                 drained: Vec::new(),
+                returned: None,
             }
         }
 
@@ -278,8 +310,9 @@ mod tests {
             let drain = Mutation::Drain { nodes: self.drained, undrain: false };
             let fleet = fleet_after(&[], self.repair_after.map(crate::time::millis), drain);
             let (led_for, silences) = (self.led_for, self.silences);
+            let regions = BTreeMap::new();
             let observation =
-                Observation { own_id: 1, roster: &self.roster, fleet: &fleet, led_for, silences };
+                Observation { own_id: 1, roster: &self.roster, fleet: &fleet, led_for, silences, regions };
             let decided = decide(&observation).map(|loss| (loss.lost, loss.candidates));
             assert_eq!(decided, expected.map(|(lost, candidates)| (lost, candidates.to_vec())));
         }
@@ -306,9 +339,20 @@ mod tests {
     #[test]
     fn ephemeral_learner_is_removed_after_silence() {
         let check = |case: Case, expected: Option<NodeId>| {
-            let Case { roster, led_for, silences, drained, .. } = case;
+            let Case { roster, led_for, silences, drained, returned, .. } = case;
             let fleet = fleet(&[], &drained);
-            let observation = Observation { own_id: 1, roster: &roster, fleet: &fleet, led_for, silences };
+            let began = Instant::now();
+            let now = began + led_for;
+            let mut regions = AnsweringRegions::default();
+            regions.observe(&roster, began);
+            if let Some(ago) = returned {
+                regions.observe(&Roster::default(), began);
+                regions.observe(&roster, now - ago);
+            }
+            regions.observe(&roster, now);
+            let regions = regions.ages(now);
+            let observation =
+                Observation { own_id: 1, roster: &roster, fleet: &fleet, led_for, silences, regions };
             assert_eq!(expired_learner(&observation).map(|(node, _)| node), expected);
         };
         let passing =
@@ -319,6 +363,9 @@ mod tests {
         check(Case::new().progress(6, passing).silent(6, Some(BOUND - Duration::from_millis(1))), None);
         // Its whole region is silent, and may only be partitioned.
         check(lost().silent(3, Some(BOUND)), None);
+        // Its region has returned, and its other nodes get the whole time to follow.
+        check(Case { returned: Some(BOUND - Duration::from_secs(1)), ..lost() }, None);
+        check(Case { returned: Some(BOUND), ..lost() }, Some(6));
         // It joined just now, and was not heard yet.
         check(Case::new().progress(6, passing).silent(6, None), None);
         // Observed too briefly, drained, or a voter.

@@ -8,8 +8,8 @@ use tonic::Code;
 use super::certificate::Certificate;
 use super::peer::Peers;
 
-/// Includes connecting.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Includes connecting, so it covers four round trips.
+pub(crate) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum IdentifyError {

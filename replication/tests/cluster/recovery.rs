@@ -14,7 +14,7 @@ use meridian_replication::offline::recovery::{
 use meridian_replication::{Founder, ReadError, Readiness};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, eventually};
+use crate::support::{Cluster, TOKEN, eventually};
 
 async fn with_shop(size: u64) -> (Cluster, EnvironmentRef) {
     let cluster = Cluster::started(size).await;
@@ -264,6 +264,25 @@ async fn restored_backup_starts_a_cluster() {
     cluster.stop(1).await;
     cluster.start(1).await;
     cluster.served(1, &at, "3").await;
+}
+
+/// Node 4 has replaced the founder 3, so the founders 1 and 2 never hear from all founders.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn founders_join_a_backup_that_a_later_node_has_restored() {
+    let (_dir, path, at) = backup().await;
+    let mut cluster = Cluster::new(3);
+    cluster.invite(4, "ap-south", None, true);
+    let own = cluster.guests[&4].own.clone();
+    restored(path, into(cluster.disk(4), 4, own.clone())).await.unwrap();
+    cluster.start(4).await;
+    for id in [1, 2] {
+        let mut options = cluster.options(id);
+        options.join.seeds = vec![own.peer_address.clone()];
+        options.join.token = Some(TOKEN.to_owned());
+        options.own.grpc_address += ":1";
+        cluster.start_with(options).await;
+        cluster.served(id, &at, "2").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,7 +29,7 @@ use crate::types::Member;
 mod drill;
 mod members;
 
-/// The time that each member has to respond.
+/// The time that each member has to respond, unless the members are far apart.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Longer, because the counts of many rollouts take several round trips.
@@ -53,6 +53,7 @@ impl Handle {
         within: Duration,
         call: impl Fn(u64, Option<Client>) -> F,
     ) -> Vec<(ListedMember, Result<T, String>)> {
+        let within = self.state.peers.round_trips.timeout(within);
         let calls = self.members().into_iter().map(|listed| {
             let is_peer = listed.node_id != self.node_id();
             let client = is_peer.then(|| self.state.peers.control(listed.node_id, &listed.member));

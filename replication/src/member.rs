@@ -298,7 +298,7 @@ async fn run(
     tasks.spawn(failover::run(raft.clone(), state.append_stream_closed.clone()));
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(ticks::run(coordinator.clone()));
-    tasks.spawn(lateness::warn(Duration::from_millis(raft.config().heartbeat_interval)));
+    tasks.spawn(lateness::warn(raft.heartbeat_interval));
     tasks.spawn(outage::survey(state.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(catch_up::run(state.clone()));
@@ -369,7 +369,8 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         restored => restored.map(|applied| (applied, None)),
     })?;
     let usage = store.usage.clone();
-    let raft = Raft::new(node_id, config, applied.membership.clone());
+    let heartbeat_interval = Duration::from_millis(timing.heartbeat_interval_ms);
+    let raft = Raft::new(node_id, config, heartbeat_interval, applied.membership.clone());
     let catalog = Arc::new(Catalog::new(region, View::default()));
     let publisher = Arc::new(Publisher::new(catalog.clone()));
     let machine = StateMachine::new(applied, publisher.clone(), store.clone(), store.lock_machine().await)?;

@@ -27,6 +27,8 @@ pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 pub(crate) struct Raft {
     pub(crate) id: u64,
     pub(crate) clock: Arc<Clock>,
+    /// As the operator has set it. The interval in `config` is that of openraft's rounds, which is shorter.
+    pub(crate) heartbeat_interval: Duration,
     config: Arc<Config>,
     phase: Arc<ArcSwap<Phase>>,
     stopping: Arc<AtomicBool>,
@@ -39,15 +41,24 @@ enum Phase {
 
 impl Raft {
     /// Raft begins suspended.
-    pub(crate) fn new(id: u64, config: Arc<Config>, membership: StoredMembership) -> Self {
+    pub(crate) fn new(
+        id: u64,
+        config: Arc<Config>,
+        heartbeat_interval: Duration,
+        membership: StoredMembership,
+    ) -> Self {
         let mut metrics = Box::new(RaftMetrics::new_initial(id));
         metrics.membership_config = Arc::new(membership);
         let phase = Arc::new(ArcSwap::from_pointee(Phase::Suspended { cause: String::new(), metrics }));
-        Self { id, clock: Arc::default(), config, phase, stopping: Arc::default() }
+        Self { id, clock: Arc::default(), heartbeat_interval, config, phase, stopping: Arc::default() }
     }
 
     pub(crate) fn config(&self) -> &Arc<Config> {
         &self.config
+    }
+
+    pub(crate) fn lease(&self) -> Duration {
+        Duration::from_millis(self.config.election_timeout_max)
     }
 
     /// Fails like a stopped openraft while Raft is suspended.

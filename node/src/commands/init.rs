@@ -90,9 +90,9 @@ pub struct Init {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// Raft timing, by the round trip between founders: lan (a few ms), default (up to 30 ms), wan (up to 110
-    /// ms)
-    #[arg(long, value_parser = ["lan", "default", "wan"])]
+    /// Raft timing, by the round trip between founders: lan (a few ms), default (up to 30 ms), wan (up to 190
+    /// ms), global (up to 350 ms)
+    #[arg(long, value_parser = ["lan", "default", "wan", "global"])]
     profile: Option<String>,
 
     /// Also generate a token with which further nodes can join

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import time
 
 from harness import CONTINENTS_MS, Node, cluster, name_of, require, run, until
 
@@ -40,3 +41,16 @@ def test_distant_cluster_with_tls_and_names_outlives_its_leader(isolated, binary
     follower.publish("shop/live", "42", "json", "--deadline=60s")
     leader.restart()
     assert [node.meridian("get", "shop/live", "--linearizable") for node in nodes] == ["42"] * len(nodes)
+
+
+def test_two_voters_at_the_longest_distance_keep_their_leader(isolated, binary, tmp_path, keep):
+    nodes = Node.voters([binary] * 3, tmp_path, raft={"profile": "global"})
+    keep(cluster(nodes, tls=True, round_trips_ms=CONTINENTS_MS | {("us-east", "ap-south"): 350}))
+    east, middle, _ = nodes
+    middle.end()
+    east.meridian("project", "create", "shop", "--deadline=60s")
+    term = east.metrics()["meridian_raft_term"]
+    # The test is that nothing happens. A follower campaigns after two silent seconds.
+    time.sleep(10)
+    east.meridian("env", "create", "shop/live", "--deadline=60s")
+    assert east.metrics()["meridian_raft_term"] == term

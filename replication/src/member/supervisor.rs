@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::MemberState;
 use crate::error::StartError;
-use crate::network::peer::Peers;
+use crate::network::peer::{PeerFactory, Peers};
 use crate::options::Timing;
 use crate::platform::{block_in_place, offload};
 use crate::raft::{Engine, Raft};
@@ -46,6 +46,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// A Raft that ran this long has written several ticks, so its start has lasted.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
+/// Rounds of heartbeats in one interval. A far follower gets the newest heartbeat when it has answered the one before,
+/// and the lease counts from that heartbeat's round. With one round, `wan` has gaps in its lease from 175 ms on.
+const HEARTBEAT_ROUNDS: u64 = 3;
+
 /// The supervisor's observations, for the handle.
 pub(crate) struct Supervision {
     pub(crate) restarts: AtomicU64,
@@ -67,7 +71,8 @@ pub(super) async fn start(
     log: LogStore,
     machine: StateMachine,
 ) -> Result<Engine, StartError> {
-    let started = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await;
+    let network = PeerFactory { peers: peers.clone(), lease: raft.lease() };
+    let started = Engine::new(raft.id, raft.config().clone(), network, log, machine).await;
     let engine = started.map_err(|error| StartError::Storage(error.to_string()))?;
     // The metrics lack the membership until the core runs.
     engine.with_raft_state(|_| ()).await.map_err(|error| StartError::Storage(error.to_string()))?;
@@ -163,9 +168,12 @@ async fn lack_of_space(state: &MemberState) -> String {
 /// See the section "Timers" of docs/adr/0001 for the reasons.
 pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
     let Timing { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timing;
+    let round_ms = (heartbeat_interval_ms / HEARTBEAT_ROUNDS).max(1);
     let config = Config {
         cluster_name: cluster_id.to_owned(),
-        heartbeat_interval: heartbeat_interval_ms,
+        heartbeat_interval: round_ms,
+        // A round skips each follower that has answered a message of the last interval.
+        heartbeat_min_interval: Some(heartbeat_interval_ms.saturating_sub(round_ms.div_ceil(2))),
         election_timeout_min: election_timeout_min_ms,
         // Also the lease.
         election_timeout_max: election_timeout_max_ms,

@@ -34,9 +34,9 @@ pub(crate) async fn run(raft: Raft, stream_closed: Arc<Notify>) {
 
 /// Returns early if the leader is heard again or an election has begun.
 async fn campaign_after_lease(raft: &Raft) -> Option<()> {
+    let heartbeat = raft.heartbeat_interval;
+    let lease = raft.lease();
     let raft = raft.engine().ok()?;
-    let heartbeat = Duration::from_millis(raft.config().heartbeat_interval);
-    let lease = Duration::from_millis(raft.config().election_timeout_max);
     let closed_at = Instant::now();
     let mut pre_votes = 0;
     while pre_votes < PRE_VOTES {

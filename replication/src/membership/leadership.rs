@@ -13,7 +13,7 @@ use super::roster::Roster;
 use super::{Coordinator, list_ids, placement};
 use crate::error::Leader;
 
-/// Bounds the transfer before a stop. An election would take about as long.
+/// Bounds the transfer before a stop, unless two leases are longer. An election would take about as long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -109,7 +109,8 @@ async fn follows(cluster: &Coordinator, to: NodeId) -> Result<(), String> {
     let term = cluster.raft.with_metrics(|metrics| metrics.current_term);
     let member = cluster.raft.member(to).ok_or_else(|| format!("node {to} is no longer a member"))?;
     let mut client = cluster.peers.control(to, &member);
-    match tokio::time::timeout(PROBE_TIMEOUT, client.status(proto::StatusRequest {})).await {
+    let within = cluster.peers.round_trips.timeout(PROBE_TIMEOUT);
+    match tokio::time::timeout(within, client.status(proto::StatusRequest {})).await {
         Err(_) => Err(format!("node {to} does not answer")),
         Ok(Err(status)) => Err(format!("node {to} does not answer: {}", status.message())),
         Ok(Ok(answer)) => {
@@ -133,7 +134,7 @@ pub(crate) async fn leave(cluster: &Coordinator) {
     let view = cluster.catalog.view();
     let others = roster.members.iter().filter(|(node, progress)| **node != own_id && progress.voter);
     let longest = others.min_by_key(|(_, progress)| progress.behind.entries).map(|(node, _)| *node);
-    let deadline = Instant::now() + LEAVE_TIMEOUT;
+    let deadline = Instant::now() + LEAVE_TIMEOUT.max(2 * cluster.raft.lease());
     for to in placement::successors(own_id, &roster, view.directory.fleet()).chain(longest) {
         match transfer_to(cluster, to, deadline.saturating_duration_since(Instant::now())).await {
             Ok(_) => return,

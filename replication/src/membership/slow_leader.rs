@@ -5,7 +5,6 @@
 //! Such a leader stays, and refuses most changes, for as long as its links are slow.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::{Coordinator, placement};
 use crate::raft::quorum_age;
@@ -53,8 +52,8 @@ impl Tenure {
 }
 
 pub(crate) async fn run(cluster: Arc<Coordinator>) {
-    let lease = Duration::from_millis(cluster.raft.config().election_timeout_max);
-    let mut interval = ticker(Duration::from_millis(cluster.raft.config().heartbeat_interval));
+    let lease = cluster.raft.lease();
+    let mut interval = ticker(cluster.raft.heartbeat_interval);
     let mut tenure = Tenure::default();
     let mut last_answered = None;
     loop {

@@ -27,7 +27,7 @@ const MAX_HANDSHAKES: usize = 64;
 /// Enough for several nodes on one machine. Further connections are closed.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = 16;
 
-/// A peer gives up after one second.
+/// Allows a round trip of over a second. A peer's handshake takes one and a half.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the loop from spinning on Raft's thread when file descriptors run out.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,15 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{Service as _, service_fn};
 
 use super::certificate::{Certificate, cannot_vote};
+use super::route::{NameError, Route, Routes};
 use super::tls::{PeerTls, peer_name};
 use super::{
     CONNECTION_WINDOW_BYTES, CONTROL_KEEPALIVE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 
-/// From the first packet to an established connection, handshakes included.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For TCP's handshake alone. It does not grow, because the kernel repeats a lost first packet ever more seldom, and a
+/// healed link would wait for that.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The interval and the timeout of pings.
 pub(super) type Keepalive = (Duration, Duration);
@@ -62,6 +65,7 @@ pub(super) struct Dialler {
     pub(super) tls: Option<PeerTls>,
     /// The nodes that must show the certificate of a voter.
     pub(super) voters: Arc<Mutex<BTreeSet<u64>>>,
+    pub(super) routes: Routes,
 }
 
 impl Dialler {
@@ -71,30 +75,38 @@ impl Dialler {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://malformed-peer-address.invalid"));
         let endpoint = endpoint
-            .tcp_nodelay(true)
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(silence)
             .keep_alive_timeout(ping)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let Some(tls) = self.tls.clone() else { return plain(&endpoint) };
+        let route = self.routes.to(address);
+        let Some(tls) = self.tls.clone() else { return plain(endpoint, route) };
         let dialler = self.clone();
-        endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            let (tls, expected, dialler) = (tls.clone(), expected.clone(), dialler.clone());
-            async move { secure(uri, &tls, &expected, &dialler).await.map(TokioIo::new) }
+        endpoint.connect_with_connector_lazy(service_fn(move |_| {
+            let (tls, expected, dialler, way) =
+                (tls.clone(), expected.clone(), dialler.clone(), route.clone());
+            apart(route.clone(), async move {
+                let stream = connect(&way).await?;
+                let secured = way.handshake(secure(stream, &way.address, &tls, &expected, &dialler)).await;
+                secured
+                    .map_err(|error| ConnectError::Untrusted(way.address.clone(), HandshakeError(error)))?
+            })
         }))
     }
 }
 
 #[cfg(not(feature = "simulation"))]
-fn plain(endpoint: &Endpoint) -> Channel {
-    endpoint.connect_lazy()
+fn plain(endpoint: Endpoint, route: Arc<Route>) -> Channel {
+    endpoint.connect_with_connector_lazy(service_fn(move |_| {
+        let way = route.clone();
+        apart(route.clone(), async move { connect(&way).await })
+    }))
 }
 
 #[cfg(feature = "simulation")]
-fn plain(endpoint: &Endpoint) -> Channel {
-    endpoint.connect_with_connector_lazy(service_fn(async |uri: Uri| {
+fn plain(endpoint: Endpoint, _: Arc<Route>) -> Channel {
+    endpoint.connect_timeout(CONNECT_TIMEOUT).connect_with_connector_lazy(service_fn(async |uri: Uri| {
         let address = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or_default());
         crate::platform::TcpStream::connect(address).await.map(TokioIo::new)
     }))
@@ -103,24 +115,50 @@ fn plain(endpoint: &Endpoint) -> Channel {
 #[derive(Debug, thiserror::Error)]
 enum ConnectError {
     #[error(transparent)]
+    Name(#[from] NameError),
+    #[error(transparent)]
     Unreached(Box<dyn std::error::Error + Send + Sync>),
     #[error("no TLS with {0}: {1}")]
     Untrusted(String, HandshakeError),
 }
 
+/// Connects in a task of its own. A channel drives a connection only while a call waits, and most calls give up sooner
+/// than a far peer is connected.
+async fn apart<S: Send + 'static>(
+    route: Arc<Route>,
+    connecting: impl Future<Output = Result<S, ConnectError>> + Send + 'static,
+) -> Result<TokioIo<S>, ConnectError> {
+    let task = tokio::spawn(async move {
+        let connected = connecting.await;
+        route.note(connected.as_ref().err().map(with_cause));
+        connected
+    });
+    task.await.map_err(|error| ConnectError::Unreached(error.into()))?.map(TokioIo::new)
+}
+
+fn with_cause(error: &ConnectError) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+}
+
+/// Leaves the choice among the addresses to hyper, which tries IPv4 and IPv6 side by side.
+async fn connect(route: &Arc<Route>) -> Result<TcpStream, ConnectError> {
+    let addresses: Vec<SocketAddr> = route.addresses().await?;
+    let known = service_fn(move |_| std::future::ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
+    let mut connector = HttpConnector::new_with_resolver(known);
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    // Without a port in the URI, hyper keeps the port of each address.
+    let connected = connector.call(Uri::from_static("http://peer")).await;
+    Ok(connected.map_err(|error| ConnectError::Unreached(error.into()))?.into_inner())
+}
+
 async fn secure(
-    uri: Uri,
+    stream: TcpStream,
+    address: &str,
     tls: &PeerTls,
     expected: &Expected,
     Dialler { cluster_id, voters, .. }: &Dialler,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-    let stream =
-        connector.call(uri).await.map_err(|error| ConnectError::Unreached(error.into()))?.into_inner();
-
     let configs = tls.configs();
     let (config, name) = match expected {
         Expected::Node(node_id) => (configs.dial.clone(), peer_name(cluster_id, *node_id)),
@@ -129,7 +167,7 @@ async fn secure(
     };
     let who = match expected {
         Expected::Node(_) => format!("{name} at {address}"),
-        Expected::AnyNode(_) => address,
+        Expected::AnyNode(_) => address.to_owned(),
     };
     let untrusted = |error: io::Error| ConnectError::Untrusted(who.clone(), HandshakeError(error));
     let server_name = ServerName::try_from(name).map_err(|error| untrusted(io::Error::other(error)))?;

@@ -26,6 +26,7 @@ use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
 use super::identity::{IdentityInterceptor, LocalIdentity};
 use super::piggyback::piggyback_commits;
+use super::route::Routes;
 use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
@@ -76,7 +77,8 @@ struct Connections {
 
 impl Peers {
     pub(crate) fn new(identity: LocalIdentity, tls: Option<PeerTls>) -> Self {
-        let dialler = Dialler { cluster_id: identity.cluster_id.clone(), tls, voters: Arc::default() };
+        let cluster_id = identity.cluster_id.clone();
+        let dialler = Dialler { cluster_id, tls, voters: Arc::default(), routes: Routes::default() };
         let drills = Drills::new(identity.node_id);
         Self {
             identity,
@@ -119,10 +121,6 @@ impl Peers {
             }
             _ => false,
         });
-    }
-
-    fn peer(&self, node_id: u64, member: &Member, pipelined: bool) -> Peer {
-        Peer { link: self.link(node_id, member), pipelined, sending: self.sending.clone() }
     }
 
     fn update_address(&self, link: &Link, node_id: u64, member: &Member) {
@@ -184,7 +182,20 @@ fn client(channel: Channel, interceptor: IdentityInterceptor) -> Client {
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-impl RaftNetworkFactory<TypeConfig> for Peers {
+/// Gives openraft its [`Peer`]s.
+pub(crate) struct PeerFactory {
+    pub(crate) peers: Peers,
+    pub(crate) lease: Duration,
+}
+
+impl PeerFactory {
+    fn peer(&self, node_id: u64, member: &Member, pipelined: bool) -> Peer {
+        let Self { peers, lease } = self;
+        Peer { link: peers.link(node_id, member), pipelined, sending: peers.sending.clone(), lease: *lease }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for PeerFactory {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
@@ -203,19 +214,21 @@ pub(crate) struct Peer {
     /// Replication streams its appends; heartbeats are single calls on the control connection.
     pipelined: bool,
     sending: Sending,
+    lease: Duration,
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
     type SnapshotData = SnapshotFile;
 
+    /// Sends a heartbeat. openraft counts a late answer from the sending, so the answer is of use for one lease.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let mut client = self.link.connections.lock().control.clone();
         let prev_log_id = request.prev_log_id;
-        let answer = within(option.hard_ttl(), client.append(request.into_message())).await?;
+        let answer = within(self.lease, client.append(request.into_message())).await?;
         heartbeat_result(answer, prev_log_id).map_err(malformed)
     }
 

@@ -12,6 +12,12 @@ const MAX_SAMPLES: usize = 8;
 
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(5);
 
+/// A call to a far peer connects in three round trips, and is answered in the fourth.
+const ROUND_TRIPS_PER_CALL: u64 = 5;
+
+/// An operator's command waits for such calls, and gives an attempt two seconds.
+const MAX_CALL_TIMEOUT_MS: u64 = 1_000;
+
 #[derive(Debug, Default)]
 pub(crate) struct RoundTrips(Mutex<BTreeMap<u64, VecDeque<(Instant, Duration)>>>);
 
@@ -32,6 +38,13 @@ impl RoundTrips {
         });
         told.collect()
     }
+
+    /// Lengthens the timeout of a call if the farthest peer needs more. Errors name it, so it is a round number.
+    pub(crate) fn timeout(&self, nearby: Duration) -> Duration {
+        let farthest_ms = self.shortest().iter().map(|trip| trip.micros / 1_000).max().unwrap_or(0);
+        let needed_ms = (farthest_ms * ROUND_TRIPS_PER_CALL).min(MAX_CALL_TIMEOUT_MS);
+        nearby.max(Duration::from_millis(needed_ms / 100 * 100))
+    }
 }
 
 fn is_recent((at, _): &(Instant, Duration)) -> bool {
@@ -43,6 +56,17 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_follows_the_farthest_peer() {
+        let round_trips = RoundTrips::default();
+        for (node_id, round_trip_ms, expected_ms) in
+            [(2, 80, 500), (3, 190, 900), (4, 1, 900), (5, 350, 1_000)]
+        {
+            round_trips.note(node_id, Duration::from_millis(round_trip_ms));
+            assert_eq!(round_trips.timeout(Duration::from_millis(500)).as_millis(), expected_ms);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn rtt_reports_minimum_of_recent_samples() {

@@ -47,7 +47,7 @@ locals {
   learner_authority_certificates = [
     module.learner_authority_us_east_1.certificate, module.learner_authority_us_west_2.certificate, module.learner_authority_eu_west_1.certificate,
   ]
-  # Up to 110 ms between voters.
+  # Up to 190 ms between voters. Oregon and Ireland are about 130 ms apart.
   settings = { raft = { profile = "wan" } }
 }
 

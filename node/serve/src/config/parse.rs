@@ -239,9 +239,10 @@ impl Word for Profile {
         (Self::Lan.name(), Self::Lan),
         (Self::Default.name(), Self::Default),
         (Self::Wan.name(), Self::Wan),
+        (Self::Global.name(), Self::Global),
     ];
     const PROBLEM: &'static str =
-        "is not a profile: write lan, default or wan, by how far apart the voters are";
+        "is not a profile: write lan, default, wan or global, by how far apart the voters are";
 }
 
 /// A tracing filter that is known to parse.

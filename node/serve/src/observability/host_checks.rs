@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Certificate, Diagnosis, Vitals};
+use meridian_replication::{Profile, Timing};
 
 use crate::observability::diagnosis::{Subject, problems_or};
 use crate::tls::validity::{about, urgent_time, warning_time};
@@ -19,10 +20,6 @@ const LOW_FREE_BYTES: u64 = 2 << 30;
 /// Percent of descriptors or connections in use for a warning, and for an alarm. Past the second, a burst of
 /// clients has to wait, or the log cannot open its next file.
 const USAGE_THRESHOLDS: [u64; 2] = [80, 95];
-
-/// Percent of the heartbeat interval that a round trip between voters may take. The rest absorbs short
-/// stalls. Each Raft profile leaves this margin at its intended distance.
-const MAX_ROUND_TRIP_PERCENT: u64 = 75;
 
 pub struct NodeFacts<'a> {
     /// The node's name in messages.
@@ -135,21 +132,27 @@ fn latency(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
     let voters = nodes.iter().filter(|node| node.votes);
     let trips = voters.flat_map(|node| node.vitals.round_trips.iter().map(move |trip| (node, trip)));
     let Some((node, trip)) = trips.max_by_key(|(_, trip)| trip.micros) else { return Vec::new() };
-    let heartbeat_ms = node.vitals.heartbeat_interval_ms;
+    let lease_ms = node.vitals.election_timeout_max_ms;
+    let max_ms = Timing { election_timeout_max_ms: lease_ms, ..Timing::default() }.max_round_trip_ms();
     let took_ms = trip.micros as f64 / 1_000.0;
     let seen = format!(
-        "the longest way between two voters is that from {} to node {} and back: {took_ms:.1} ms, with a heartbeat every \
-         {heartbeat_ms} ms",
+        "the longest way between two voters is that from {} to node {} and back: {took_ms:.1} ms, and the timers allow \
+         {max_ms} ms",
         node.who, trip.node
     );
-    let percent =
-        trip.micros.saturating_mul(100).checked_div(heartbeat_ms.saturating_mul(1_000)).unwrap_or(0);
-    let advice = "set raft.profile to one that is made for this distance, on every node, or give the votes to nodes that \
-                  are nearer to each other";
-    vec![match percent {
-        100.. => Subject::Latency.needs_human(format!("{seen}: it is answered too late to count"), advice),
-        MAX_ROUND_TRIP_PERCENT.. => Subject::Latency.warning(seen, advice),
-        _ => Subject::Latency.ok(seen),
+    let whole_ms = trip.micros / 1_000;
+    if lease_ms == 0 || whole_ms <= max_ms {
+        return vec![Subject::Latency.ok(seen)];
+    }
+    let nearer = "give the votes to nodes that are nearer to each other";
+    let advice = match Profile::ALL.into_iter().find(|it| it.timing().max_round_trip_ms() >= whole_ms) {
+        Some(profile) => format!("set raft.profile to \"{}\" on every node, or {nearer}", profile.name()),
+        None => format!("no raft.profile is made for this distance: {nearer}"),
+    };
+    vec![match 2 * whole_ms >= lease_ms {
+        true => Subject::Latency
+            .needs_human(format!("{seen}: a leader that needs this way loses its lease"), advice),
+        false => Subject::Latency.warning(seen, advice),
     }]
 }
 

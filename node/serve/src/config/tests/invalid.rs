@@ -58,7 +58,7 @@ fn config_invalid_value_is_refused_with_remedy() {
     refused("raft.heartbeat_interval_ms", "0", "must be 1 to 60000");
     refused("raft.election_timeout_min_ms", "149", "at least twice raft.heartbeat_interval_ms (75)");
     refused("raft.election_timeout_max_ms", "250", "above raft.election_timeout_min_ms (250)");
-    refused("raft.profile", "moon", "write lan, default or wan");
+    refused("raft.profile", "moon", "write lan, default, wan or global");
     refused("log.format", "xml", "write text or json");
     refused("log.level", "a=b=c", "is not a log filter");
     refused("listen.grcp", "127.0.0.1:1", "is an unknown key; known in listen: grpc, peer, http, admin");

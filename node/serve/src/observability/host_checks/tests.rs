@@ -103,11 +103,13 @@ fn host_checks_report_low_disk_space() {
 fn host_checks_report_distant_voters() {
     let way = "the longest way between two voters is that from node 2 to node 1 and back:";
     let trip = |micros| vec![RoundTrip { node: 1, micros }];
-    check(|it| it.round_trips = trip(56_000), &[]);
-    check(|it| it.round_trips = trip(57_000), &[&format!("{way} 57.0 ms, with a heartbeat every 75 ms")]);
+    check(|it| it.round_trips = trip(140_000), &[]);
+    check(|it| it.round_trips = trip(141_000), &[&format!("{way} 141.0 ms, and the timers allow 140 ms")]);
     check(
-        |it| it.round_trips = trip(80_500),
-        &[&format!("!{way} 80.5 ms, with a heartbeat every 75 ms: it is answered too late to count")],
+        |it| it.round_trips = trip(175_500),
+        &[&format!(
+            "!{way} 175.5 ms, and the timers allow 140 ms: a leader that needs this way loses its lease"
+        )],
     );
 }
 
@@ -144,8 +146,8 @@ fn host_checks_list_healthy_subjects() {
             ("disk", "node 1: 20.0 GB of 30.0 GB are free on the disk with data_dir, which takes 1.0 GB"),
             (
                 "latency",
-                "the longest way between two voters is that from node 1 to node 2 and back: 30.0 ms, with a heartbeat \
-                 every 75 ms"
+                "the longest way between two voters is that from node 1 to node 2 and back: 30.0 ms, and the timers \
+                 allow 140 ms"
             ),
             ("limits", "at most 5 % are taken: connections of node 1"),
         ]

@@ -36,6 +36,14 @@ pub(crate) struct Call {
     had_other_failure: bool,
 }
 
+/// The time that the next attempt of a call may take.
+#[derive(Clone, Copy)]
+pub(crate) struct AttemptTime {
+    pub(crate) timeout: Duration,
+    /// That of the whole call.
+    pub(crate) deadline: Instant,
+}
+
 struct Note {
     label: Arc<str>,
     why: String,
@@ -57,8 +65,8 @@ impl Call {
         }
     }
 
-    pub(crate) fn attempt_ends(&self) -> Instant {
-        self.deadline.min(Instant::now() + self.attempt_timeout)
+    pub(crate) fn attempt_time(&self) -> AttemptTime {
+        AttemptTime { timeout: self.attempt_timeout, deadline: self.deadline }
     }
 
     /// Records a failed attempt. A timeout doubles the next attempt's timeout.

@@ -13,7 +13,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Error;
-use crate::attempts::Call;
+use crate::attempts::{AttemptTime, Call};
 use crate::backpressure::{Pause, RetryAfter, Scope, Throttle};
 use crate::budget::Budget;
 use crate::credential::Credential;
@@ -33,6 +33,8 @@ pub(crate) struct Caller {
     pub(crate) pool: Pool,
     pub(crate) credential: Arc<Credential>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
+    /// Set in the client of a member that forwards a command.
+    pub(crate) forwarded_for: Option<MetadataValue<Ascii>>,
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
     /// Pauses all calls while the project or key is over its quota.
@@ -97,8 +99,34 @@ impl Caller {
     /// Connects to a node. After an error it is certain that no request was sent.
     pub(crate) async fn stubs(&self, peer: &Peer) -> Result<Stubs, AttemptError> {
         let connection = peer.connect().await?;
-        let (authorization, traceparent) = (self.credential.header(), self.traceparent.clone());
-        Ok(Stubs { connection, authorization, traceparent })
+        Ok(Stubs {
+            connection,
+            authorization: self.credential.header(),
+            traceparent: self.traceparent.clone(),
+            forward_to: None,
+            forwarded_for: self.forwarded_for.clone(),
+        })
+    }
+
+    async fn stubs_by(&self, peer: &Peer, until: Instant) -> Result<Stubs, AttemptError> {
+        timeout_at(until, self.stubs(peer)).await.unwrap_or_else(|_| {
+            let why = "cannot connect in time".to_owned();
+            peer.timeouts().connect_expired();
+            peer.failed(&why);
+            Err(AttemptError::Unreachable { why })
+        })
+    }
+
+    /// Like [`Self::attempt`]. Connecting has a timeout of its own, because on a slow link it would use up that of the request.
+    pub(crate) async fn connect_and_attempt(
+        &self,
+        peer: &Peer,
+        AttemptTime { timeout, deadline }: AttemptTime,
+        request: &AnyRequest,
+    ) -> Result<AnyResponse, AttemptError> {
+        let connect_timeout = peer.timeouts().for_connecting(timeout);
+        self.stubs_by(peer, deadline.min(Instant::now() + connect_timeout)).await?;
+        self.attempt(peer, deadline.min(Instant::now() + timeout), request).await
     }
 
     /// Makes one attempt. A denied request had no effect, so it is sent again if there is a new token.
@@ -127,14 +155,7 @@ impl Caller {
         until: Instant,
         request: &AnyRequest,
     ) -> Result<AnyResponse, AttemptError> {
-        let stubs = match timeout_at(until, self.stubs(peer)).await {
-            Ok(stubs) => stubs?,
-            Err(_) => {
-                let why = "cannot connect in time".to_owned();
-                peer.failed(&why);
-                return Err(AttemptError::Unreachable { why });
-            }
-        };
+        let stubs = self.stubs_by(peer, until).await?;
         let (connection, handshake) = (stubs.connection.number, stubs.connection.handshake.clone());
         let sent = Instant::now();
         let time = until.saturating_duration_since(sent) + NODE_TIMEOUT_MARGIN;
@@ -178,12 +199,10 @@ impl Caller {
         message: M,
         send: &impl Rpc<M, Streaming<T>>,
     ) -> Result<(Connection, Messages<T>), AttemptError> {
+        let connect_timeout = peer.timeouts().for_connecting(self.attempt_timeout);
+        let stubs = self.stubs_by(peer, Instant::now() + connect_timeout).await?;
         let sent = Instant::now();
         let until = sent + self.attempt_timeout;
-        let Ok(stubs) = timeout_at(until, self.stubs(peer)).await else {
-            return Err(AttemptError::Unreachable { why: "cannot connect in time".to_owned() });
-        };
-        let stubs = stubs?;
         let connection = stubs.connection.clone();
         let token = stubs.authorization.clone();
         let request = stubs.request(message);
@@ -235,7 +254,7 @@ impl Caller {
         {
             return Err(call.no_effect_error());
         }
-        match self.attempt(peer, call.attempt_ends(), &request).await {
+        match self.attempt(peer, call.deadline, &request).await {
             Ok(response) => Ok(response),
             Err(AttemptError::Final(error)) => Err(error),
             Err(failure) => {

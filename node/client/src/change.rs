@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::Error;
 use crate::attempts::Call;
 use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
-use crate::peer::Peer;
 use crate::pool::Rotation;
 use crate::retry_policy::AttemptError;
+use crate::route::Route;
+use crate::stubs::Stubs;
+use crate::{Endpoint, Error};
 
-/// Leader hints followed without a pause. Two nodes may name each other while leadership moves.
+/// Attempts at a named node without a pause. Two nodes may name each other while leadership moves.
 const MAX_CONSECUTIVE_HINTS: u32 = 2;
 
 /// The side effect of a call, which decides whether a retry is safe.
@@ -86,8 +87,7 @@ impl Caller {
         let mut rotation = Rotation::default();
         let mut hints_in_a_row = 0;
         let mut in_doubt = false;
-        // Followers keep naming a dead leader until the election ends.
-        let mut lost: Option<Arc<Peer>> = None;
+        let mut route = Route::new(self.forwarded_for.is_none());
         let mut next = self.pool.leader();
         loop {
             let peer = match next.take() {
@@ -112,7 +112,14 @@ impl Caller {
             {
                 return Err(give_up(&call, effect, in_doubt));
             }
-            let leader = match self.attempt(&peer, call.attempt_ends(), &request).await {
+            let mut time = call.attempt_time();
+            let mut request = request.clone();
+            if let Some(leader) = route.forward_to() {
+                // The member has to connect to the leader first.
+                time.timeout += self.attempt_timeout;
+                request = forwarded(request, leader);
+            }
+            next = match self.connect_and_attempt(&peer, time, &request).await {
                 Ok(response) => {
                     self.pool.set_leader(Some(peer));
                     return Ok(response);
@@ -138,7 +145,7 @@ impl Caller {
                 // A follower has not failed: it still serves reads.
                 Err(AttemptError::Elsewhere { leader, why }) => {
                     call.note_text(&peer.label, why);
-                    leader
+                    route.after_refusal(&self.pool, peer, leader)
                 }
                 Err(failure) => {
                     in_doubt |= matches!(failure, AttemptError::Ambiguous { .. } | AttemptError::Silent);
@@ -148,14 +155,11 @@ impl Caller {
                     {
                         return Err(give_up(&call, effect, in_doubt));
                     }
-                    lost = Some(peer);
-                    None
+                    route.after_failure(peer)
                 }
             };
-            let leader = leader.map(|endpoint| self.pool.at(endpoint));
-            let leader = leader.filter(|leader| lost.as_ref().is_none_or(|lost| !Arc::ptr_eq(lost, leader)));
             self.pool.set_leader(None);
-            let time_is_left = if leader.is_some() && hints_in_a_row < MAX_CONSECUTIVE_HINTS {
+            let time_is_left = if next.is_some() && hints_in_a_row < MAX_CONSECUTIVE_HINTS {
                 hints_in_a_row += 1;
                 !call.is_over()
             } else {
@@ -165,9 +169,14 @@ impl Caller {
             if !time_is_left {
                 return Err(give_up(&call, effect, in_doubt));
             }
-            next = leader;
         }
     }
+}
+
+/// The same request, which asks a member to forward it to this leader.
+fn forwarded(request: AnyRequest, leader: &Endpoint) -> AnyRequest {
+    let forward_to = leader.authority().parse().ok();
+    Arc::new(move |stubs, time| request(Stubs { forward_to: forward_to.clone(), ..stubs }, time))
 }
 
 fn give_up(call: &Call, effect: Effect<'_>, in_doubt: bool) -> Error {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::backpressure::Throttle;
 use crate::budget::Budget;
@@ -36,7 +36,7 @@ impl Client {
     /// Fails with [`Error::Options`] for no or too many endpoints, or a token or trace that is not a valid
     /// header. Fails with [`Error::Tls`] for an unusable certificate or key.
     pub fn new(options: Options) -> Result<Self, Error> {
-        Self::build(options, None)
+        Self::build(options, None, None)
     }
 
     /// Like [`Client::new`], for a token that expires. When a node denies the token, the client calls `renew`. If that
@@ -45,7 +45,7 @@ impl Client {
     where
         F: Future<Output = Result<Secret, Error>> + Send + 'static,
     {
-        Self::build(options, Some(Box::new(move || Box::pin(renew()))))
+        Self::build(options, Some(Box::new(move || Box::pin(renew()))), None)
     }
 
     /// Calls the `renew` of [`Client::renewing`] now, and returns whether it gave another token. Open streams keep the
@@ -65,7 +65,11 @@ impl Client {
         Ok(())
     }
 
-    fn build(options: Options, renew: Option<Renew>) -> Result<Self, Error> {
+    pub(crate) fn build(
+        options: Options,
+        renew: Option<Renew>,
+        forwarded_for: Option<MetadataValue<Ascii>>,
+    ) -> Result<Self, Error> {
         if options.endpoints.is_empty() {
             return Err(Error::Options("no endpoint was given"));
         }
@@ -82,6 +86,7 @@ impl Client {
             pool: Pool::new(endpoints, region.as_deref(), dialer, &resolver),
             credential,
             traceparent,
+            forwarded_for,
             deadline: deadline.min(Options::MAX_DEADLINE),
             attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),
             throttle: Throttle::default(),

@@ -18,7 +18,7 @@ use rustls::{ClientConfig, InvalidMessage};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 #[cfg(not(feature = "simulation"))]
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 #[cfg(feature = "simulation")]
 use turmoil::net::TcpStream;
@@ -27,10 +27,8 @@ use crate::Endpoint;
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
 use crate::sync::lock;
+use crate::timeouts::CONNECT_TIMEOUT;
 use crate::tls::{self, Ready};
-
-/// Covers TCP and TLS across the world (a third of a second each), or one lost SYN (one second).
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The HTTP/2 client preface and an empty SETTINGS frame.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -40,7 +38,7 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\
 /// Pings are sent only while a call or watch is open, because idle clients would otherwise load every node.
 /// The first request on an idle connection pings at once. A watch detects a loss within `interval + timeout`.
 ///
-/// The timeout must exceed the longest round trip. Nodes answer any number of pings. Lengthen the interval if
+/// On a slow link the timeout grows, up to 4 s. Nodes answer any number of pings. Lengthen the interval if
 /// a proxy in between limits them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
@@ -72,6 +70,9 @@ pub(crate) struct Target {
     address: Option<SocketAddr>,
     endpoint: Endpoint,
     security: Security,
+    /// For each step of opening a connection, which takes one round trip.
+    pub(crate) step_timeout: Duration,
+    pub(crate) slowest_step: Duration,
 }
 
 #[derive(Clone)]
@@ -101,11 +102,15 @@ impl Dialer {
                 Security::Tls { config: lock(&ready.config).clone(), name }
             }
         };
-        Ok(Target { address, endpoint: endpoint.clone(), security })
+        Ok(Target::new(address, endpoint.clone(), security))
     }
 }
 
 impl Target {
+    fn new(address: Option<SocketAddr>, endpoint: Endpoint, security: Security) -> Self {
+        Self { address, endpoint, security, step_timeout: CONNECT_TIMEOUT, slowest_step: Duration::ZERO }
+    }
+
     /// The scheme for requests. Valid after the first connection.
     pub(crate) fn scheme(&self) -> Scheme {
         if matches!(self.security, Security::Plaintext) { Scheme::Http } else { Scheme::Https }
@@ -114,9 +119,7 @@ impl Target {
     /// Connects, and records a permanent mismatch in `handshake`. Later connections of this target keep the
     /// first one's choice of TLS or plaintext.
     pub(crate) async fn dial(&mut self, handshake: HandshakeFailure) -> io::Result<Stream> {
-        let opened = timeout(CONNECT_TIMEOUT, self.open(&handshake)).await;
-        let inner =
-            opened.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))?;
+        let inner = self.open(&handshake).await?;
         Ok(Stream { inner, is_tls: self.scheme() == Scheme::Https, has_received: false, handshake })
     }
 
@@ -132,7 +135,7 @@ impl Target {
                 (tls::system_config(), name)
             }
         };
-        match TlsConnector::from(config.clone()).connect(name.clone(), socket).await {
+        match self.step(TlsConnector::from(config.clone()).connect(name.clone(), socket)).await? {
             Ok(stream) => {
                 self.security = Security::Tls { config, name };
                 Ok(Box::new(stream))
@@ -148,18 +151,26 @@ impl Target {
         }
     }
 
-    async fn socket(&self) -> io::Result<TcpStream> {
-        let (host, port) = self.endpoint.host_and_port();
+    /// Runs one step within its timeout, and measures it.
+    async fn step<T>(&mut self, step: impl Future<Output = T>) -> io::Result<T> {
+        let began = Instant::now();
+        let ended = timeout(self.step_timeout, step).await;
+        self.slowest_step = self.slowest_step.max(began.elapsed());
+        ended.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no answer in time"))
+    }
+
+    async fn socket(&mut self) -> io::Result<TcpStream> {
+        let endpoint = self.endpoint.clone();
         let socket = match self.address {
-            Some(address) => TcpStream::connect(address).await?,
-            None => TcpStream::connect((host, port)).await?,
+            Some(address) => self.step(TcpStream::connect(address)).await??,
+            None => self.step(TcpStream::connect(endpoint.host_and_port())).await??,
         };
         socket.set_nodelay(true)?;
         Ok(socket)
     }
 
     /// Whether the node with which a TLS handshake failed speaks plaintext.
-    async fn is_plaintext(&self, error: &io::Error) -> bool {
+    async fn is_plaintext(&mut self, error: &io::Error) -> bool {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => true,
             // The node speaks TLS, for example with an untrusted certificate.
@@ -170,11 +181,11 @@ impl Target {
     }
 
     /// Probes for plaintext HTTP/2, without sending a credential.
-    async fn answers_preface(&self) -> io::Result<bool> {
+    async fn answers_preface(&mut self) -> io::Result<bool> {
         let mut socket = self.socket().await?;
         socket.write_all(HTTP2_PREFACE).await?;
         let mut frame = [0; 9];
-        socket.read_exact(&mut frame).await?;
+        self.step(socket.read_exact(&mut frame)).await??;
         const SETTINGS: u8 = 4;
         Ok(frame[3] == SETTINGS)
     }
@@ -292,8 +303,6 @@ impl AsyncWrite for Stream {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::time::Instant;
-
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::net::TcpListener;
@@ -350,8 +359,7 @@ mod tests {
                 }
             }
         });
-        let mut target =
-            Target { address: Some(address), endpoint: address.into(), security: Security::Unspecified };
+        let mut target = Target::new(Some(address), address.into(), Security::Unspecified);
         let opened = target.dial(HandshakeFailure::default()).await.map(|_| target.scheme());
         serving.abort();
         let mut connections = Vec::new();

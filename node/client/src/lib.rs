@@ -50,6 +50,8 @@
 //! - **The network goes silent.** New reads avoid the node after three times its usual latency. [`Keepalive`]
 //!   closes the connection within 0.9 s.
 //!
+//! - **A link is slow.** The timeouts of connections and pings grow after they expire.
+//!
 //! - **A node is cut off from the others.** After 5 s it calls itself stale, and watches move to a fresh node.
 //!   If there is none, they stay and raise their [`StaleAlarm`].
 //!
@@ -93,8 +95,10 @@
 //!
 //! # Changes
 //!
-//! Changes go to the leader. All attempts share one request id and one deadline, so a change takes effect at
-//! most once. `Ok` means committed, and [`Error::Unavailable`] means no effect. [`Error::Unknown`] carries
+//! Changes go to the leader, through another member if the client cannot reach it. All attempts share one
+//! request id and one deadline, so a change takes effect at most once.
+//!
+//! `Ok` means committed, and [`Error::Unavailable`] means no effect. [`Error::Unknown`] carries
 //! the request id for a safe retry or for [`Client::outcome`]. Every other error is the cluster's definite
 //! response.
 
@@ -118,6 +122,8 @@ mod dial;
 mod endpoint;
 mod error;
 mod failover;
+#[doc(hidden)]
+pub mod forward;
 mod handshake_error;
 mod health;
 mod latency;
@@ -133,11 +139,13 @@ mod resolved_endpoint;
 mod resolver;
 mod response;
 mod retry_policy;
+mod route;
 mod secret;
 mod stream;
 mod stubs;
 pub mod subscription;
 mod sync;
+mod timeouts;
 pub mod tls;
 mod upstream;
 mod watch;

@@ -20,7 +20,7 @@ pub struct Options {
     pub token: Option<Secret>,
     /// The time for one call, over all attempts. Capped at [`Options::MAX_DEADLINE`]. Watches have none.
     pub deadline: Duration,
-    /// The timeout of a call's first attempt. It doubles after each timeout, so that a slow link succeeds
+    /// The timeout of a call's first attempt, and again that of connecting for it. It doubles after each timeout, so that a slow link succeeds
     /// eventually. Capped at [`Options::MAX_DEADLINE`].
     pub attempt_timeout: Duration,
     /// The trusted authorities and the client certificate.

@@ -2,9 +2,11 @@
 //!
 //! Connecting is separate from sending, so that each attempt knows whether its request left the process.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
@@ -19,6 +21,7 @@ use crate::handshake_error::HandshakeFailure;
 use crate::health::{Circuit, Health};
 use crate::retry_policy::{AttemptError, root_cause};
 use crate::sync::lock;
+use crate::timeouts::{CONNECT_TIMEOUT, Timeouts};
 
 /// A smaller window would cost extra round trips for a 4 MB document.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -42,6 +45,7 @@ pub(crate) struct Peer {
     /// Held while connecting, so that callers share one attempt; counts the connections made.
     connecting: tokio::sync::Mutex<u64>,
     health: Mutex<Health>,
+    timeouts: Mutex<Timeouts>,
     /// Holds the node's retry-after.
     pub(crate) throttle: Throttle,
 }
@@ -54,6 +58,7 @@ pub(crate) struct Connection {
     pub(crate) number: u64,
     /// May be set just after the connection opens.
     pub(crate) handshake: HandshakeFailure,
+    opened_at: Instant,
 }
 
 impl Peer {
@@ -71,6 +76,7 @@ impl Peer {
             label,
             address,
             rank,
+            timeouts: Mutex::new(Timeouts::new(dialer.keepalive.timeout)),
             dialer,
             connection: Mutex::default(),
             handshake_failed: AtomicBool::default(),
@@ -104,7 +110,7 @@ impl Peer {
         match opened {
             Ok(channel) => {
                 *count += 1;
-                let connection = Connection { channel, number: *count, handshake };
+                let connection = Connection { channel, number: *count, handshake, opened_at: Instant::now() };
                 *lock(&self.connection) = Some(connection.clone());
                 Ok(connection)
             }
@@ -140,14 +146,21 @@ impl Peer {
 
     /// The channel dials the target again when its connection is gone.
     async fn open(&self, mut target: Target, handshake: HandshakeFailure) -> Result<Channel, String> {
+        target.step_timeout = self.timeouts().for_connecting(CONNECT_TIMEOUT);
         // The first connection determines the scheme that requests carry.
-        let mut opened = Some(target.dial(handshake).await.map_err(|error| root_cause(&error))?);
-        let keepalive = self.dialer.keepalive;
+        let stream = target.dial(handshake).await.map_err(|error| {
+            if error.kind() == io::ErrorKind::TimedOut {
+                self.timeouts().connect_expired();
+            }
+            root_cause(&error)
+        })?;
+        let ping_timeout = self.timeouts().connected(target.slowest_step);
+        let mut opened = Some(stream);
         // An https URI would make tonic do TLS itself. Requests carry only the origin.
         let transport = tonic::transport::Endpoint::from(self.endpoint.uri(Scheme::Http))
             .origin(self.endpoint.uri(target.scheme()))
-            .http2_keep_alive_interval(keepalive.interval)
-            .keep_alive_timeout(keepalive.timeout)
+            .http2_keep_alive_interval(self.dialer.keepalive.interval)
+            .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(false)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -196,8 +209,9 @@ impl Peer {
     /// Drops a broken connection. Only the first caller records the failure. Calls on the old connection go
     /// on.
     pub(crate) fn broke(&self, number: u64, why: &str) {
-        let was_current = lock(&self.connection).take_if(|connection| connection.number == number).is_some();
-        if was_current {
+        let broken = lock(&self.connection).take_if(|connection| connection.number == number);
+        if let Some(broken) = broken {
+            self.timeouts().broke(broken.opened_at.elapsed());
             self.failed(why);
         }
     }
@@ -211,6 +225,15 @@ impl Peer {
 
     pub(crate) fn health(&self) -> MutexGuard<'_, Health> {
         lock(&self.health)
+    }
+
+    pub(crate) fn timeouts(&self) -> MutexGuard<'_, Timeouts> {
+        lock(&self.timeouts)
+    }
+
+    /// Whether the node has failed so recently, and has not served since.
+    pub(crate) fn has_failed_within(&self, time: Duration) -> bool {
+        self.health().failed_at().is_some_and(|at| at.elapsed() < time)
     }
 
     pub(crate) fn is_healthy(&self, now: Instant) -> bool {

@@ -26,7 +26,7 @@ pub(crate) struct Pool {
     pub(crate) dialer: Arc<Dialer>,
     /// Newest last.
     hinted: Mutex<VecDeque<Arc<Peer>>>,
-    /// The node that made this client's last change.
+    /// The node that took this client's last change: the leader, or a member that forwarded it.
     leader: Mutex<Option<Arc<Peer>>>,
 }
 

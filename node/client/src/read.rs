@@ -50,7 +50,7 @@ impl ReadMode {
 
 impl Caller {
     /// Tries the nodes in rounds until a definite response or the deadline. Gives up after a round in which
-    /// no node accepts a connection.
+    /// no node accepts a connection, and no timeout has grown.
     pub(crate) async fn read<M, T, F>(
         self: &Arc<Self>,
         mode: ReadMode,
@@ -109,23 +109,26 @@ impl Caller {
                 if !std::mem::take(&mut is_first) && !self.may_retry(&mut call).await {
                     return Err(call.into_read_error());
                 }
-                let until = call.attempt_ends();
+                let time = call.attempt_time();
+                let had_connect_expired = peer.timeouts().has_connect_expired();
                 let start = |peer: Arc<Peer>| {
                     let (caller, request, asked) = (self.clone(), request.clone(), peer.clone());
                     // The wait for a connection counts as silence too. Otherwise each node of a lost region would
                     // hold all new reads until its connection times out.
                     peer.asked();
                     let task = tokio::spawn(async move {
-                        let response = caller.attempt(&asked, until, &request).await;
+                        let response = caller.connect_and_attempt(&asked, time, &request).await;
                         record_staleness(&asked, mode, &response);
                         response
                     });
                     Attempt { peer, task }
                 };
-                let failures = match self.race(mode, start, peer, &mut peers).await {
+                let failures = match self.race(mode, start, peer.clone(), &mut peers).await {
                     Ok(response) => return Ok(response),
                     Err(failures) => failures,
                 };
+                // The next round gives the node more time, which a slow link needs.
+                reached |= !had_connect_expired && peer.timeouts().has_connect_expired();
                 let mut end = None;
                 for (peer, failure) in failures {
                     match &failure {

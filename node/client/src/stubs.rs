@@ -15,6 +15,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::channel::Channel;
+use crate::forward::{FORWARD_TO, FORWARDED_FOR};
 use crate::peer::Connection;
 
 /// A document has at most 25.3 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.
@@ -26,6 +27,8 @@ pub(crate) struct Stubs {
     pub(crate) connection: Connection,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
+    pub(crate) forward_to: Option<MetadataValue<Ascii>>,
+    pub(crate) forwarded_for: Option<MetadataValue<Ascii>>,
 }
 
 impl Stubs {
@@ -70,11 +73,15 @@ impl Stubs {
 
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
-        if let Some(authorization) = &self.authorization {
-            request.metadata_mut().insert("authorization", authorization.clone());
-        }
-        if let Some(traceparent) = &self.traceparent {
-            request.metadata_mut().insert("traceparent", traceparent.clone());
+        for (name, value) in [
+            ("authorization", &self.authorization),
+            ("traceparent", &self.traceparent),
+            (FORWARD_TO, &self.forward_to),
+            (FORWARDED_FOR, &self.forwarded_for),
+        ] {
+            if let Some(value) = value {
+                request.metadata_mut().insert(name, value.clone());
+            }
         }
         request
     }

@@ -14,9 +14,11 @@ use meridian_proto::admin::*;
 use meridian_replication::Handle;
 use meridian_serve::reads::access::Access;
 use meridian_serve::shares::Places;
+use meridian_serve::tls::settings::Settings;
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status};
 
+use crate::forwarder::Forwarder;
 use crate::identity::Identities;
 use crate::writes::Writes;
 
@@ -29,6 +31,7 @@ mod drill;
 pub(crate) mod events;
 mod expired;
 mod fleet;
+mod forwarding;
 mod id_lists;
 mod keys;
 mod last_use;
@@ -56,6 +59,7 @@ use write_headers::WriteHeaders;
 #[derive(Clone)]
 pub struct Admin {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) forwarder: Forwarder,
 }
 
 pub(crate) struct Shared {
@@ -71,6 +75,9 @@ pub(crate) struct Shared {
     /// Bounds the sign-ins that wait for the log, so that they leave its room to changes.
     sign_ins: Semaphore,
 }
+
+/// What the client library takes. Fits the largest document.
+const MAX_ADMIN_RESPONSE_BYTES: usize = 32 << 20;
 
 const MAX_BACKUPS: usize = 2;
 
@@ -98,7 +105,12 @@ impl Admin {
             identities: Identities::new(client_secrets_dir),
             sign_ins: Semaphore::new(MAX_PENDING_SIGN_INS),
         };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Arc::new(shared), forwarder: Forwarder::default() }
+    }
+
+    /// Forwards commands as these settings require. The gRPC ports of the other members are assumed to match.
+    pub fn with_tls(self, settings: Settings) -> Self {
+        Self { forwarder: Forwarder::new(settings), ..self }
     }
 
     /// The refusal of a node that serves, but reaches no majority of the voters.

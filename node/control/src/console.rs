@@ -14,7 +14,7 @@ use meridian_proto::admin::{ClusterStatusRequest, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use meridian_proto::reason;
 use meridian_serve::auth;
-use meridian_serve::grpc::operators_only::OperatorsOnly;
+use meridian_serve::grpc::operators_only;
 use meridian_serve::shares::{Place, Places, Shares};
 use meridian_serve::tls::settings::Settings;
 use serde_json::Value;
@@ -22,7 +22,6 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
-use tonic::service::Interceptor as _;
 use tonic::{Code, Request, Status};
 
 use crate::admin::Admin;
@@ -57,7 +56,6 @@ struct Inner {
     admin: Admin,
     pages: Places,
     sessions: Shares<session::Account>,
-    /// The gRPC ports of the other members are assumed to match.
     tls: Settings,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
     cluster: Mutex<Option<Arc<Cluster>>>,
@@ -129,7 +127,7 @@ impl Console {
         extensions: Extensions,
         project: Option<String>,
     ) -> Result<Page, Status> {
-        let request = self.authenticate(headers, extensions, Role::Reader)?;
+        let request = self.authenticate(headers, extensions, Role::Reader).await?;
         let admin = &self.0.admin;
         let (mut caller, project) = match project {
             None => (admin.admit(request.map(|()| ClusterStatusRequest {})).await?.0, None),
@@ -158,26 +156,26 @@ impl Console {
     }
 
     /// Needs an operator token unless the configuration opens the console to readers.
-    fn authenticate(
+    async fn authenticate(
         &self,
         headers: HeaderMap,
-        extensions: Extensions,
+        mut extensions: Extensions,
         role: Role,
     ) -> Result<Request<()>, Status> {
         let access = &self.0.admin.shared.access;
         let anonymous =
             access.auth.anonymous().filter(|_| role == Role::Reader && auth::bearer(&headers).is_none());
-        let mut request = Request::from_parts(MetadataMap::from_headers(headers), extensions, ());
-        let Some(anonymous) = anonymous else {
+        if let Some(anonymous) = anonymous {
+            extensions.insert(anonymous.clone());
+        } else {
+            let known = operators_only::authenticate(access, &headers, &mut extensions).await;
             // HTTP has 401 for an unknown token, and 403 for a missing role.
-            let known = OperatorsOnly(access.clone()).call(request);
-            return known.map_err(|status| match status.code() {
+            known.map_err(|status| match status.code() {
                 Code::PermissionDenied => Status::unauthenticated(status.message()),
                 _ => status,
-            });
-        };
-        request.extensions_mut().insert(anonymous.clone());
-        Ok(request)
+            })?;
+        }
+        Ok(Request::from_parts(MetadataMap::from_headers(headers), extensions, ()))
     }
 
     /// Polls the cluster unless the last poll is recent enough.

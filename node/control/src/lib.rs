@@ -9,6 +9,7 @@
 //! | [`http`] | the routes of the console and of webhooks; the files of the page are in `page/` |
 //! | [`console`] | the feed of the console, and the admin calls of its HTTP routes |
 //! | [`admin`] | the admin API in both versions, and sign-in |
+//! | `forwarder` | the connections by which a member forwards commands to the leader |
 //! | `status`, `wire` | errors and values as the admin API sends them |
 //! | [`rollout`] | the controller of rollouts, and its guards |
 //! | [`writes`] | the one way by which documents, objects and ID lists change |
@@ -20,6 +21,7 @@
 pub mod admin;
 pub mod backup;
 pub mod console;
+mod forwarder;
 pub mod http;
 mod identity;
 pub mod rollout;

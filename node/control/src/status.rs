@@ -16,7 +16,7 @@ pub(crate) use meridian_serve::grpc::status::*;
 pub(crate) use writes::pinned;
 
 /// The metadata in which a follower names the leader.
-const LEADER_HEADER: &str = "meridian-leader";
+pub(crate) const LEADER_HEADER: &str = "meridian-leader";
 
 pub(crate) fn propose(error: &ProposeError, id: RequestId) -> Status {
     let text = error.to_string();

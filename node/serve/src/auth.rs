@@ -28,7 +28,7 @@ pub use denials::{Denials, Reason};
 pub(crate) use last_use::LastUse;
 pub use operator::actor;
 pub use operator::{Operator, PermissionError};
-pub use origin::origin;
+pub use origin::{Addresses, origin};
 
 /// Knows every credential that this node accepts.
 #[derive(Debug)]

@@ -52,6 +52,7 @@ pub use meridian_proto::reason;
 pub(crate) use message_limit::MessageLimit;
 pub(crate) use methods::{Handler, decode};
 pub use methods::{Metrics, SdkService};
+pub use response::PREFIX_BYTES;
 pub(crate) use response::{FrameStream, GrpcFrame, SharedFields};
 
 #[derive(Clone)]

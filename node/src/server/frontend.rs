@@ -228,7 +228,9 @@ impl Frontend {
         let (admission, stopping) = (&self.admission, tasks.stopping());
         self.names.open(access);
         let writes = self.start_rollouts(state.clone(), access, tasks);
-        let admin = writes.map(|writes| grpc::Admin::new(writes, config.client_secrets_dir.clone()));
+        let admin = writes.map(|writes| {
+            grpc::Admin::new(writes, config.client_secrets_dir.clone()).with_tls(config.into())
+        });
         let services = grpc::Services {
             state,
             access: access.clone(),

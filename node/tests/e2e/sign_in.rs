@@ -4,9 +4,14 @@
 use std::time::Instant;
 
 use aws_lc_rs::hmac;
+use meridian_client::forward::FORWARD_TO;
+use meridian_proto::admin_v2::SignInRequest;
+use meridian_proto::admin_v2::sign_in_service_client::SignInServiceClient;
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, CommandOutput, Process, gates, http_exchange, meridian_with, shared, until};
+use crate::support::{
+    Cluster, CommandOutput, Process, channel, gates, http_exchange, meridian_with, shared, until,
+};
 
 pub(crate) mod issuer;
 mod people;
@@ -85,6 +90,25 @@ fn identity_token_is_refused_unless_all_of_it_is_right() {
         3_600_000
     );
     assert_eq!(actions(&cluster).last().unwrap(), "sign-in");
+}
+
+#[test]
+fn follower_forwards_a_sign_in() {
+    let cluster = Cluster::start(&[]);
+    let issuer = trust(&cluster, &format!("--audience {AUDIENCE}"));
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut message = SignInRequest::default();
+    message.identity_token = issuer.signer.token(&json!({}));
+    message.token = "signin-0123456789abcdef".to_owned();
+    let leader = cluster.meridian(&words("leader show --output json")).json();
+    let leader = leader["grpc_address"].as_str().unwrap();
+    let follower = cluster.grpc.values().find(|address| *address != leader).unwrap();
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(FORWARD_TO, leader.parse().unwrap());
+    runtime.block_on(async {
+        SignInServiceClient::new(channel(follower).await).sign_in(request).await.unwrap();
+    });
+    cluster.meridian_at(leader, &words("audit tail")).says(&["from 127.0.0.1 for 127.0.0.1"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Complete nodes as `meridian serve` runs them, in this process, and a minimal HTTP client.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -76,13 +76,35 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a node per region, each with these settings, and waits for a leader.
     pub(crate) async fn start(regions: &[&str], settings: &[(&str, &str)]) -> Self {
+        let cluster = Self::found(regions, settings, |grpc| grpc.to_string()).await;
+        cluster.set_up().await;
+        cluster
+    }
+
+    /// Like [`Self::start`]. Each node advertises another address for its gRPC port.
+    pub(crate) async fn advertising(regions: &[&str], advertised: impl Fn(SocketAddr) -> String) -> Self {
+        let cluster = Self::found(regions, &[], advertised).await;
+        cluster.set_up().await;
+        cluster
+    }
+
+    async fn found(
+        regions: &[&str],
+        settings: &[(&str, &str)],
+        advertised: impl Fn(SocketAddr) -> String,
+    ) -> Self {
         let bound: Vec<Listeners> = regions.iter().map(|_| Listeners::bind(&FREE_PORTS).unwrap()).collect();
         let founders: String = regions
             .iter()
             .zip(&bound)
             .zip(1..)
             .map(|((region, bound), node_id)| {
-                founder(node_id, region, bound.peer.local_addr().unwrap(), bound.grpc.local_addr().unwrap())
+                founder(
+                    node_id,
+                    region,
+                    bound.peer.local_addr().unwrap(),
+                    advertised(bound.grpc.local_addr().unwrap()),
+                )
             })
             .collect();
         let nodes = bound.into_iter().enumerate().map(|(index, listeners)| {
@@ -101,7 +123,6 @@ impl Cluster {
         });
         let cluster = Self { nodes: nodes.collect() };
         cluster.leader().await;
-        cluster.set_up().await;
         cluster
     }
 
@@ -171,7 +192,7 @@ impl Cluster {
     }
 }
 
-pub(crate) fn founder(node_id: usize, region: &str, peer: SocketAddr, grpc: SocketAddr) -> String {
+pub(crate) fn founder(node_id: usize, region: &str, peer: SocketAddr, grpc: impl Display) -> String {
     format!(
         "[[founders]]\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\npeer=\"{peer}\"\ngrpc=\"{grpc}\"\n"
     )

@@ -22,6 +22,7 @@ mod flagd;
 mod flagd_daemon;
 mod fleet;
 mod forward_proxy;
+mod forwarding;
 mod freshness;
 mod history;
 mod http;

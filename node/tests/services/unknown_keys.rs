@@ -1,10 +1,11 @@
-//! A node denies a key only if the whole cluster does not know it.
+//! A node denies a key or a token only if the whole cluster does not know it.
 
+use meridian_proto::admin::{Role, WhoAmIRequest};
 use tonic::Code;
 
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, get, post, until};
-use crate::node::{KEY, operator};
+use crate::node::{KEY, OPERATOR, bearing, operator};
 
 const DENIED: ([u16; 4], Code) = ([401, 403, 403, 403], Code::PermissionDenied);
 const UNCERTAIN: ([u16; 4], Code) = ([503; 4], Code::Unavailable);
@@ -35,6 +36,44 @@ async fn unknown_key_without_leader_is_unavailable_not_denied() {
     futures::future::join_all(cluster.nodes[1..].iter_mut().map(Daemon::stop)).await;
     until("it is uncertain", async || statuses(&cluster.nodes[0], stranger).await == UNCERTAIN).await;
     assert_eq!(statuses(&cluster.nodes[0], KEY).await, SERVED);
+    cluster.stop().await;
+}
+
+/// What the admin API and the console answer.
+async fn token_statuses(node: &Daemon, token: &str) -> (Code, u16) {
+    let (bearer, mut admin) = (format!("Bearer {token}"), node.admin());
+    let headers = [("authorization", &*bearer)];
+    let (grpc, console) = tokio::join!(
+        admin.who_am_i(bearing(WhoAmIRequest {}, token)),
+        get(node.listen.admin, "/console/session", &headers)
+    );
+    (grpc.map_or_else(|status| status.code(), |_| Code::Ok), console.status)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_token_is_denied_only_by_a_node_that_hears_from_the_leader() {
+    let mut cluster = Cluster::serving(&["a", "b", "c"], "1").await;
+    let leader = cluster.leader().await;
+    cluster.nodes.swap(0, leader);
+    let [leader, follower, _] = &cluster.nodes[..] else { unreachable!() };
+    let new = "operator-of-this-moment";
+    leader.admin().create_operator(operator(new_operator(new, Role::Reader, &[]))).await.unwrap();
+    assert_ne!(token_statuses(follower, new).await.0, Code::PermissionDenied);
+    let strangers = ["operator-of-a-stranger", "signin-of-a-stranger"];
+    for token in strangers {
+        until("it is denied", async || {
+            token_statuses(follower, token).await == (Code::PermissionDenied, 401)
+        })
+        .await;
+    }
+
+    cluster.nodes.swap(0, 1);
+    futures::future::join_all(cluster.nodes[1..].iter_mut().map(Daemon::stop)).await;
+    for token in strangers {
+        assert_eq!(token_statuses(&cluster.nodes[0], token).await, (Code::Unavailable, 503));
+    }
+    assert_eq!(token_statuses(&cluster.nodes[0], OPERATOR).await, (Code::Ok, 200));
+    assert_eq!(token_statuses(&cluster.nodes[0], KEY).await, (Code::PermissionDenied, 401));
     cluster.stop().await;
 }
 

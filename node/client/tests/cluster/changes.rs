@@ -1,8 +1,10 @@
 //! Changes follow the leader under one request id, and report unknown outcomes as unknown.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use meridian_client::proto::admin::{ChangeObjectsRequest, CreateProjectRequest, PublishRequest};
-use meridian_client::{Client, Endpoint, Error, Options};
+use meridian_client::{Client, Endpoint, Error, Options, forward};
 use tonic::{Code, Status};
 
 use crate::fake::{Act, Node, client, closed_port, dying, refused};
@@ -25,6 +27,28 @@ async fn change_follows_hint_to_unlisted_leader() {
     client.publish(message()).await.unwrap();
     assert_eq!(follower.asked().len(), 1, "the leader is remembered");
     assert_ne!(leader.asked()[0].request_id, leader.asked()[1].request_id, "another change, another id");
+}
+
+#[tokio::test]
+async fn change_goes_through_a_member_only_if_the_leader_is_out_of_reach() {
+    let leader = Node::start(Act::Serve).await;
+    let member = Node::start(Act::Forward(leader.endpoint.to_string())).await;
+    client([closed_port().await, member.endpoint.clone()]).publish(message()).await.unwrap();
+    assert_eq!((member.asked().len(), leader.asked().len()), (1, 1));
+
+    for leader in [closed_port().await, dying().await] {
+        let older = Node::start(Act::Follow(Some(leader.to_string()))).await;
+        let member = Node::start(Act::Forward(leader.to_string())).await;
+        client([older.endpoint.clone(), member.endpoint.clone()]).publish(message()).await.unwrap();
+        assert_eq!(member.asked().pop().unwrap().request_id, older.asked()[0].request_id);
+    }
+}
+
+#[tokio::test]
+async fn client_of_a_member_asks_no_other_to_forward() {
+    let member = Node::start(Act::Forward(closed_port().await.to_string())).await;
+    let options = Options { deadline: Duration::from_millis(500), ..Options::new([member.endpoint.clone()]) };
+    assert!(forward::client(options, None).unwrap().publish(message()).await.is_err());
 }
 
 #[tokio::test]

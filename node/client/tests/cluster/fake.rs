@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use meridian_client::forward::FORWARD_TO;
 use meridian_client::{Client, Endpoint, Options};
 use meridian_proto::admin::admin_service_server::{AdminService, AdminServiceServer};
 use meridian_proto::admin::*;
@@ -31,6 +32,8 @@ pub(crate) enum Act {
     Late(Duration),
     /// Refuses as a follower, with an optional leader hint.
     Follow(Option<String>),
+    /// Serves a call that asks it to forward to this leader, and names the leader to any other.
+    Forward(String),
     /// Never answers.
     Hang,
     /// Answers with this status.
@@ -307,9 +310,13 @@ impl State {
         let authorization = request.metadata().get("authorization");
         let authorization = authorization.map(|value| value.to_str().unwrap().to_owned());
         self.asked.lock().unwrap().push(Asked { call, request_id, authorization });
-        let act = self.act.lock().unwrap().clone();
+        let asks_for = |leader: &str| request.metadata().get(FORWARD_TO).is_some_and(|asked| asked == leader);
+        let act = match self.act.lock().unwrap().clone() {
+            Act::Forward(leader) if !asks_for(&leader) => Act::Follow(Some(leader)),
+            act => act,
+        };
         match act {
-            Act::Serve => Ok(()),
+            Act::Serve | Act::Forward(_) => Ok(()),
             Act::Late(delay) => {
                 tokio::time::sleep(delay).await;
                 Ok(())

@@ -14,6 +14,7 @@ mod proxy;
 mod reads;
 mod regions;
 mod reports;
+mod slow_links;
 mod subscriptions;
 mod tls;
 mod watches;

@@ -1,6 +1,7 @@
-//! A TCP proxy that can go silent while all connections stay open.
+//! A TCP proxy that can be slow, or go silent while all connections stay open.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -16,6 +17,11 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     pub(crate) async fn to(node: SocketAddr) -> Self {
+        Self::delaying(node, Duration::ZERO).await
+    }
+
+    /// Holds back what it reads for this long, in each direction.
+    pub(crate) async fn delaying(node: SocketAddr, delay: Duration) -> Self {
         let (listener, address) = listen().await;
         let passes = watch::Sender::new(true);
         let watched = passes.subscribe();
@@ -24,8 +30,8 @@ impl Proxy {
                 let Ok(far) = TcpStream::connect(node).await else { continue };
                 let (near_reads, near_writes) = near.into_split();
                 let (far_reads, far_writes) = far.into_split();
-                tokio::spawn(carry(near_reads, far_writes, watched.clone()));
-                tokio::spawn(carry(far_reads, near_writes, watched.clone()));
+                tokio::spawn(carry(near_reads, far_writes, delay, watched.clone()));
+                tokio::spawn(carry(far_reads, near_writes, delay, watched.clone()));
             }
         });
         Self { address, passes }
@@ -40,9 +46,17 @@ impl Proxy {
     }
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut passes: watch::Receiver<bool>) {
+async fn carry(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    delay: Duration,
+    mut passes: watch::Receiver<bool>,
+) {
     let mut bytes = vec![0; 64 << 10];
     while let Ok(count @ 1..) = from.read(&mut bytes).await {
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         if passes.wait_for(|passes| *passes).await.is_err() || to.write_all(&bytes[..count]).await.is_err() {
             return;
         }

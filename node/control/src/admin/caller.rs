@@ -3,23 +3,22 @@
 //! Only [`Admin::admit`] creates a [`Caller`], and handlers reach the view and the log only through it. A
 //! handler therefore cannot skip authorization.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use meridian_model::credential::{Role, Scope};
 use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, Outcome, RequestId};
 use meridian_proto::config::Freshness;
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
-use meridian_serve::auth::{self, Operator, PermissionError, Reason};
+use meridian_serve::auth::{Addresses, Operator, PermissionError, Reason};
 use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::{call, lookup};
 use meridian_serve::observability::telemetry;
 use meridian_serve::reads::access::Access;
 use meridian_serve::shares::{Group, Place, Places};
 use tokio::time::Instant;
-use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
 
 use super::change::{self, Change};
@@ -39,7 +38,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) operator: Operator,
-    origin: Option<SocketAddr>,
+    addresses: Addresses,
     deadline: Instant,
     pub(super) shared: Arc<Shared>,
     /// `None` for a call without a project, and for an open stream.
@@ -50,13 +49,13 @@ impl Admin {
     /// Checks that the sender has the role and scope that the request needs.
     pub(crate) async fn admit<T: AdminRequest>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
         let (metadata, extensions, asked) = request.into_parts();
-        // The interceptor ran before the body arrived, so the token is checked again below.
+        // The first check ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
         let mut caller = Caller {
             operator: shown.clone(),
-            origin: auth::origin(&extensions),
-            deadline: Instant::now() + timeout(&metadata)?,
+            addresses: Addresses::of(metadata.as_ref(), &extensions),
+            deadline: Instant::now() + timeout(metadata.as_ref())?,
             shared: self.shared.clone(),
             under_way: None,
         };
@@ -105,15 +104,15 @@ impl Caller {
         })
     }
 
-    /// The caller's address for the audit log, or an empty string.
+    /// The caller's addresses for the audit log, or an empty string.
     pub(super) fn origin(&self) -> String {
-        self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
+        self.addresses.to_string()
     }
 
     pub(super) fn sender(&self) -> Sender {
         Sender {
             author: Author::Operator(self.operator.clone()),
-            address: self.origin,
+            addresses: self.addresses,
             deadline: self.deadline,
         }
     }
@@ -189,7 +188,7 @@ impl Caller {
         if auth.operator(self.operator.hash()).is_some() {
             return Ok(());
         }
-        auth.denials().note(Reason::Revoked, self.origin, Some(&self.operator));
+        auth.denials().note(Reason::Revoked, self.addresses.seen, Some(&self.operator));
         Err(Status::permission_denied("this operator token was revoked, or it expired"))
     }
 
@@ -275,7 +274,7 @@ impl Caller {
 
     /// Does not name the project, because the caller gave only an id.
     fn of_other_project(&self) -> Status {
-        self.access().auth.denials().note(Reason::Scope, self.origin, Some(&self.operator));
+        self.access().auth.denials().note(Reason::Scope, self.addresses.seen, Some(&self.operator));
         Status::permission_denied(format!(
             "this id belongs to a project or an environment that {} may not read: ask an admin of the whole cluster",
             self.operator
@@ -291,7 +290,7 @@ impl Caller {
     }
 
     fn refused(&self, lack: &PermissionError) -> Status {
-        self.access().auth.denials().note(lack.reason(), self.origin, Some(&self.operator));
+        self.access().auth.denials().note(lack.reason(), self.addresses.seen, Some(&self.operator));
         Status::permission_denied(lack.to_string())
     }
 
@@ -317,7 +316,7 @@ impl Caller {
             (Some(longest_ms), None) => Ok(Some(longest_ms)),
             (Some(longest_ms), Some(asked_ms)) if asked_ms <= longest_ms => Ok(Some(asked_ms)),
             (Some(longest_ms), Some(_)) => {
-                self.access().auth.denials().note(Reason::Role, self.origin, Some(&self.operator));
+                self.access().auth.denials().note(Reason::Role, self.addresses.seen, Some(&self.operator));
                 Err(Status::permission_denied(format!(
                     "valid_for_ms is more than the {longest_ms} ms that {} was given: a token cannot grant a longer validity than its own",
                     self.operator
@@ -328,8 +327,8 @@ impl Caller {
 }
 
 /// The caller's timeout less a tenth, so that the response arrives before the caller gives up.
-fn timeout(metadata: &MetadataMap) -> Result<Duration, Status> {
-    let Some(header) = metadata.as_ref().get(&call::TIMEOUT_HEADER) else { return Ok(DEFAULT_TIMEOUT) };
+pub(super) fn timeout(headers: &HeaderMap) -> Result<Duration, Status> {
+    let Some(header) = headers.get(&call::TIMEOUT_HEADER) else { return Ok(DEFAULT_TIMEOUT) };
     let given = header.to_str().ok().and_then(call::parse_timeout);
     let given = given.ok_or_else(|| Status::invalid_argument("grpc-timeout is malformed"))?;
     Ok((given - given / 10).min(MAX_TIMEOUT))
@@ -359,7 +358,7 @@ mod tests {
             (Some("1"), None),
             (Some("1s"), None),
         ] {
-            let mut metadata = MetadataMap::new();
+            let mut metadata = HeaderMap::new();
             if let Some(header) = header {
                 metadata.insert("grpc-timeout", header.parse().unwrap());
             }

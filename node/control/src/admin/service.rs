@@ -8,11 +8,9 @@ use meridian_serve::grpc::{self, Calls, MAX_DOCUMENT_UPLOAD_BYTES, MAX_SDK_REQUE
 use meridian_serve::reads::access::Access;
 use tonic::{Extensions, Status};
 
-use super::{Admin, permission};
+use super::forwarding::Forwarding;
+use super::{Admin, MAX_ADMIN_RESPONSE_BYTES, permission};
 use crate::writes::Writes;
-
-/// What the client library takes. Fits the largest document.
-const MAX_ADMIN_RESPONSE_BYTES: usize = 32 << 20;
 
 /// All services of the gRPC port. A member makes an `admin` of its own if it shares none with a console.
 pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls> {
@@ -25,11 +23,13 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
         let v2 = admin_v2_server::AdminServiceServer::new(admin.clone())
             .max_decoding_message_size(MAX_DOCUMENT_UPLOAD_BYTES)
             .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
-        let sign_in = SignInServiceServer::new(admin).max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
+        let sign_in =
+            SignInServiceServer::new(admin.clone()).max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
+        let forwarding = Forwarding::new(admin);
         routes
-            .add_service(bodies.guard(v1, authorize))
-            .add_service(bodies.guard(v2, authorize))
-            .add_service(sign_in)
+            .add_service(bodies.guard(forwarding.around(v1), authorize))
+            .add_service(bodies.guard(forwarding.around(v2), authorize))
+            .add_service(forwarding.around(sign_in))
     })
 }
 

@@ -4,7 +4,6 @@
 //! audit log.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use meridian_proto::admin_v2::sign_in_service_server::SignInService;
 use meridian_proto::admin_v2::{ListSignInsRequest, ListSignInsResponse, SignInRequest, SignInResponse};
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
-use meridian_serve::auth::{self, Reason};
+use meridian_serve::auth::{self, Addresses, Reason};
 use meridian_serve::grpc::lookup;
 use tonic::{Request, Response, Status};
 
@@ -25,6 +24,7 @@ use super::change::parse_request_id;
 use super::v2::{check_revision, issuers, tokens};
 use crate::identity::IdentityError;
 use crate::status;
+use crate::writes::check_working_leader;
 
 /// Covers an election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,8 +51,8 @@ impl SignInService for Admin {
 
     async fn sign_in(&self, request: Request<SignInRequest>) -> Result<Response<SignInResponse>, Status> {
         check_revision(request.get_ref().needs)?;
-        let origin = auth::origin(request.extensions());
-        self.exchange(request.into_inner(), origin)
+        let addresses = Addresses::of(request.metadata().as_ref(), request.extensions());
+        self.exchange(request.into_inner(), addresses)
             .await
             .map(Response::new)
             .map_err(|status| self.explain(status))
@@ -73,25 +73,26 @@ impl Admin {
     pub(crate) async fn exchange(
         &self,
         request: SignInRequest,
-        origin: Option<SocketAddr>,
+        addresses: Addresses,
     ) -> Result<SignInResponse, Status> {
         let (handle, auth) = (self.handle(), &self.shared.access.auth);
         let id = parse_request_id(&request.request_id)?;
         let (hash, prefix) =
             parse_secret(&request.token).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let asked = (!request.rule.is_empty()).then(|| lookup::name("rule", &request.rule)).transpose()?;
-        handle.check_leader().map_err(|error| status::propose(&error, id))?;
+        // A leader that is cut off must not redeem a code, because the issuer takes each code once.
+        check_working_leader(handle).map_err(|error| status::propose(&error, id))?;
 
         let view = self.public_view()?;
         let identity = self.shared.identities.identify(&view.directory, &request).await;
         let identity = identity.inspect_err(|error| {
             if matches!(error, IdentityError::Refused(_) | IdentityError::Unredeemed(_)) {
-                auth.denials().note(Reason::Unknown, origin, Some(error));
+                auth.denials().note(Reason::Unknown, addresses.seen, Some(error));
             }
         })?;
         let name = identity.claims.name();
         let rules = identity.rules(&view.directory, asked.as_ref()).map_err(|why| {
-            auth.denials().note(Reason::Role, origin, Some(&name));
+            auth.denials().note(Reason::Role, addresses.seen, Some(&name));
             Status::permission_denied(why)
         })?;
 
@@ -104,7 +105,6 @@ impl Admin {
         response.issuer = identity.issuer_name.to_string();
         response.warnings.extend(identity.warning);
         let actor = auth::actor(&name, hash.id());
-        let address = origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
         let own_rules = if identity.issuer.people.is_some() { rules.clone() } else { BTreeMap::new() };
         let mut sign_in = SignIn {
             hash,
@@ -124,7 +124,7 @@ impl Admin {
             )));
         }
         let mutation = Mutation::SignIn(Box::new(sign_in));
-        let committed = handle.propose(id, actor, address, mutation, PROPOSAL_TIMEOUT).await;
+        let committed = handle.propose(id, actor, addresses.to_string(), mutation, PROPOSAL_TIMEOUT).await;
         match committed.map_err(|error| status::propose(&error, id))?.outcome {
             Outcome::Refused(Refusal::Stale) => {
                 return Err(status::busy("the issuer or its rules have just changed"));

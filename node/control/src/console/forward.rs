@@ -1,62 +1,39 @@
-//! Connects to the leader's gRPC port as any client does, with the caller's own token.
+//! Forwards the changes of the console. The node is their client, because a browser or a webhook does not outlast an election.
 
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use meridian_client::tls::Identity;
-use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls, with_details};
+use axum::http::Extensions;
+use meridian_client::{Client, Error, Secret, with_details};
 use meridian_proto::admin::Refusal;
-use meridian_replication::Handle;
-use meridian_replication::platform::offload;
-use meridian_serve::tls::settings::{PeerTls, Settings};
-use rustls::RootCertStore;
+use meridian_serve::auth;
 use tonic::{Code, Status};
 
+use crate::admin::Admin;
+use crate::forwarder::Behalf;
 use crate::status;
+
+/// Covers several elections.
+const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A node without a quorum still tries the other voters, because only its peer links may be cut. It does not wait for
 /// an election.
 const DEADLINE_WITHOUT_QUORUM: Duration = Duration::from_secs(3);
 
-/// Makes a client for one change, so that the node keeps no token and notices renewed certificates.
+/// Makes a client of the voters, for one change of the request with these extensions.
 pub(super) async fn client(
-    handle: &Handle,
-    settings: Settings,
+    admin: &Admin,
+    from: &Extensions,
     token: Option<Secret>,
 ) -> Result<Client, Status> {
+    let handle = admin.handle();
     let (mut voters, leader) = (handle.members(), handle.leader());
     let has_quorum = handle.lost_quorum().is_none();
     voters.retain(|listed| listed.voter && (has_quorum || listed.node_id != handle.node_id()));
     voters.sort_by_key(|listed| Some(listed.node_id) != leader);
-    let made = offload(move || {
-        let tls = settings.tls.is_some().then(|| tls(settings.peer_tls.as_ref()));
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let endpoints = voters
-            .iter()
-            .filter_map(|it| format!("{scheme}://{}", it.member.grpc_address).parse::<Endpoint>().ok());
-        let usual = Options::new(endpoints);
-        let deadline = if has_quorum { usual.deadline } else { DEADLINE_WITHOUT_QUORUM };
-        Client::new(Options { token, tls, deadline, ..usual })
-    });
-    made.await.map_err(|_| status::stopping())?.map_err(|error| into_status(error, None))
-}
-
-/// Trusts the voters' CA and the system's, because either may have signed the leader's public certificate.
-/// The learners' CA is left out, because its key is on machines that must not get a token.
-fn tls(peers: Option<&PeerTls>) -> Tls {
-    let Some(PeerTls { certificate_file, key_file, ca_file, .. }) = peers else { return Tls::default() };
-    // The client's error names what is missing.
-    let [certificate_pem, key_pem, mut ca_pem] =
-        [certificate_file, key_file, ca_file].map(|path| std::fs::read(path).unwrap_or_default());
-    for root in rustls_native_certs::load_native_certs().certs {
-        let text = BASE64_STANDARD.encode(&root);
-        if RootCertStore::empty().add(root).is_ok() {
-            ca_pem.extend_from_slice(
-                format!("\n-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n").as_bytes(),
-            );
-        }
-    }
-    Tls { ca_pem: Some(ca_pem), identity: Some(Identity { certificate_pem, key_pem }), server_name: None }
+    let addresses = voters.into_iter().map(|listed| listed.member.grpc_address).collect();
+    let behalf = Behalf { address: auth::origin(from), token };
+    let deadline = if has_quorum { DEADLINE } else { DEADLINE_WITHOUT_QUORUM };
+    admin.forwarder.client(addresses, behalf, deadline).await.map_err(|error| into_status(error, None))
 }
 
 /// Awaits a call of a [`client`]. A refusal keeps the leader's code and advice.

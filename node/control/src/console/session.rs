@@ -70,7 +70,7 @@ impl Console {
         scope: Option<&str>,
     ) -> Result<Session, Status> {
         let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
-        let request = self.authenticate(headers, extensions, role)?;
+        let request = self.authenticate(headers, extensions, role).await?;
         let extensions = request.extensions().clone();
         let scopes = scope.map(|scope| [scope.to_owned()]);
         let permission =
@@ -209,6 +209,6 @@ impl Session {
     }
 
     async fn leader(&self) -> Result<Client, Status> {
-        forward::client(self.caller.handle(), self.console.0.tls.clone(), Some(self.token.clone())).await
+        forward::client(&self.console.0.admin, &self.extensions, Some(self.token.clone())).await
     }
 }

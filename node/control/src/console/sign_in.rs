@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use axum::http::Extensions;
+use axum::http::{Extensions, HeaderMap};
 use meridian_api::provider::code_flow::{self, RelyingParty, Return, ReturnError, Secrets};
 use meridian_api::secret::{self, Kind};
 use meridian_client::Secret;
-use meridian_model::KeyHash;
 use meridian_model::issuer::{Issuer, People};
 use meridian_proto::admin_v2::SignInRequest;
 use meridian_proto::reason;
-use meridian_serve::auth;
+use meridian_serve::auth::Addresses;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -25,6 +24,7 @@ use uuid::Uuid;
 use super::{Console, forward};
 use crate::identity::IdentityError;
 use crate::status;
+use crate::writes::check_working_leader;
 
 /// From this state version on, every member redeems codes as the leader.
 const CODES_STATE_VERSION: u32 = 5;
@@ -120,7 +120,6 @@ impl Console {
                 refusal
             }
         })?;
-        self.until_known(&token).await;
         Ok(Finished { console, token, valid_for_ms })
     }
 
@@ -158,8 +157,9 @@ impl Console {
 
     async fn exchange(&self, mut request: SignInRequest, from: &Extensions) -> Result<(), Status> {
         let admin = &self.0.admin;
-        if admin.handle().check_leader().is_ok() {
-            return patiently(|| admin.exchange(request.clone(), auth::origin(from))).await.map(drop);
+        if check_working_leader(admin.handle()).is_ok() {
+            let addresses = Addresses::of(&HeaderMap::new(), from);
+            return patiently(|| admin.exchange(request.clone(), addresses)).await.map(drop);
         }
         let view = admin.public_view()?;
         if let Some(code) = request.code.take_if(|_| view.directory.state_version() < CODES_STATE_VERSION) {
@@ -170,17 +170,8 @@ impl Console {
             request.identity_token = tokens.id_token;
             request.access_token = tokens.access_token.unwrap_or_default();
         }
-        let leader = forward::client(admin.handle(), self.0.tls.clone(), None).await?;
+        let leader = forward::client(admin, from, None).await?;
         forward::call(leader.sign_in(request)).await.map(drop)
-    }
-
-    /// A follower learns of the token after the leader has answered, and the page's next request comes at once.
-    async fn until_known(&self, token: &Secret) {
-        const POLL_INTERVAL: Duration = Duration::from_millis(20);
-        let (hash, began) = (KeyHash::of(token.expose()), Instant::now());
-        while self.0.admin.shared.access.auth.operator(&hash).is_none() && began.elapsed() < PATIENCE {
-            sleep(POLL_INTERVAL).await;
-        }
     }
 }
 

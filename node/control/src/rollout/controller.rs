@@ -244,7 +244,7 @@ impl Controller {
             Step::Revert(signal) => {
                 let sender = Sender {
                     author: Author::Cluster(ACTOR),
-                    address: None,
+                    addresses: Default::default(),
                     deadline: Instant::now() + 2 * PROPOSE_TIMEOUT,
                 };
                 let options = Options { reason: writable(reason), ..Options::default() };

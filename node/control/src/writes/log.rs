@@ -108,19 +108,18 @@ impl Log<'_> {
         mutation: Mutation,
         facts: Option<Facts>,
     ) -> Result<Committed, WriteError> {
-        let Sender { author, address, .. } = self.sender;
+        let Sender { author, addresses, .. } = self.sender;
         // A large document may have waited long for its turn to be checked.
         if let Author::Operator(operator) = author
             && self.auth.operator(operator.hash()).is_none()
         {
-            self.auth.denials().note(Reason::Revoked, *address, Some(operator));
+            self.auth.denials().note(Reason::Revoked, addresses.seen, Some(operator));
             return Err(WriteError::Revoked);
         }
-        let address = address.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
         let proposed = self.handle.propose_with(
             id,
             author.name(),
-            address,
+            addresses.to_string(),
             mutation,
             facts.map(Box::new),
             self.sender.time_left(),

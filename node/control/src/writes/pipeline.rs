@@ -78,7 +78,7 @@ impl Writes {
         let flag = options.overriding_flag().filter(|_| options.mode != Mode::Plan);
         let (Author::Operator(operator), Some(flag)) = (&sender.author, flag) else { return Ok(()) };
         operator.must_override(flag).map_err(|lack| {
-            self.0.access.auth.denials().note(lack.reason(), sender.address, Some(operator));
+            self.0.access.auth.denials().note(lack.reason(), sender.addresses.seen, Some(operator));
             WriteError::NotAllowed(lack)
         })
     }

@@ -171,7 +171,7 @@ impl Writes {
     async fn release_queue(&self, at: &EnvironmentRef) -> Result<(), WriteError> {
         let sender = Sender {
             author: Author::Cluster(ACTOR),
-            address: None,
+            addresses: Default::default(),
             deadline: Instant::now() + RELEASE_TIMEOUT,
         };
         self.handle().barrier(RELEASE_TIMEOUT).await?;

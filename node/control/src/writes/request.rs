@@ -1,7 +1,6 @@
 //! A write, and the rules that it must meet whatever the state is.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use meridian_model::id_list::{IdHashes, IdListName};
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
-use meridian_serve::auth::Operator;
+use meridian_serve::auth::{Addresses, Operator};
 use tokio::time::Instant;
 
 use super::WriteError;
@@ -138,7 +137,7 @@ pub(crate) enum Mode {
 #[derive(Clone)]
 pub(crate) struct Sender {
     pub(crate) author: Author,
-    pub(crate) address: Option<SocketAddr>,
+    pub(crate) addresses: Addresses,
     pub(crate) deadline: Instant,
 }
 

@@ -18,13 +18,12 @@ use http_body_util::{BodyExt as _, Full};
 use meridian_model::Role;
 use tonic::body::Body;
 use tonic::server::NamedService;
-use tonic::service::interceptor::InterceptedService;
 use tonic::{Extensions, Status};
 use tower::{Service, ServiceExt as _};
 
 use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
-use crate::grpc::operators_only::OperatorsOnly;
+use crate::grpc::operators_only::authenticate;
 use crate::grpc::response::PREFIX_BYTES;
 use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, status};
 use crate::reads::access::Access;
@@ -106,13 +105,8 @@ impl Bodies {
     }
 
     /// Authenticates before the body is read, so that anonymous clients cannot claim megabytes each.
-    pub fn guard<S>(
-        &self,
-        service: S,
-        authorize: Authorize,
-    ) -> InterceptedService<Admitted<S>, OperatorsOnly> {
-        let admitted = Admitted { bodies: self.clone(), authorize, service };
-        InterceptedService::new(admitted, OperatorsOnly(self.access.clone()))
+    pub fn guard<S>(&self, service: S, authorize: Authorize) -> Admitted<S> {
+        Admitted { bodies: self.clone(), authorize, service }
     }
 
     /// Returns the message with its room, and the room for the response of a query.
@@ -122,6 +116,7 @@ impl Bodies {
         head: &mut Parts,
         mut body: Body,
     ) -> Result<(Body, Room, Option<Room>), Status> {
+        authenticate(&self.access, &head.headers, &mut head.extensions).await?;
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
         let has_zstd = uploads::has_zstd(method, &head.headers);
         if has_zstd {

@@ -111,7 +111,7 @@ pub(super) async fn proof(replica: &dyn Replica, confirm: bool) -> Result<ProveR
     Ok(ProveResponse { revision, staleness_ms, leader_clock_ms })
 }
 
-/// The operator that the interceptor authenticated, if it has the edge role.
+/// The authenticated operator, if it has the edge role.
 pub(super) fn authorize<'a>(access: &Access, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
     let shown = extensions.get::<Operator>();
     let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;

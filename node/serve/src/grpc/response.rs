@@ -89,7 +89,7 @@ impl Attachment for SharedFields {
 }
 
 /// The gRPC message prefix: compression flag and length.
-pub(super) const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 
 const ZSTD_HEADER_BYTES: usize = 12;
 const GZIP_HEADER_BYTES: usize = gzip::HEADER.len() + gzip::STORED_HEADER_BYTES;

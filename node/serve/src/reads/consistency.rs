@@ -184,6 +184,17 @@ impl ConsistencyChecker {
         self.replica.barrier(CATCH_UP_TIMEOUT).await.map(drop)
     }
 
+    /// Like [`Self::catch_up`], for an operator. A stale node fails at once, so that the command goes on to another.
+    /// Any other waits long enough for a leader on the far side of the world.
+    pub(crate) async fn catch_up_unless_stale(&self) -> Result<(), String> {
+        let staleness = self.replica.staleness();
+        // A node that has just started may only lack its first proof.
+        if let Some(staleness) = staleness.filter(|_| !self.stamper.0.freshness.is_current(staleness)) {
+            return Err(format!("it may have missed the last {} s", staleness.as_secs()));
+        }
+        self.replica.barrier(LINEARIZABLE_TIMEOUT).await.map(drop).map_err(|why| why.to_string())
+    }
+
     /// Checks the staleness, and asks the leader once if necessary. Returns the time until which the result
     /// holds.
     pub async fn max_staleness(

@@ -130,6 +130,20 @@ impl Peer {
         }
     }
 
+    /// The same address without a connection. If that address is a balancer's, the twin may reach another node.
+    pub(crate) fn twin(&self) -> Self {
+        let twin = Self::new(self.endpoint.clone(), self.address, self.rank, self.dialer.clone());
+        Self { label: self.label.clone(), ..twin }
+    }
+
+    /// Uses the connection of a [`Self::twin`] from now on. Calls on the old connection go on.
+    pub(crate) async fn adopt(&self, twin: &Self) {
+        let mut count = self.connecting.lock().await;
+        *count += 1;
+        let adopted = lock(&twin.connection).take();
+        *lock(&self.connection) = adopted.map(|connection| Connection { number: *count, ..connection });
+    }
+
     /// Connects in the background, which saves a later hedge two round trips.
     pub(crate) fn warm_up(self: &Arc<Self>) {
         // A held lock means that another task is connecting.

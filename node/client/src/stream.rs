@@ -136,6 +136,12 @@ impl<M> ReconnectingStream<M> {
         }
     }
 
+    /// See [`Failover::better_start`]. `None` without an open stream.
+    pub(crate) async fn better_start(&mut self) -> Option<Move> {
+        let own = self.open.as_ref()?.peer.clone();
+        self.failover.better_start(&own).await
+    }
+
     pub(crate) fn stale_alarm(&self) -> StaleAlarm {
         self.failover.alarm()
     }

@@ -8,7 +8,7 @@ use meridian_proto::relay::{
     FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportClientsRequest, ReportUptakeRequest,
     ReportUptakeResponse, SendEventsRequest,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
 use crate::call::{Caller, any_request, downcast};
@@ -28,6 +28,9 @@ const MIN_STALE_AFTER: Duration = Duration::from_secs(3);
 
 /// How often a silent stream is judged.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long the first copy waits while the upstream looks for a fresh node. An application may be waiting too.
+const FIRST_SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An event of an [`Upstream`].
 #[derive(Clone, Debug, PartialEq)]
@@ -53,7 +56,8 @@ pub enum UpstreamEvent {
 /// Streams the state from one node at a time while [`Upstream::next`] is called. It replaces a lost node, leaves
 /// a stale one for a fresh one, and returns to a preferred region when that is fresh.
 ///
-/// A node is stale if it sends nothing, or if its last answer to a [`FreshnessProver`] says so.
+/// A node is stale if it sends nothing, or if its last answer to a [`FreshnessProver`] says so. If the first node
+/// is stale, its copy is held back for up to 2 s of search, because it may have a flag on that was stopped since.
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
     role: Role,
@@ -65,6 +69,15 @@ pub struct Upstream {
     check_at: Instant,
     /// Whether the full copy has come, so that each further message shows that the node hears from a leader.
     has_copy: bool,
+    start: Start,
+}
+
+/// The check of the first node that accepts a stream.
+#[derive(Clone, Copy)]
+enum Start {
+    Unconnected,
+    Checking { until: Instant },
+    Done,
 }
 
 /// Decides which service is called.
@@ -111,6 +124,7 @@ impl Upstream {
             heard_at: Instant::now(),
             check_at: Instant::now(),
             has_copy: false,
+            start: Start::Unconnected,
         }
     }
 
@@ -155,12 +169,19 @@ impl Upstream {
         let mut ask = Some(ask);
         let end = loop {
             let ask = || ask.take().expect("an attempt to connect ends the loop")();
-            match self.stream.next(ask, &send, Some(self.check_at)).await {
+            let step = match self.check_start().await {
+                Some(better) => Ok(Step::Move(better)),
+                None => self.stream.next(ask, &send, Some(self.check_at)).await,
+            };
+            match step {
                 Ok(Step::Connected(peer)) => {
                     let endpoint = peer.endpoint.clone();
                     *lock(&self.connected) = Some(Connected { peer, staleness: Duration::ZERO });
                     self.heard_at = Instant::now();
                     self.has_copy = false;
+                    if let Start::Unconnected = self.start {
+                        self.start = Start::Checking { until: Instant::now() + FIRST_SEARCH_TIMEOUT };
+                    }
                     return Ok(UpstreamEvent::Connected { endpoint });
                 }
                 Ok(Step::Message(message)) => {
@@ -193,6 +214,13 @@ impl Upstream {
         };
         *lock(&self.connected) = None;
         end.map(disconnected)
+    }
+
+    async fn check_start(&mut self) -> Option<Move> {
+        let Start::Checking { until } = self.start else { return None };
+        let better = timeout_at(until, self.stream.better_start()).await;
+        self.start = Start::Done;
+        better.ok().flatten()
     }
 
     fn is_stale(&self) -> bool {

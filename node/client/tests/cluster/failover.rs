@@ -7,6 +7,7 @@ use meridian_proto::config::{Freshness, WatchConfigResponse};
 use tokio::time::timeout;
 
 use crate::fake::{Act, Node, Push, client, eventually, pushed, stale, stamp};
+use crate::proxy::Proxy;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -39,6 +40,20 @@ async fn watch_at_stale_node_moves_to_fresh_one_without_going_back() {
     assert_eq!([next(&mut watch).await, next(&mut watch).await], [fresh.endpoint.to_string(), "6".into()]);
     assert_eq!((also_stale.since(), fresh.since()), (vec![], vec![5]));
     assert_eq!(watch.stale_alarm().current(), None);
+}
+
+#[tokio::test]
+async fn watch_behind_balancer_dials_anew_to_leave_stale_node() {
+    let (own, fresh) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (stream, _rest) = (own.pushes(&[5]), fresh.pushes(&[6]));
+    let balancer = Proxy::balancing(vec![own.address, fresh.address]).await;
+    let mut watch = client([balancer.address.into()]).watch("shop", "live", 0);
+    while next(&mut watch).await != "5" {}
+
+    own.will(Act::Say(stale(5)));
+    stream.send(degraded()).await.unwrap();
+    while next(&mut watch).await != "6" {}
+    assert_eq!((own.since(), fresh.since()), (vec![0], vec![5]));
 }
 
 #[tokio::test]

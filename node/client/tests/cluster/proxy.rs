@@ -22,11 +22,21 @@ impl Proxy {
 
     /// Holds back what it reads for this long, in each direction.
     pub(crate) async fn delaying(node: SocketAddr, delay: Duration) -> Self {
+        Self::start(vec![node], delay).await
+    }
+
+    /// Takes turns among the nodes.
+    pub(crate) async fn balancing(nodes: Vec<SocketAddr>) -> Self {
+        Self::start(nodes, Duration::ZERO).await
+    }
+
+    async fn start(nodes: Vec<SocketAddr>, delay: Duration) -> Self {
         let (listener, address) = listen().await;
         let passes = watch::Sender::new(true);
         let watched = passes.subscribe();
         tokio::spawn(async move {
-            while let Ok((near, _)) = listener.accept().await {
+            for node in nodes.into_iter().cycle() {
+                let Ok((near, _)) = listener.accept().await else { return };
                 let Ok(far) = TcpStream::connect(node).await else { continue };
                 let (near_reads, near_writes) = near.into_split();
                 let (far_reads, far_writes) = far.into_split();

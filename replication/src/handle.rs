@@ -213,6 +213,12 @@ impl Handle {
         self.state.lost_quorum()
     }
 
+    /// The staleness of the best other voter, as far as this node knows. It asks them only while it has no working
+    /// leader. Waits for no peer.
+    pub fn least_staleness_of_others(&self) -> Option<Duration> {
+        self.state.least_staleness_of_others()
+    }
+
     /// Keeps an entry out of Raft until the disk can take it.
     async fn wait_for_disk(&self, bytes: usize, deadline: Instant) -> Result<(), ProposeError> {
         let MemberState { store, supervision, .. } = &*self.state;

@@ -11,6 +11,7 @@ use meridian_proto::raft as proto;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::catch_up::CatchUp;
 use self::daemon::Daemon;
@@ -70,6 +71,8 @@ pub(crate) struct MemberState {
     pub(crate) supervision: Supervision,
     /// See [`outage::survey`].
     voters: Mutex<Option<Vec<NodeStatus>>>,
+    /// The latest time at which another voter is known to have held every change.
+    others_proved_at: Mutex<Option<Instant>>,
     pub(crate) store: Arc<Store>,
     pub(crate) fatal: FatalSignal,
     pub(crate) catalog: Arc<Catalog>,
@@ -415,6 +418,7 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         peers,
         supervision: Supervision::default(),
         voters: Mutex::default(),
+        others_proved_at: Mutex::default(),
         store,
         fatal: FatalSignal::new(),
         catalog,

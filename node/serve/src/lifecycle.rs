@@ -10,6 +10,9 @@
 //!
 //! A leaving node refuses new streams and ends each open one at a random moment of a window, so that clients
 //! do not reconnect all at once. It serves fetches until it is drained, because load balancers notice late.
+//!
+//! A stale node stays in `Serving`, and lets its clients go in *rounds*. A round ends the streams and connections that
+//! are older than it, also at random moments, and refuses nothing.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,9 +23,39 @@ use tokio::time::Instant;
 
 use crate::config::Freshness;
 
+mod let_go;
+mod schedule;
+
+pub use let_go::let_clients_go;
+
 /// Whether this node is in service. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct ServingState(Arc<watch::Sender<Phase>>);
+pub struct ServingState(Arc<watch::Sender<Service>>);
+
+/// The [`ServingState`] at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Service {
+    pub(crate) phase: Phase,
+    /// The rounds that have begun so far.
+    pub(crate) rounds: u64,
+    /// The end of the last round's window. `None` once the node is current again.
+    round_until: Option<Instant>,
+}
+
+/// When a stream or a connection was opened, as the number of rounds before it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arrival(u64);
+
+impl Service {
+    pub(crate) fn arrival(&self) -> Arrival {
+        Arrival(self.rounds)
+    }
+
+    /// The time by which a round lets this client go, if one does.
+    pub(crate) fn lets_go_by(&self, arrival: Arrival) -> Option<Instant> {
+        self.round_until.filter(|_| arrival.0 < self.rounds)
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -49,14 +82,25 @@ pub enum NotServingError {
     Stopping,
 }
 
+/// Why the node ends a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamEnd {
+    NotServing(NotServingError),
+    LetGo,
+}
+
 impl Default for ServingState {
     fn default() -> Self {
-        Self(Arc::new(watch::Sender::new(Phase::Serving)))
+        Self(Arc::new(watch::Sender::new(Service { phase: Phase::Serving, rounds: 0, round_until: None })))
     }
 }
 
 impl ServingState {
     pub fn phase(&self) -> Phase {
+        self.now().phase
+    }
+
+    pub(crate) fn now(&self) -> Service {
         *self.0.borrow()
     }
 
@@ -78,6 +122,30 @@ impl ServingState {
         self.change(Phase::Stopping { until: Instant::now() + window });
     }
 
+    /// Begins a round, which ends the streams and connections that are open now within `window`.
+    pub fn let_go(&self, window: Duration) {
+        self.0.send_modify(|service| {
+            service.rounds += 1;
+            service.round_until = Some(Instant::now() + window);
+        });
+    }
+
+    /// Spares the clients that the last round has not ended yet.
+    pub fn keep_clients(&self) {
+        self.0.send_if_modified(|service| service.round_until.take().is_some());
+    }
+
+    /// Resolves at the end of a round that lets this client go.
+    pub(crate) async fn round_ended(&self, arrival: Arrival) {
+        let mut changes = self.0.subscribe();
+        loop {
+            let until = changes.borrow_and_update().lets_go_by(arrival);
+            if let Woken::Due = sleep_unless_changed(until, &mut changes).await {
+                return;
+            }
+        }
+    }
+
     /// Whether this node accepts new streams and connections.
     pub fn ready(&self) -> Result<(), NotServingError> {
         match self.phase() {
@@ -96,11 +164,11 @@ impl ServingState {
     }
 
     pub fn stream_deadline(&self) -> StreamDeadline {
-        StreamDeadline { phases: self.0.subscribe(), planned: None }
+        StreamDeadline { changes: self.0.subscribe(), arrival: self.now().arrival(), planned: None }
     }
 
     fn change(&self, to: Phase) {
-        self.0.send_if_modified(|phase| {
+        self.0.send_if_modified(|Service { phase, .. }| {
             let changes = *phase != to && !matches!(phase, Phase::Stopping { .. });
             if changes {
                 *phase = to;
@@ -110,45 +178,55 @@ impl ServingState {
     }
 }
 
-/// Tells a stream when to end because its node leaves service.
+/// Tells a stream when to end because its node leaves service or lets its clients go.
 #[derive(Debug)]
 pub struct StreamDeadline {
-    phases: watch::Receiver<Phase>,
+    changes: watch::Receiver<Service>,
+    arrival: Arrival,
     /// The end of the window, and the moment drawn from it.
     planned: Option<(Instant, Instant)>,
 }
 
 impl StreamDeadline {
     /// Resolves when the stream must end. Cancel-safe: the drawn moment is kept.
-    pub async fn due(&mut self) -> NotServingError {
+    pub async fn due(&mut self) -> StreamEnd {
         loop {
-            let phase = *self.phases.borrow_and_update();
-            let (away, until) = match phase {
-                Phase::Serving => {
-                    self.changed().await;
-                    continue;
-                }
-                Phase::Draining { until } => (NotServingError::Draining, until),
-                Phase::Stopping { until } => (NotServingError::Stopping, until),
-                Phase::Drained => return NotServingError::Drained,
+            let service = *self.changes.borrow_and_update();
+            let (end, until) = match service.phase {
+                Phase::Serving => (StreamEnd::LetGo, service.lets_go_by(self.arrival)),
+                Phase::Draining { until } => (StreamEnd::NotServing(NotServingError::Draining), Some(until)),
+                Phase::Stopping { until } => (StreamEnd::NotServing(NotServingError::Stopping), Some(until)),
+                Phase::Drained => return StreamEnd::NotServing(NotServingError::Drained),
             };
-            let moment = match self.planned {
-                Some((window, moment)) if window == until => moment,
-                _ => random_moment_before(until),
-            };
-            self.planned = Some((until, moment));
-            tokio::select! {
-                () = tokio::time::sleep_until(moment) => return away,
-                () = self.changed() => {}
+            let moment = until.map(|until| self.moment_before(until));
+            if let Woken::Due = sleep_unless_changed(moment, &mut self.changes).await {
+                return end;
             }
         }
     }
 
-    async fn changed(&mut self) {
-        if self.phases.changed().await.is_err() {
-            // The sender is gone, so the phase is final.
-            std::future::pending::<()>().await;
-        }
+    fn moment_before(&mut self, until: Instant) -> Instant {
+        let moment = match self.planned {
+            Some((window, moment)) if window == until => moment,
+            _ => random_moment_before(until),
+        };
+        self.planned = Some((until, moment));
+        moment
+    }
+}
+
+enum Woken {
+    Due,
+    Changed,
+}
+
+/// Without a moment, it waits only for a change.
+async fn sleep_unless_changed(moment: Option<Instant>, changes: &mut watch::Receiver<Service>) -> Woken {
+    tokio::select! {
+        () = tokio::time::sleep_until(moment.unwrap_or_else(Instant::now)), if moment.is_some() => Woken::Due,
+        Ok(()) = changes.changed() => Woken::Changed,
+        // The sender is gone, so the state is final.
+        else => std::future::pending().await,
     }
 }
 

@@ -12,7 +12,7 @@
 //! | first request | timeout, header size | closed |
 //! | further requests | concurrent streams, resets, control frames, header size | closed |
 //! | responses | minimum throughput | stream reset; closed if it was the last stream |
-//! | next request | node in service, connection age, idle timeout | client is told to reconnect |
+//! | next request | node in service and not letting go, connection age, idle timeout | client is told to reconnect |
 //!
 //! A client can neither stop a listener nor fill the memory, and a misbehaving client loses only its own
 //! connection. Rejections are counted by [`Reason`] and logged as one summary every few seconds.
@@ -40,6 +40,7 @@ use crate::tls::ServerTls;
 pub mod bind;
 mod connection;
 mod connection_limits;
+mod connection_state;
 mod forwarded;
 mod metrics;
 mod proxy_protocol;
@@ -72,8 +73,8 @@ pub struct Options {
     pub idle_timeout: Duration,
     /// Minimum throughput of request and response bodies.
     pub floor: MinThroughput,
-    /// A node that is not ready closes connections after a response, because clients pick a node per
-    /// connection.
+    /// A node that is not ready, or lets its clients go, closes connections after a response, because clients pick
+    /// a node per connection.
     pub service: ServingState,
     /// An older connection is closed likewise, so that load evens out after restarts.
     pub age: Duration,

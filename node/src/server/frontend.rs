@@ -21,7 +21,7 @@ use crate::grpc::{self, Backend};
 use crate::http::cors::Cors;
 use crate::http::heads::Heads;
 use crate::http::routes::Routes;
-use crate::lifecycle::{Health, ServingState};
+use crate::lifecycle::{Health, ServingState, let_clients_go};
 use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::objects::Objects;
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
@@ -296,10 +296,11 @@ impl Frontend {
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
         tasks.spawn("quotas", Policy::Essential, quotas);
-        // An agent sheds no load, because its application has no other node to ask.
+        // An agent sheds no load and lets no client go, because its application has no other node to ask.
         if !access.auth.is_agent() {
             let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
             tasks.spawn("pressure", Policy::Essential, pressure);
+            tasks.spawn("let go", Policy::Essential, let_clients_go(self.health.clone(), stopping.clone()));
         }
         tasks.spawn("health report", Policy::Essential, grpc::report_health(services));
         let certificates = self.tls.clone().watch(self.tls_metrics.clone(), stopping.clone());

@@ -26,6 +26,7 @@ mod forwarding;
 mod freshness;
 mod history;
 mod http;
+mod let_go;
 mod listener;
 mod node;
 mod objects;

@@ -1,4 +1,4 @@
-//! Explains why a node without a working leader refuses changes.
+//! Explains why a node without a working leader refuses changes, and tells whether other voters are better off.
 //!
 //! The node asks the voters in the background, so that a refusal waits for no peer.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_proto::raft as proto;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{MemberState, NodeStatus};
 use crate::error::{Leader, ProposeError};
@@ -50,8 +50,10 @@ pub(super) async fn survey(state: Arc<MemberState>) {
                     .into_inner(),
             )
         });
-        let responses = join_all(calls).await;
-        *state.voters.lock() = (!has_leader).then(|| responses.into_iter().flatten().collect());
+        let asked_at = Instant::now();
+        let responses: Vec<NodeStatus> = join_all(calls).await.into_iter().flatten().collect();
+        state.note_proofs(asked_at, &responses);
+        *state.voters.lock() = (!has_leader).then_some(responses);
     }
 }
 
@@ -63,6 +65,19 @@ impl MemberState {
             true => quorum_age(metrics).is_some_and(|age| age < lease),
             false => metrics.current_leader.is_some() && is_fresh,
         })
+    }
+
+    /// A proof outlives the survey that brought it, so that one lost answer changes nothing.
+    fn note_proofs(&self, asked_at: Instant, voters: &[NodeStatus]) {
+        let least_ms = voters.iter().filter(|voter| voter.ready).filter_map(|voter| voter.staleness_ms).min();
+        let proved_at = least_ms.and_then(|least_ms| asked_at.checked_sub(Duration::from_millis(least_ms)));
+        let mut latest = self.others_proved_at.lock();
+        *latest = proved_at.max(*latest);
+    }
+
+    /// See [`crate::Handle::least_staleness_of_others`].
+    pub(crate) fn least_staleness_of_others(&self) -> Option<Duration> {
+        self.others_proved_at.lock().map(|proved_at| proved_at.elapsed())
     }
 
     /// See [`crate::Handle::lost_quorum`].

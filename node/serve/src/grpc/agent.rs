@@ -189,7 +189,7 @@ impl AgentStream {
             if self.sent_revision.is_some() {
                 tokio::select! {
                     biased;
-                    away = self.stream_deadline.due() => return Err(AccessError::NotServing(away)),
+                    end = self.stream_deadline.due() => return Err(end.into()),
                     () = sleep_until(self.ends) => return Err(AccessError::Aged),
                     _ = self.releases.changed() => {}
                     _ = self.proofs.changed() => {}

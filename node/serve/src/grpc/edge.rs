@@ -138,7 +138,7 @@ impl EdgeStream {
     async fn next(&mut self) -> Result<FollowResponse, Status> {
         let mut message = tokio::select! {
             message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
-            away = self.stream_deadline.due() => return Err(status::not_serving(&away)),
+            end = self.stream_deadline.due() => return Err(AccessError::from(end).into()),
             () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
         };
         // A check per message suffices: a leader ticks each second, and a revocation needs a leader.

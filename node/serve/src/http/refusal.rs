@@ -172,7 +172,10 @@ impl From<AccessError> for Refusal {
     fn from(ended: AccessError) -> Self {
         match ended {
             AccessError::Revoked => Self::new(StatusCode::UNAUTHORIZED, ended, MAKE_A_KEY),
-            AccessError::NotServing(_) | AccessError::Aged | AccessError::NoPayload(_) => Self::soon(ended),
+            AccessError::NotServing(_)
+            | AccessError::Aged
+            | AccessError::LetGo
+            | AccessError::NoPayload(_) => Self::soon(ended),
             AccessError::Inconsistent(inconsistent) => stale(&inconsistent),
             AccessError::Limited(refused) => refused.into(),
         }

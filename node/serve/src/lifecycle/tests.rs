@@ -1,4 +1,5 @@
 use futures::FutureExt as _;
+use tokio::task::unconstrained;
 
 use super::*;
 
@@ -12,7 +13,7 @@ async fn streams_end_spread_over_the_window() {
     let began = Instant::now();
     service.drain(WINDOW);
     let ended = futures::future::join_all(streams.iter_mut().map(|stream| async {
-        assert_eq!(stream.due().await, NotServingError::Draining);
+        assert_eq!(stream.due().await, StreamEnd::NotServing(NotServingError::Draining));
         began.elapsed()
     }));
     let ended = ended.await;
@@ -35,7 +36,38 @@ async fn undrain_cancels_stream_deadline() {
     tokio::time::advance(WINDOW * 2).await;
     assert_eq!(stream.due().now_or_never(), None);
     service.drained();
-    assert_eq!(stream.due().now_or_never(), Some(NotServingError::Drained));
+    assert_eq!(stream.due().now_or_never(), Some(StreamEnd::NotServing(NotServingError::Drained)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn round_ends_older_streams_gradually_and_refuses_nothing() {
+    let service = ServingState::default();
+    let mut older: Vec<StreamDeadline> = (0..1_000).map(|_| service.stream_deadline()).collect();
+    let mut count_ended =
+        || older.iter_mut().filter_map(|stream| unconstrained(stream.due()).now_or_never()).count();
+    service.let_go(WINDOW);
+    let mut returned = service.stream_deadline();
+    assert!(count_ended() < 10);
+    tokio::time::advance(WINDOW / 2).await;
+    assert!((400..600).contains(&count_ended()));
+    tokio::time::advance(WINDOW).await;
+    assert_eq!(count_ended(), 1_000);
+    assert_eq!((returned.due().now_or_never(), service.ready()), (None, Ok(())));
+
+    service.let_go(WINDOW);
+    assert_eq!(returned.due().await, StreamEnd::LetGo);
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_is_current_again_keeps_its_remaining_clients() {
+    let service = ServingState::default();
+    let mut stream = service.stream_deadline();
+    let connection = service.round_ended(service.now().arrival());
+    service.let_go(WINDOW);
+    stream.due().now_or_never();
+    service.keep_clients();
+    tokio::time::advance(WINDOW * 2).await;
+    assert_eq!((stream.due().now_or_never(), connection.now_or_never()), (None, None));
 }
 
 #[tokio::test(start_paused = true)]

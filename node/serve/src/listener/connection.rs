@@ -24,9 +24,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::connection_limits::Slot;
+use super::connection_state::ConnectionState;
 use super::metrics::Reason;
 use super::proxy_protocol::{self, HeaderError};
-use super::request::{ConnectionState, handle};
+use super::request::handle;
 use super::socket::{CoalescingWriter, GuardedSocket, SocketGuard};
 use super::supervision::{first_request_timeout, supervise};
 use super::turns::{Part, Turns};

@@ -1,10 +1,8 @@
-//! The requests of a connection: their shared state, and the guards around their bodies.
+//! The requests of a connection: their way to the handler, and the guards around their bodies.
 
 use std::convert::Infallible;
-use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,20 +14,14 @@ use futures::future::{self, Either};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use meridian_ratelimit::min_throughput::{MinThroughput, Paced};
-use parking_lot::Mutex;
+use meridian_ratelimit::min_throughput::Paced;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
-use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tower::BoxError;
 
-use super::connection::StreamTask;
-use super::forwarded::Forwarding;
-use super::metrics::{Counts, Reason};
-use super::socket::SocketGuard;
-use super::{Handler, Options, Origin, RequestBody};
-use crate::lifecycle::ServingState;
-use crate::tls::ServerTls;
+use super::connection_state::ConnectionState;
+use super::metrics::Reason;
+use super::{Handler, RequestBody};
 
 /// HTTP/1 writes each slice by a system call of its own. The socket's guard sees a slow client within a slice.
 const HTTP1_SLICE_BYTES: usize = 256 << 10;
@@ -60,11 +52,14 @@ pub(super) fn handle<S: Handler>(
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         Ok(response.map(|body| {
+            let kind = match (is_http2, body.size_hint().exact()) {
+                (true, _) => ResponseKind::Http2 { began: Instant::now() },
+                (false, Some(_)) => ResponseKind::Http1,
+                (false, None) => ResponseKind::Http1Stream,
+            };
             let body = state.floor.pace(body);
-            match is_http2 {
-                true => ResponseBody { body, state, began: Some(Instant::now()) },
-                false => ResponseBody { body: body.in_slices_of(HTTP1_SLICE_BYTES), state, began: None },
-            }
+            let body = if is_http2 { body } else { body.in_slices_of(HTTP1_SLICE_BYTES) };
+            ResponseBody { body, state, kind }
         }))
     })
 }
@@ -79,8 +74,16 @@ fn forbidden<S: Handler>() -> Response<S::Body> {
 pub(super) struct ResponseBody<B> {
     body: Paced<B>,
     state: Arc<ConnectionState>,
-    /// Set for HTTP/2 only.
-    began: Option<Instant>,
+    kind: ResponseKind,
+}
+
+enum ResponseKind {
+    Http1,
+    /// Its head may have left long before the node decides to close the connection.
+    Http1Stream,
+    Http2 {
+        began: Instant,
+    },
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
@@ -107,166 +110,11 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
 
 impl<B> Drop for ResponseBody<B> {
     fn drop(&mut self) {
-        self.state.is_answering.store(false, Relaxed);
-        if let Some(began) = self.began {
-            self.state.on_response_end(began);
-        }
-    }
-}
-
-/// A connection is closed after this idle time, or after [`MAX_IDLE_CHECKS`] checks, because a client may
-/// lose a request that races with the GOAWAY (hyper does not retry it).
-const IDLE_TIME: Duration = Duration::from_millis(200);
-const MAX_IDLE_CHECKS: usize = 25;
-
-/// State shared by a connection and its requests.
-pub(super) struct ConnectionState {
-    pub(super) origin: Origin,
-    /// Set if the origin is a named HTTP proxy.
-    pub(super) forwarding: Option<Forwarding>,
-    pub(super) guard: SocketGuard,
-    pub(super) floor: MinThroughput,
-    pub(super) header_timeout: Duration,
-    pub(super) counts: Counts,
-    service: ServingState,
-    expires_at: Instant,
-    tls: Option<ServerTls>,
-    requests: AtomicU64,
-    /// From a request to the end of its response. Has a meaning for HTTP/1 only.
-    is_answering: AtomicBool,
-    is_http2: AtomicBool,
-    /// Requests a close at the next idle moment.
-    close_requested: Notify,
-    is_closing: AtomicBool,
-    open_streams: AtomicUsize,
-    /// Streams that were opened in this turn and are still pending.
-    opened: Mutex<Vec<StreamTask>>,
-    stalled: AtomicBool,
-    changed: Notify,
-}
-
-impl ConnectionState {
-    pub(super) fn new(options: &Options, origin: Origin, guard: SocketGuard) -> Self {
-        Self {
-            origin,
-            forwarding: Forwarding::of(options, origin),
-            guard,
-            floor: options.floor,
-            header_timeout: options.header_timeout,
-            counts: options.counts.clone(),
-            service: options.service.clone(),
-            expires_at: Instant::now() + meridian_ratelimit::age::draw(options.age),
-            tls: options.tls.clone(),
-            requests: AtomicU64::new(0),
-            is_answering: AtomicBool::new(false),
-            is_http2: AtomicBool::new(false),
-            close_requested: Notify::new(),
-            is_closing: AtomicBool::new(false),
-            open_streams: AtomicUsize::new(0),
-            opened: Mutex::default(),
-            stalled: AtomicBool::new(false),
-            changed: Notify::new(),
-        }
-    }
-
-    pub(super) fn on_request(&self) {
-        self.requests.fetch_add(1, Relaxed);
-        self.is_answering.store(true, Relaxed);
-        self.guard.on_request();
-    }
-
-    /// The number of requests so far, unless an HTTP/1 response is under way.
-    pub(super) fn idle_after(&self) -> Option<u64> {
-        (!self.is_answering.load(Relaxed)).then(|| self.requests.load(Relaxed))
-    }
-
-    /// Known from the first request on.
-    pub(super) fn is_http2(&self) -> bool {
-        self.is_http2.load(Relaxed)
-    }
-
-    pub(super) fn has_requests(&self) -> bool {
-        self.requests.load(Relaxed) > 0
-    }
-
-    /// Whether the client should reconnect, because the node is leaving or the connection is old. An old
-    /// connection stays while the certificate is expired, because the client could not open another.
-    pub(super) fn is_expired(&self) -> bool {
-        let can_reconnect = || self.tls.as_ref().is_none_or(ServerTls::is_valid);
-        self.service.ready().is_err() || (self.expires_at <= Instant::now() && can_reconnect())
-    }
-
-    /// Called at the end of an HTTP/2 response. The connection stays while other streams are open, because
-    /// hyper clients stop pinging a closing connection and would not notice a dead node.
-    pub(super) fn on_response_end(&self, began: Instant) {
-        let is_last = self.open_streams.load(Relaxed) <= 1;
-        if !is_last || !self.is_expired() {
-            return;
-        }
-        if began.elapsed() > IDLE_TIME {
-            // This was a long-lived stream, and its client opens the next one at once.
-            self.close();
-        } else {
-            self.close_requested.notify_one();
-        }
-    }
-
-    /// Closes an expired connection between requests. Never resolves.
-    pub(super) async fn close_when_idle(&self) {
-        loop {
-            self.close_requested.notified().await;
-            for _ in 0..MAX_IDLE_CHECKS {
-                let before = self.requests.load(Relaxed);
-                sleep(IDLE_TIME).await;
-                if self.requests.load(Relaxed) == before {
-                    break;
-                }
-            }
-            if self.open_streams.load(Relaxed) == 0 {
-                self.close();
-            }
-        }
-    }
-
-    /// Starts a graceful shutdown.
-    pub(super) fn close(&self) {
-        if !self.is_closing.swap(true, Relaxed) {
-            self.changed.notify_one();
-        }
-    }
-
-    pub(super) fn is_closing(&self) -> bool {
-        self.is_closing.load(Relaxed)
-    }
-
-    pub(super) fn stream_opened(&self) {
-        self.is_http2.store(true, Relaxed);
-        self.open_streams.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn wait_for(&self, stream: StreamTask) {
-        self.opened.lock().push(stream);
-    }
-
-    pub(super) fn take_opened(&self) -> Vec<StreamTask> {
-        mem::take(&mut self.opened.lock())
-    }
-
-    pub(super) fn stream_ended(&self, was_too_slow: bool) {
-        let was_last = self.open_streams.fetch_sub(1, Relaxed) == 1;
-        if was_too_slow {
-            self.counts.rejected(Reason::TooSlow);
-            if was_last {
-                self.stalled.store(true, Relaxed);
-                self.changed.notify_one();
-            }
-        }
-    }
-
-    /// Resolves when the last stream was reset as too slow. [`close`](Self::close) also wakes the waiter.
-    pub(super) async fn stalled(&self) {
-        while !self.stalled.load(Relaxed) {
-            self.changed.notified().await;
+        self.state.on_response_dropped();
+        match self.kind {
+            ResponseKind::Http1 => {}
+            ResponseKind::Http1Stream => self.state.close_if_let_go(),
+            ResponseKind::Http2 { began } => self.state.on_response_end(began),
         }
     }
 }

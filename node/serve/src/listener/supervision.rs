@@ -1,4 +1,4 @@
-//! Ends a connection that is silent, idle, stalled, or still open when its listener stops.
+//! Ends a connection that is silent, idle, stalled, let go, or still open when its listener stops.
 //!
 //! A request sets no timer and does not poll this code. One timer for the connection samples its counters.
 
@@ -10,8 +10,8 @@ use tokio::time::sleep;
 use super::Options;
 use super::connection::ConnectionContext;
 use super::connection_limits::Slot;
+use super::connection_state::ConnectionState;
 use super::metrics::Reason;
-use super::request::ConnectionState;
 
 /// Time for a client without any request to receive the GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,6 +44,7 @@ pub(super) async fn supervise<S>(
         () = stopped => None,
         () = state.stalled() => Some(Reason::TooSlow),
         () = state.close_when_idle() => None,
+        () = state.close_after_round() => None,
         () = state.guard.overdue(&state.floor) => Some(Reason::TooSlow),
     }
 }

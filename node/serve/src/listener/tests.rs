@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::routing::get;
+use futures::StreamExt as _;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
+mod let_go;
 mod proxies;
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,6 +64,7 @@ async fn start(change: impl FnOnce(&mut Options)) -> Served {
     let (counted, doors) = (Arc::new(AtomicU64::new(0)), Arc::new(Notify::new()));
     let (gate, opened) = (doors.clone(), doors);
     let count = counted.clone();
+    let service = options.service.clone();
     let router = Router::new()
         .route("/", get(|| async { "here" }))
         .route("/who", get(|Extension(origin): Extension<Origin>| async move { format!("{origin:?}") }))
@@ -69,9 +72,26 @@ async fn start(change: impl FnOnce(&mut Options)) -> Served {
         .route("/counted", get(async move || counted.load(Ordering::Relaxed).to_string()))
         .route("/wait", get(async move || gate.notified().await))
         .route("/open", get(async move || opened.notify_waiters()))
+        .route("/stream", get(async move || stream_until_let_go(&service)))
+        .route("/endless", get(async || body_ending_with(std::future::pending::<()>())))
         .route("/panic", get(panics));
     let ended = tokio::spawn(serve(listener, router, options, stopping.clone()));
     Served { address, stopping, ended, registry }
+}
+
+/// Ends as soon as a round begins, whatever its window.
+fn stream_until_let_go(service: &ServingState) -> axum::body::Body {
+    let (service, arrival) = (service.clone(), service.now().arrival());
+    body_ending_with(async move {
+        while service.now().lets_go_by(arrival).is_none() {
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+    })
+}
+
+fn body_ending_with(end: impl Future<Output = ()> + Send + 'static) -> axum::body::Body {
+    let first = futures::stream::iter([Ok::<_, Infallible>("here")]);
+    axum::body::Body::from_stream(first.chain(futures::stream::pending()).take_until(end))
 }
 
 async fn panics() -> &'static str {

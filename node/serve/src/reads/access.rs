@@ -12,7 +12,7 @@ use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
 use crate::intake::Intake;
-use crate::lifecycle::{Health, NotServingError};
+use crate::lifecycle::{Health, NotServingError, StreamEnd};
 use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
 use crate::reads::agents::Agents;
@@ -62,12 +62,23 @@ pub enum AccessError {
     NotServing(NotServingError),
     #[error("this stream has reached its age: open it again")]
     Aged,
+    #[error("this node is stale: connect again, because another one may be current")]
+    LetGo,
     #[error(transparent)]
     Inconsistent(Box<ConsistencyError>),
     #[error(transparent)]
     Limited(#[from] LimitError),
     #[error(transparent)]
     NoPayload(Box<PayloadError>),
+}
+
+impl From<StreamEnd> for AccessError {
+    fn from(end: StreamEnd) -> Self {
+        match end {
+            StreamEnd::NotServing(away) => Self::NotServing(away),
+            StreamEnd::LetGo => Self::LetGo,
+        }
+    }
 }
 
 impl From<ConsistencyError> for AccessError {

@@ -4,8 +4,8 @@
 //! can accept a message. A slow reader therefore skips versions and buffers at most one message. The stream
 //! subscribes before its first read, so that no change is lost.
 //!
-//! A stream ends when its key is revoked, its node leaves service, its staleness limit is exceeded or it
-//! reaches its maximum age. An idle stream waits only on a timer and two shared notifications.
+//! A stream ends when its key is revoked, its node leaves service or lets its clients go, its staleness limit is
+//! exceeded or it reaches its maximum age. An idle stream waits only on a timer and two shared notifications.
 
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -21,7 +21,7 @@ use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
-use crate::lifecycle::NotServingError;
+use crate::lifecycle::StreamEnd;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::delivery;
@@ -111,7 +111,7 @@ pub(crate) struct Update<F: Feed> {
 pub(crate) struct Watch<F> {
     access: Arc<Access>,
     changes: Subscription,
-    stream_deadline: WhenWoken<Fuse<BoxFuture<'static, NotServingError>>>,
+    stream_deadline: WhenWoken<Fuse<BoxFuture<'static, StreamEnd>>>,
     reader: Reader,
     feed: F,
     staleness: Option<StalenessCheck>,
@@ -217,9 +217,9 @@ impl<F: Feed> Watch<F> {
     async fn newest(&mut self) -> Result<Update<F>, F::Error> {
         // A stream that never waits must end too.
         if self.access.health.service().ready().is_err()
-            && let Some(away) = (&mut self.stream_deadline).now_or_never()
+            && let Some(end) = (&mut self.stream_deadline).now_or_never()
         {
-            return Err(AccessError::NotServing(away).into());
+            return Err(AccessError::from(end).into());
         }
         if self.expires_at <= Instant::now() {
             return Err(AccessError::Aged.into());
@@ -346,7 +346,7 @@ impl<F: Feed> Watch<F> {
                 // A push then skips the timer.
                 biased;
                 cause = self.changes.changed() => return Ok(Event::Changed(cause)),
-                away = &mut self.stream_deadline => return Err(AccessError::NotServing(away)),
+                end = &mut self.stream_deadline => return Err(end.into()),
                 () = &mut self.timer => {}
             }
         }

@@ -43,6 +43,8 @@ fn serving(out: &mut Scrape<'_>, health: &Health) -> fmt::Result {
         Phase::Stopping { .. } => 3.0,
     };
     out.gauge("meridian_service_state", "0 serving, 1 draining, 2 drained, 3 stopping", state)?;
+    let help = "Rounds in which the stale node or edge made its clients reconnect";
+    out.counter("meridian_let_go_rounds", help, health.service().now().rounds as f64)?;
     let Some(replica) = health.replica() else { return Ok(()) };
     let help = "1 while the node or edge cannot write to its disk and serves from memory, else 0";
     out.gauge("meridian_read_only", help, replica.is_read_only().into())?;

@@ -322,6 +322,16 @@ chaos-agent: (build profile)
 chaos-stop: (build profile)
     chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos stop
 
+# Stops during long and partial faults, in the shape of production. 45 minutes. Needs PyPI and HAProxy.
+[group("chaos"), private]
+chaos-outage *ARGS: (build profile)
+    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos outage {{ARGS}}
+
+# The same promises in a young cluster, with faults that end when their stop is judged.
+[group("chaos"), private]
+chaos-outage-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
+    chaos/sdks.sh {{BINARY}} {{CHAOS}} outage-short
+
 # Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 [group("chaos"), private]
 chaos-rollouts *ARGS: (scenario "rollouts" ARGS)

@@ -18,6 +18,8 @@ WEEKLY = {
     "power-loss": "power-loss 100",
     "chaos-common-mode": "chaos-common-mode",
     "chaos-rollouts": "chaos-rollouts",
+    **{f"chaos-outage-{seed}": f"chaos-outage --seed {seed} --report target/chaos/outage-{seed}" for seed in range(1, 4)},
+    "outage-far": "scenario outage-far",
     "slow-disks": "slow-disks target/dist/meridian",
     "soak": "soak 60",
     "sim-soak": "sim-soak --seeds 600",

@@ -25,6 +25,8 @@ jobs:
         include:
           - name: faults
             parts: rolling-restart one-way power-loss chaos-common-mode chaos-rollouts slow-disks
+          - name: outages
+            parts: chaos-outage-1 chaos-outage-2 chaos-outage-3 outage-far
           - name: soak
             parts: soak
           - name: searches

@@ -18,18 +18,21 @@ use tokio::time::timeout;
 
 use crate::clients::Served;
 use crate::cluster::Cluster;
+use crate::drill::Drill;
 use crate::output::note;
 use crate::recording::{self, ApplicationExit, Ending, Recorder};
 use crate::scenario::Scenario;
 
 mod launch;
 mod log;
+mod looks;
 mod observer;
 mod output;
 mod variables;
 
 pub(crate) use launch::Launch;
 use log::Log;
+use looks::Looks;
 use observer::Observer;
 use output::Output;
 
@@ -68,6 +71,7 @@ impl Applications {
         launch: &Launch,
         cluster: &Cluster,
         served: &[Served],
+        mut drill: Option<&mut Drill>,
         recorder: &Recorder,
         report: &Path,
     ) -> anyhow::Result<Self> {
@@ -82,10 +86,17 @@ impl Applications {
             let region = scenario.region_index(&application.region).expect("the scenario was validated");
             let served = &served[scenario.feed_of[usize::from(id)]];
             let log = Log::create(&report.join(recording::Application::log_file(name)))?;
-            let host = cluster.network.host(cluster.client_hosts[region]);
+            let mut host = cluster.client_hosts[region];
+            let mut variables = variables::of(cluster, region, served, &end_file);
+            let mut looks = None;
+            if let Some(seat) = drill.as_mut().and_then(|drill| drill.seat(id, application, cluster)) {
+                host = seat.host;
+                variables.extend(seat.variables);
+                looks = Some(Looks::new(id, recorder.clone(), seat.flags));
+            }
             let child = launch
-                .command(host.launcher(), &application.command)
-                .envs(variables::of(cluster, region, served, &end_file))
+                .command(cluster.network.host(host).launcher(), &application.command)
+                .envs(variables)
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped())
                 .process_group(0)
@@ -112,7 +123,7 @@ impl Applications {
                 max_wait: application.max_wait_ms().map(Duration::from_millis),
                 seen,
                 newest: served.newest.clone(),
-                task: tokio::spawn(supervisor.run(child, Output { log, observer })),
+                task: tokio::spawn(supervisor.run(child, Output { log, observer, looks })),
             });
         }
         join_all(running.iter_mut().map(|running| running.until_seen(1, START_TIMEOUT))).await;
@@ -165,7 +176,7 @@ impl Supervisor {
         let ended = async { ending = Some(self.until_gone(&mut child).await) };
         output.read(stdout, stderr, ended).await;
         let (is_early, ending) = ending.context("reading outlasts the application")??;
-        let dropped = output.observer.map_or(0, Observer::finish);
+        let dropped = output.observer.map_or(0, Observer::finish) + output.looks.map_or(0, Looks::finish);
         let (at_us, kept) = (self.recorder.now_us(), output.log.finish());
         if is_early {
             note(&format!("{:>5} s  the application {} ENDED EARLY", at_us / 1_000_000, self.name));

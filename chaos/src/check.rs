@@ -16,11 +16,13 @@ mod bounded_staleness;
 #[cfg(test)]
 pub(crate) mod cases;
 pub mod durability;
+mod elections;
 mod freshness;
 mod linearizability;
 mod monotonic_reads;
 mod provenance;
 mod recovery;
+pub(crate) mod stops;
 mod visibility;
 pub(crate) mod watch_gaps;
 mod watches;
@@ -64,6 +66,8 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
         recovery::check(recording),
     ]);
     findings.extend(applications::check(recording));
+    findings.extend(stops::check(recording));
+    findings.extend(elections::check(recording));
     findings
 }
 

@@ -1,5 +1,6 @@
 //! The cluster under test: nodes with their own hosts and disks, and the operator's clients.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,10 +11,12 @@ use meridian_client::{Client, Endpoint, Options};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::certificates::Certificates;
-use crate::cluster::config::Founder;
+use crate::cluster::config::{Founder, GRPC_PORT, host_name};
 use crate::disk::Disk;
+use crate::drill::balancer;
 use crate::fault::Target;
-use crate::network::{Network, Route};
+use crate::network::name_server::NameServer;
+use crate::network::{Network, OPERATOR, Route};
 use crate::random::Random;
 use crate::scenario::Scenario;
 
@@ -43,6 +46,10 @@ pub(crate) struct Cluster {
     pub(crate) client_hosts: Vec<usize>,
     /// Floods have their own host, because nodes limit by address.
     pub(crate) flood_host: usize,
+    /// The hosts of the scenario's `stops`, by name.
+    pub(crate) sites: BTreeMap<String, usize>,
+    /// `None` if the nodes have no names.
+    pub(crate) name_server: Option<NameServer>,
     pub(crate) random: Random,
     /// Nodes affected by an enclosing fault. Nested faults neither target them nor wait for them.
     pub(crate) affected: Vec<usize>,
@@ -88,7 +95,13 @@ impl Cluster {
         names.extend(regions.iter().map(|region| format!("{}-clients", region.name)));
         names.push("flood".to_owned());
         // The region of each host except the operator's.
-        let hosts: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
+        let mut hosts: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
+        let mut sites = BTreeMap::new();
+        for (name, region) in scenario.sites() {
+            names.push(name.clone());
+            hosts.push(region);
+            sites.insert(name, hosts.len());
+        }
         let quality = |(from, to): Route| scenario.quality(hosts[from - 1], hosts[to - 1]);
         let network = Network::create(&names, quality, files, seed)?;
 
@@ -101,21 +114,31 @@ impl Cluster {
                 disks.push(Disk::create(&files.join(format!("{name}.img")), &data_dir)?);
             }
             let (region, ip) = (regions[region_of[index]].name.clone(), network.host(host_of(index)).address);
-            founders.push(Founder { id: index as u64 + 1, region, ip });
+            let host = if scenario.names { host_name(name) } else { ip.to_string() };
+            founders.push(Founder { id: index as u64 + 1, region, ip, host });
         }
+        let records = founders.iter().map(|founder| (founder.host.clone(), founder.ip)).collect();
+        let name_server =
+            scenario.names.then(|| NameServer::start(network.host(OPERATOR).address, records, files));
         let operator_token = format!("operator-{}", uuid::Uuid::new_v4().simple());
         let certificates =
             scenario.needs_tls().then(|| Certificates::create(files, &founders)).transpose()?;
-        let (scheme, security) = match &certificates {
+        let (scheme, mut security) = match &certificates {
             Some(certificates) => ("https", certificates.settings()),
             None => ("http", "insecure = true\n".to_owned()),
         };
+        if scenario.expires_certificates() {
+            // Connections grow old within seconds, because a node must keep them while its certificate is expired.
+            security += "limits.stream_age_ms = 10000\n";
+        }
+        let balancers = scenario.balancers().map(|name| network.host(sites[&name]).address);
+        let for_balancers = balancer::node_settings(&balancers.collect())?;
         let mut created = Vec::with_capacity(nodes);
         for (index, name) in names[..nodes].iter().enumerate() {
             let profile = scenario.profile.as_deref();
             let text = security.clone()
                 + &founders[index].config(&founders, &files.join(name), &operator_token, profile);
-            let text = scenario.settings.apply(&text)?;
+            let text = scenario.settings.apply(&for_balancers.apply(&text)?)?;
             let host = network.host(host_of(index));
             created.push(Node::new(founders[index].id, host, scheme, binary, report, &text)?);
         }
@@ -127,6 +150,8 @@ impl Cluster {
             network,
             client_hosts: (1 + nodes..=nodes + regions.len()).collect(),
             flood_host: nodes + regions.len() + 1,
+            sites,
+            name_server: name_server.transpose()?,
             random: Random::new(seed, 0),
             affected: Vec::new(),
             files: files.to_owned(),
@@ -149,10 +174,19 @@ impl Cluster {
 
     /// Returns the options for a client in a region.
     pub(crate) fn options(&self, region: &str) -> anyhow::Result<Options> {
-        let endpoints = self.nodes.iter().zip(&self.region_of);
-        let endpoints = endpoints.map(|(node, of)| format!("{}={}", self.regions[*of], node.grpc).parse());
+        let endpoints = (0..self.nodes.len()).map(|node| self.endpoint(node).parse());
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
         Ok(Options { endpoints, region: Some(region.to_owned()), ..self.operator_options([]) })
+    }
+
+    /// Returns a node as `region=URL`, by its name if it has one.
+    pub(crate) fn endpoint(&self, node: usize) -> String {
+        let region = &self.regions[self.region_of[node]];
+        let Node { name, grpc, .. } = &self.nodes[node];
+        match self.name_server {
+            Some(_) => format!("{region}=https://{}:{GRPC_PORT}", host_name(name)),
+            None => format!("{region}={grpc}"),
+        }
     }
 
     pub(crate) fn operator_options(&self, nodes: impl IntoIterator<Item = usize>) -> Options {
@@ -181,7 +215,7 @@ impl Cluster {
     }
 
     /// Waits for a leader. Of several nodes that claim to lead, the highest term wins.
-    async fn leader(&self, may_lead: impl Fn(usize) -> bool) -> anyhow::Result<usize> {
+    pub(crate) async fn leader(&self, may_lead: impl Fn(usize) -> bool) -> anyhow::Result<usize> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while Instant::now() < deadline {
             // In parallel, because a suspended node does not respond.
@@ -198,8 +232,23 @@ impl Cluster {
         bail!("there was no leader for {LEADER_TIMEOUT:?}")
     }
 
+    /// Returns the highest term of these nodes, or `None` if one does not answer.
+    pub(crate) async fn term(&self, nodes: &[usize]) -> Option<u64> {
+        let mut highest = None;
+        for node in nodes {
+            let status = self.clients[*node].cluster_status().await.ok()?;
+            let own = status.nodes.into_iter().find(|other| other.id == self.nodes[*node].id)?;
+            highest = highest.max(Some(own.term));
+        }
+        highest
+    }
+
     /// Chooses the nodes for a fault, avoiding the ones that an enclosing fault affects.
-    pub(crate) async fn victims(&mut self, target: Target) -> anyhow::Result<Vec<usize>> {
+    pub(crate) async fn victims(
+        &mut self,
+        target: Target,
+        region: Option<&str>,
+    ) -> anyhow::Result<Vec<usize>> {
         let is_sound = |node: usize| !self.affected.contains(&node);
         Ok(match target {
             Target::Leader => vec![self.leader(is_sound).await?],
@@ -210,6 +259,11 @@ impl Cluster {
                 vec![followers[self.random.below(followers.len())]]
             }
             Target::FirstStage => vec![0],
+            Target::Region => {
+                let is_there = |node: &usize| Some(&*self.regions[self.region_of[*node]]) == region;
+                let first = (0..self.nodes.len()).filter(is_there).find(|node| is_sound(*node));
+                vec![first.context("the enclosing fault has left the region no node")?]
+            }
             Target::All => (0..self.nodes.len()).collect(),
         })
     }
@@ -263,13 +317,17 @@ impl Cluster {
         nodes.iter().map(|node| &*self.nodes[*node].name).collect::<Vec<_>>().join(", ")
     }
 
+    pub(crate) fn nodes_except(&self, nodes: &[usize]) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|other| !nodes.contains(other)).collect()
+    }
+
     pub(crate) fn nodes_in_region_of(&self, node: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|other| self.region_of[*other] == self.region_of[node]).collect()
     }
 
     /// Returns all routes between these nodes and the others, in both directions.
     pub(crate) fn routes_around(&self, nodes: &[usize]) -> Vec<Route> {
-        let others = (0..self.nodes.len()).filter(|other| !nodes.contains(other));
+        let others = self.nodes_except(nodes).into_iter();
         others.flat_map(|other| nodes.iter().flat_map(move |node| both_routes(*node, other))).collect()
     }
 }

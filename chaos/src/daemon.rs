@@ -61,7 +61,8 @@ pub(crate) async fn check_settings(binary: &Path, scenario: &Scenario) -> anyhow
         return Ok(());
     }
     let dir = tempfile::tempdir().context("cannot make a temporary directory")?;
-    let founder = [Founder { id: 1, region: "any".to_owned(), ip: Ipv4Addr::LOCALHOST }];
+    let ip = Ipv4Addr::LOCALHOST;
+    let founder = [Founder { id: 1, region: "any".to_owned(), ip, host: ip.to_string() }];
     let config =
         |profile| "insecure = true\n".to_owned() + &founder[0].config(&founder, dir.path(), "any", profile);
     // The daemon names the file in its message.

@@ -7,22 +7,29 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Cluster;
 use crate::cluster::NodeExitError;
+use crate::drill::Drill;
 use crate::facility::Facilities;
+use crate::network::name_server::Mode;
 use crate::output::note;
-use crate::recording::{self, Change, FaultOutcome, Recorder};
+use crate::recording::{self, Change, FaultOutcome, Recorder, Requirements};
 use crate::scenario::Planned;
 
+mod backlog;
 mod bad_document;
+mod broken_link;
 mod class;
 mod clock_jump;
 mod cpu_squeeze;
 mod cut;
 mod descriptors;
+mod dns;
 mod each;
+mod elections;
 mod expired_certificates;
 mod flapping;
 mod flipped_bytes;
@@ -40,10 +47,11 @@ mod rollout;
 mod slow_link;
 mod swizzle;
 mod sync;
-mod tenant;
+pub(crate) mod tenant;
 
 pub(crate) use class::{Class, Target};
 use each::Each;
+use elections::Tally;
 use rolling::Rolling;
 pub(crate) use rollout::Expectation;
 use sync::SyncFault;
@@ -74,6 +82,9 @@ pub(crate) struct Injector<'a> {
     pub(crate) facilities: &'a Facilities,
     pub(crate) builds: &'a Builds,
     pub(crate) recorder: &'a Recorder,
+    pub(crate) requires: &'a Requirements,
+    /// Acts during each fault that is not nested.
+    pub(crate) drill: Option<&'a mut Drill>,
 }
 
 pub(crate) struct Builds {
@@ -121,12 +132,15 @@ impl Injector<'_> {
         if let Some(why) = self.skip_reason(class) {
             fault.outcome = FaultOutcome::Skipped { why };
         } else {
-            let victims = self.cluster.victims(target).await?;
+            let mut victims = self.cluster.victims(target, planned.region.as_deref()).await?;
             let is_alone = amid.is_none() && planned.meanwhile.is_empty();
             fault.regions = lagging(self.cluster, class, target, &victims, is_alone);
             fault.target = format!("{target} ({})", self.cluster.names(&victims));
             fault.is_outage =
                 matches!(class, Class::Kill | Class::PowerLoss) && victims.len() == self.cluster.nodes.len();
+            if class.hits_region() {
+                victims = self.cluster.nodes_in_region_of(victims[0]);
+            }
             let injection = self.one(planned, victims).await;
             (fault.install, fault.heal) = (Some(injection.install), Some(injection.heal));
             fault.outcome = match injection.proof {
@@ -143,6 +157,7 @@ impl Injector<'_> {
             FaultOutcome::Indeterminate { why } => format!("NOT PROVED: {why}"),
         };
         // The kind of an outage already ends in "of all".
+        let target = planned.region.clone().unwrap_or_else(|| target.to_string());
         let what = if fault.is_outage { fault.kind() } else { format!("{} of {target}", fault.kind()) };
         note(&format!("{began_s:>5} s  {what}  {reported}"));
         self.recorder.record(fault);
@@ -163,9 +178,21 @@ impl Injector<'_> {
             Class::Kill => self.steps(kill::Kill::new(victims.clone()), planned, victims).await,
             Class::Pause => self.steps(pause::Pause { node }, planned, victims).await,
             Class::RegionLoss => {
-                let lost = self.cluster.nodes_in_region_of(node);
-                self.steps(partition::region_loss(self.cluster, &lost), planned, lost).await
+                self.steps(partition::region_loss(self.cluster, &victims), planned, victims).await
             }
+            Class::RegionIsolation => {
+                self.steps(partition::isolation(self.cluster, &victims), planned, victims).await
+            }
+            Class::MajorityLoss => self.steps(partition::majority_loss(self.cluster), planned, victims).await,
+            Class::OperatorCut => {
+                self.steps(partition::operator_cut(self.cluster, node), planned, victims).await
+            }
+            Class::BrokenLink => self.steps(broken_link::BrokenLink::new(node), planned, victims).await,
+            Class::Backlog => {
+                self.steps(backlog::Backlog::new(self.cluster, &victims), planned, victims).await
+            }
+            Class::SlowDns => self.steps(dns::FaultyDns(Mode::Slow), planned, victims).await,
+            Class::FailedDns => self.steps(dns::FaultyDns(Mode::Failing), planned, victims).await,
             Class::OneWayCut => self.steps(partition::one_way(self.cluster, node), planned, victims).await,
             Class::Bridge => self.steps(partition::bridge(self.cluster, node), planned, victims).await,
             Class::Flapping => {
@@ -232,23 +259,40 @@ impl Injector<'_> {
 
     /// `affected` lists the nodes that are not expected to work during the fault.
     async fn steps(&mut self, mut fault: impl Fault, planned: &Planned, affected: Vec<usize>) -> Injection {
+        // Nested faults find no drill.
+        let mut drill = self.drill.take();
         let dispatched_us = self.recorder.now_us();
-        let mut proof = match fault.install(self.cluster).await {
-            Ok(()) => fault.prove(self.cluster).await,
-            Err(error) => Err(error),
+        let proof = async {
+            fault.install(self.cluster).await?;
+            if let Some(drill) = &mut drill {
+                drill.launch().await?;
+            }
+            fault.prove(self.cluster).await
         };
+        let mut proof = proof.await;
         let install = Change { dispatched_us, acknowledged_us: self.recorder.now_us() };
         let mut nested = Ok(());
+        let mut witnesses = Vec::new();
         if proof.is_ok() {
+            let round = drill.as_mut().and_then(|drill| drill.begin(self.cluster, planned, &affected));
+            let is_counted = self.requires.elections.contains_key(&planned.class.to_string());
+            let tally =
+                if is_counted { Tally::begin(self.cluster, &affected, self.recorder).await } else { None };
             let lasted = if planned.meanwhile.is_empty() {
                 fault.last(self.cluster, Duration::from_secs(planned.for_s)).await
             } else {
-                nested = self.meanwhile(planned, affected).await;
+                nested = self.meanwhile(planned, affected.clone()).await;
                 // The fault must have outlasted the nested ones.
                 fault.prove(self.cluster).await.map(drop)
             };
             if let Err(error) = lasted {
                 proof = Err(error);
+            }
+            if let Some(tally) = tally {
+                tally.end(self.cluster, planned.class, self.recorder).await;
+            }
+            if let Some(round) = round {
+                witnesses = round.end(self.cluster, &affected).await;
             }
         }
         let dispatched_us = self.recorder.now_us();
@@ -259,6 +303,8 @@ impl Injector<'_> {
         };
         let mut healed = healed.await;
         let heal = Change { dispatched_us, acknowledged_us: self.recorder.now_us() };
+        join_all(witnesses).await;
+        self.drill = drill;
         // An unexpected exit is a finding, not just a failed proof.
         if let Err(error) = &proof
             && let Some(ended) = error.downcast_ref::<NodeExitError>()

@@ -101,6 +101,13 @@ pub(crate) async fn enter(parent: &Path, needed: impl IntoIterator<Item = Facili
     code.and_then(|code| u8::try_from(code).ok()).context("the run was killed")
 }
 
+/// Gives a file of the machine another text, for the inner program and its children alone.
+pub(crate) fn replace_file(path: &str, text: &str, files: &Path) -> anyhow::Result<()> {
+    let file = files.join(Path::new(path).file_name().context("a file has a name")?);
+    std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+    tool::run("mount", |mount| mount.arg("--bind").arg(&file).arg(path)).map(drop)
+}
+
 /// Waits for the grace period, then kills the inner program.
 async fn end(inner: &mut Child) -> io::Result<ExitStatus> {
     if let Ok(ended) = timeout(GRACE_PERIOD, inner.wait()).await {

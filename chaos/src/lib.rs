@@ -17,6 +17,7 @@ mod daemon;
 mod disk;
 pub mod doctor;
 mod document;
+mod drill;
 mod facility;
 mod fault;
 mod isolation;

@@ -23,6 +23,7 @@ use crate::tool;
 
 mod device;
 mod link;
+pub(crate) mod name_server;
 mod probe;
 mod router;
 
@@ -125,6 +126,15 @@ impl Host {
         let mut option = std::ffi::OsString::from("--net=");
         option.push(namespace);
         vec!["nsenter".into(), option, "--".into()]
+    }
+
+    /// Returns how many TCP connections the programs on this host have begun, by the kernel's count.
+    pub(crate) fn connections_opened(&self) -> anyhow::Result<u64> {
+        let counters = self.inside(|| Ok(std::fs::read_to_string("/proc/thread-self/net/snmp")?))?;
+        let mut rows = counters.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_whitespace);
+        let (names, values) = rows.next().zip(rows.next()).context("the kernel has no counters of TCP")?;
+        let opened = names.zip(values).find(|(name, _)| *name == "ActiveOpens");
+        Ok(opened.context("the kernel does not count connections")?.1.parse()?)
     }
 
     /// A runtime whose tasks open their connections from here.

@@ -18,14 +18,16 @@ mod application;
 mod event;
 mod load;
 mod recorder;
+mod stops;
 
 pub use application::{Application, ApplicationExit, Ending, Observation, Seen, StopWait};
 pub use event::{
-    Attempts, Bounds, Breakdown, Change, Delivery, Demand, End, Event, Fault, FaultOutcome, Held,
+    Attempts, Bounds, Breakdown, Change, Delivery, Demand, Elections, End, Event, Fault, FaultOutcome, Held,
     HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,
 };
 pub use load::Recording;
 pub use recorder::{Recorder, Writing, start};
+pub use stops::{Background, Comeback, Connections, Look, Sdk, Stop, Version, Way};
 
 pub const FILE: &str = "history.jsonl";
 

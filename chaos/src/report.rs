@@ -9,10 +9,11 @@ use crate::availability::attempts::{self, Attempts};
 use crate::availability::episodes::{self, Class};
 use crate::availability::{self, Answer, Plane, Requests};
 use crate::check::applications::{self, Experience};
+use crate::check::stops::Stops;
 use crate::check::{self, Finding, Status, watch_gaps};
 use crate::output::Output;
 use crate::percentiles::Percentiles;
-use crate::recording::{Fault, PlaneRequirements, Recording};
+use crate::recording::{Elections, Fault, PlaneRequirements, Recording};
 use crate::verdict::{Check, Verdict};
 
 mod coverage;
@@ -21,6 +22,7 @@ mod html;
 mod junit;
 mod limits;
 mod markdown;
+mod stops;
 mod text;
 mod timeline;
 mod unjudged;
@@ -59,6 +61,9 @@ pub(crate) struct Report {
     pub(crate) attempts: Option<Attempts>,
     pub(crate) watch_gaps: Percentiles,
     pub(crate) applications: Vec<Experience>,
+    /// `None` if the scenario stops no flags.
+    pub(crate) stops: Option<Stops>,
+    pub(crate) elections: Vec<Elections>,
     #[serde(serialize_with = "with_status")]
     pub(crate) findings: Vec<Finding>,
     pub(crate) requirements: Vec<Requirement>,
@@ -172,6 +177,8 @@ impl Report {
             attempts,
             watch_gaps: watch_gaps::figures(recording),
             applications: applications::experiences(recording),
+            stops: Stops::of(recording),
+            elections: recording.elections.clone(),
             findings,
             requirements,
             shortfalls,

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::application::{Applications, Launch};
 use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterOptions, Node};
+use crate::drill::{self, Drill};
 use crate::facility::{Facilities, Facility};
 use crate::fault::{Builds, Injector};
 use crate::isolation::{self, Isolation};
@@ -139,7 +140,7 @@ async fn prepare_and_isolate(args: &Args, scenario: &Scenario, dir: &Path) -> an
             return skip(&format!("{error:#}"));
         }
     }
-    match isolation::skip_reason() {
+    match isolation::skip_reason().or_else(|| drill::skip_reason(scenario)) {
         Some(why) => skip(&why),
         None => isolation::enter(dir, needs(&scenario.plan(scenario.duration(args.duration)))).await,
     }
@@ -202,18 +203,32 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
     }
     note(&format!("{} nodes are healthy", cluster.nodes.len()));
 
+    let mut drill = Drill::start(scenario, &plan, &cluster, &recorder, dir).await?;
     let longest = duration + Applications::longest_start(scenario);
     let clients = Clients::start(&cluster, scenario, longest, seed, &recorder).await?;
     let launch = Launch::new(&scenario.dir, &args.python)?;
     let mut applications =
-        Applications::start(scenario, &launch, &cluster, &clients.served, &recorder, dir).await?;
+        Applications::start(scenario, &launch, &cluster, &clients.served, drill.as_mut(), &recorder, dir)
+            .await?;
+    if let Some(drill) = &mut drill {
+        drill.until_sdks_read().await;
+    }
     let began = Instant::now();
-    let mut injector =
-        Injector { cluster: &mut cluster, facilities: &facilities, builds: &builds, recorder: &recorder };
+    let mut injector = Injector {
+        cluster: &mut cluster,
+        facilities: &facilities,
+        builds: &builds,
+        recorder: &recorder,
+        requires: &scenario.requires,
+        drill: drill.as_mut(),
+    };
     let mut result = inject_plan(&plan, began, &mut injector).await;
     if result.is_ok() {
         sleep_until(began + duration).await;
         result = cluster.check_alive().and_then(|()| cluster.nodes.iter().try_for_each(Node::check_no_panic));
+    }
+    if let Some(drill) = &mut drill {
+        result = result.and(drill.end());
     }
     let environments = clients.stop().await?;
     let is_sound = result.is_ok();
@@ -234,9 +249,12 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
 
 /// Injects each fault at its time, or as soon as the previous one is healed.
 async fn inject_plan(plan: &[Planned], began: Instant, injector: &mut Injector<'_>) -> anyhow::Result<()> {
-    for planned in plan {
+    for (number, planned) in plan.iter().enumerate() {
         sleep_until(began + Duration::from_secs(planned.at_s)).await;
         injector.cluster.check_alive()?;
+        if let Some(drill) = &mut injector.drill {
+            drill.prepare(number, planned).await?;
+        }
         injector.inject(planned, None).await?;
     }
     Ok(())

@@ -14,14 +14,17 @@ use crate::recording::Requirements;
 
 mod application;
 mod document;
+mod faults;
 mod load;
 mod settings;
+mod stops;
 
 pub(crate) use application::{Application, CommandLine};
 use document::DocumentFile;
 pub(crate) use document::{COUNTER, Document};
 pub(crate) use load::Feed;
-use settings::Settings;
+pub(crate) use settings::Settings;
+pub(crate) use stops::{ON_CALL, Sdk, Stops};
 
 /// Each keeps up to 2 MiB of output, and may have an environment of its own.
 const MAX_APPLICATIONS: usize = 32;
@@ -60,6 +63,10 @@ pub(crate) struct Scenario {
     /// Further settings of all nodes.
     #[serde(default)]
     pub(crate) settings: Settings,
+    /// The nodes have TLS, and DNS names that the run's own name server resolves.
+    #[serde(default)]
+    pub(crate) names: bool,
+    pub(crate) stops: Option<Stops>,
     document: Option<DocumentFile>,
     #[serde(default)]
     pub(crate) applications: Vec<Application>,
@@ -123,7 +130,10 @@ pub(crate) struct Planned {
     /// Counts from the proof of the fault.
     pub(crate) for_s: u64,
     pub(crate) class: Class,
+    #[serde(default)]
     pub(crate) target: Target,
+    /// Takes the place of `target`.
+    pub(crate) region: Option<String>,
     /// How a rollout must go.
     pub(crate) expect: Option<Expectation>,
     /// Nested faults, which target other nodes.
@@ -155,6 +165,7 @@ impl Scenario {
         scenario.check()?;
         scenario.check_settings()?;
         scenario.check_applications()?;
+        scenario.check_stops()?;
         Ok(scenario)
     }
 
@@ -199,7 +210,7 @@ impl Scenario {
         if self.load.watches > MAX_WATCHES {
             return refuse("load.watches".to_owned(), "a region has at most 900");
         }
-        let free_from = check_faults(&self.faults, "faults", None)?;
+        let free_from = self.check_faults(&self.faults, "faults", None)?;
         if self.round_s < free_from || self.round_s == 0 {
             return refuse("round_s".to_owned(), "the last fault ends after the round");
         }
@@ -286,6 +297,10 @@ impl Scenario {
     }
 
     pub(crate) fn needs_tls(&self) -> bool {
+        self.names || self.expires_certificates()
+    }
+
+    pub(crate) fn expires_certificates(&self) -> bool {
         self.faults.iter().any(|fault| fault.class == Class::ExpiredCertificates)
     }
 
@@ -317,52 +332,13 @@ pub(crate) fn with_nested(faults: &[Planned]) -> impl Iterator<Item = &Planned> 
 fn misplaced_key(text: &str) -> Option<&'static str> {
     let table: toml::Table = text.parse().ok()?;
     let requires = table.get("requires")?;
-    ["settings", "document", "applications"].into_iter().find(|key| requires.get(key).is_some())
+    ["settings", "names", "stops", "document", "applications"]
+        .into_iter()
+        .find(|key| requires.get(key).is_some())
 }
 
 fn is_name(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') && !name.is_empty()
-}
-
-/// Validates a sequence of faults, optionally nested in `amid`. Returns the end time of the last one.
-fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) -> Result<u64, ScenarioError> {
-    let mut free_from = 0;
-    for (index, fault) in faults.iter().enumerate() {
-        let refuse = |field: &str, problem: String| {
-            Err(ScenarioError { field_path: format!("{field_path}[{index}].{field}"), problem })
-        };
-        let &Planned { at_s, for_s, class, target, ref expect, ref meanwhile } = fault;
-        if expect.is_some() != (class == Class::Rollout) {
-            return refuse("expect", "a rollout needs it, and no other class takes it".to_owned());
-        }
-        if !class.takes(target) {
-            return refuse("target", format!("{class} takes no such target"));
-        }
-        if at_s < free_from {
-            return refuse("at_s", "the fault before it is not over: put it into its `meanwhile`".to_owned());
-        }
-        free_from = at_s + for_s;
-        if let Some(amid) = amid {
-            if !meanwhile.is_empty() {
-                return refuse("meanwhile", "two faults at a time are the most".to_owned());
-            }
-            let overlaps = target == Target::All || target == Target::Leader && amid.target == Target::Leader;
-            if overlaps && amid.class != Class::Rollout {
-                return refuse(
-                    "target",
-                    "it has to be another node than that of the fault around it".to_owned(),
-                );
-            }
-        } else if !meanwhile.is_empty() {
-            if !class.allows_nesting() || target == Target::All && class != Class::Rollout {
-                return refuse("meanwhile", format!("nothing else can be done during {class} of {target}"));
-            }
-            if check_faults(meanwhile, &format!("{field_path}[{index}].meanwhile"), Some(fault))? > for_s {
-                return refuse("for_s", "the faults in its `meanwhile` take longer".to_owned());
-            }
-        }
-    }
-    Ok(free_from)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use super::{Log, Observer};
+use super::{Log, Looks, Observer};
 
 /// A longer line is read in pieces.
 const MAX_LINE_BYTES: u64 = 64 << 10;
@@ -19,6 +19,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Output {
     pub(super) log: Log,
     pub(super) observer: Option<Observer>,
+    pub(super) looks: Option<Looks>,
 }
 
 impl Output {
@@ -30,8 +31,11 @@ impl Output {
         ended: impl Future<Output = ()>,
     ) {
         let (log, observer) = (Mutex::new(&mut self.log), &mut self.observer);
+        let looks = &mut self.looks;
         let stdout = each_line(stdout, |line| {
-            if !observer.as_mut().is_some_and(|observer| observer.take(line)) {
+            let is_observation = observer.as_mut().is_some_and(|observer| observer.take(line));
+            let is_look = looks.as_mut().is_some_and(|looks| looks.take(line));
+            if !is_observation && !is_look {
                 log.lock().write(line);
             }
         });

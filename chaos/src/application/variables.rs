@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use crate::clients::{PROJECT, Served, environment_name};
 use crate::cluster::Cluster;
 use crate::cluster::config::{GRPC_PORT, HTTP_PORT, host_name};
-use crate::tool;
+use crate::isolation;
 
 const HOSTS: &str = "/etc/hosts";
 
@@ -27,15 +27,8 @@ pub(super) fn of(
     let list =
         |item: &dyn Fn(usize) -> String| nodes.iter().map(|node| item(*node)).collect::<Vec<_>>().join(",");
     let scheme = if cluster.certificates.is_some() { "https" } else { "http" };
-    let endpoint = |node: usize| {
-        format!(
-            "{}={scheme}://{}",
-            cluster.regions[cluster.region_of[node]],
-            cluster.address(node, GRPC_PORT)
-        )
-    };
     let mut variables = vec![
-        ("MERIDIAN_ENDPOINTS", list(&endpoint).into()),
+        ("MERIDIAN_ENDPOINTS", list(&|node| cluster.endpoint(node)).into()),
         ("MERIDIAN_SDK_KEY", served.key.clone().into()),
         ("MERIDIAN_TOKEN", served.key.clone().into()),
         ("CHAOS_GRPC", list(&|node| cluster.address(node, GRPC_PORT).to_string()).into()),
@@ -54,13 +47,14 @@ pub(super) fn of(
 }
 
 /// Gives the nodes of each region one name, because some SDKs fail over only between the addresses of a name.
-/// The machine's own file stays as it is, because the run has its own mounts.
 pub(super) fn name_regions(cluster: &Cluster) -> anyhow::Result<()> {
     let mut hosts = fs::read_to_string(HOSTS).with_context(|| format!("cannot read {HOSTS}"))? + "\n";
     for (node, region) in cluster.region_of.iter().enumerate() {
         let _ = writeln!(hosts, "{} {}", cluster.address(node, 0).ip(), host_name(&cluster.regions[*region]));
     }
-    let file = cluster.files.join("hosts");
-    fs::write(&file, hosts).with_context(|| format!("cannot write {}", file.display()))?;
-    tool::run("mount", |mount| mount.arg("--bind").arg(&file).arg(HOSTS)).map(drop)
+    // These names outlast a fault of DNS, because no node can help an SDK that does not find its agent.
+    for (name, host) in &cluster.sites {
+        let _ = writeln!(hosts, "{} {}", cluster.network.host(*host).address, host_name(name));
+    }
+    isolation::replace_file(HOSTS, &hosts, &cluster.files)
 }

@@ -58,9 +58,23 @@ pub(crate) enum Class {
     ExpiredCertificates,
     /// A release that goes region by region.
     Rollout,
+    /// A region loses the other nodes, and keeps its clients.
+    RegionIsolation,
+    /// A follower and the leader lose each other, and keep all other nodes.
+    BrokenLink,
+    /// An isolated region misses megabytes of changes, and returns over a slow link.
+    Backlog,
+    /// No node reaches another, and all keep their clients.
+    MajorityLoss,
+    /// The operator has no route to a node.
+    OperatorCut,
+    /// Look-ups of names take seconds, while the nodes must connect again.
+    SlowDns,
+    /// Look-ups of names fail, while the nodes must connect again.
+    FailedDns,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Target {
     /// The node that leads when the fault begins, or its region.
@@ -70,10 +84,13 @@ pub(crate) enum Target {
     /// The first node of the first region, or that region.
     FirstStage,
     All,
+    /// The first node of the region that the fault names, or that region.
+    #[default]
+    Region,
 }
 
 impl Class {
-    pub(crate) const ALL: [Self; 26] = [
+    pub(crate) const ALL: [Self; 33] = [
         Self::Kill,
         Self::Pause,
         Self::RegionLoss,
@@ -100,6 +117,13 @@ impl Class {
         Self::BadDocument,
         Self::ExpiredCertificates,
         Self::Rollout,
+        Self::RegionIsolation,
+        Self::BrokenLink,
+        Self::Backlog,
+        Self::MajorityLoss,
+        Self::OperatorCut,
+        Self::SlowDns,
+        Self::FailedDns,
     ];
 
     pub(crate) fn takes(self, target: Target) -> bool {
@@ -111,7 +135,11 @@ impl Class {
             | Self::Downgrade
             | Self::BadDocument
             | Self::ExpiredCertificates
-            | Self::Rollout => target == Target::All,
+            | Self::Rollout
+            | Self::MajorityLoss
+            | Self::SlowDns
+            | Self::FailedDns => target == Target::All,
+            Self::BrokenLink => !matches!(target, Target::All | Target::Leader),
             Self::Pause
             | Self::Stop
             | Self::RegionLoss
@@ -125,7 +153,10 @@ impl Class {
             | Self::Descriptors
             | Self::ClientFlood
             | Self::FailedSync
-            | Self::FlippedBytes => target != Target::All,
+            | Self::FlippedBytes
+            | Self::RegionIsolation
+            | Self::Backlog
+            | Self::OperatorCut => target != Target::All,
         }
     }
 
@@ -143,7 +174,8 @@ impl Class {
             | Self::CpuSqueeze
             | Self::Descriptors
             | Self::SlowSync
-            | Self::Rollout => true,
+            | Self::Rollout
+            | Self::RegionIsolation => true,
             Self::Bridge
             | Self::Flapping
             | Self::Swizzle
@@ -157,8 +189,23 @@ impl Class {
             | Self::FailedSync
             | Self::FlippedBytes
             | Self::BadDocument
-            | Self::ExpiredCertificates => false,
+            | Self::ExpiredCertificates
+            | Self::BrokenLink
+            | Self::Backlog
+            | Self::MajorityLoss
+            | Self::OperatorCut
+            | Self::SlowDns
+            | Self::FailedDns => false,
         }
+    }
+
+    pub(crate) fn breaks_dns(self) -> bool {
+        matches!(self, Self::SlowDns | Self::FailedDns)
+    }
+
+    /// Whether it hits all nodes of its target's region.
+    pub(crate) fn hits_region(self) -> bool {
+        matches!(self, Self::RegionLoss | Self::RegionIsolation | Self::Backlog)
     }
 
     /// Whether it needs the build before the one under test.
@@ -187,7 +234,14 @@ impl Class {
             | Self::FlippedBytes
             | Self::BadDocument
             | Self::ExpiredCertificates
-            | Self::Rollout => None,
+            | Self::Rollout
+            | Self::RegionIsolation
+            | Self::BrokenLink
+            | Self::Backlog
+            | Self::MajorityLoss
+            | Self::OperatorCut
+            | Self::SlowDns
+            | Self::FailedDns => None,
             Self::PowerLoss | Self::FullDisk => Some(Facility::Disk),
             Self::CpuSqueeze => Some(Facility::Cpu),
             Self::MemorySqueeze => Some(Facility::Memory),

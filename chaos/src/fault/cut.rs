@@ -18,11 +18,18 @@ pub(super) struct Cut {
     before: Vec<(Route, Quality)>,
     /// Packets that earlier cuts dropped on these routes.
     dropped_before: u64,
+    /// The proof must see more packets dropped than its own.
+    has_traffic: bool,
 }
 
 impl Cut {
     pub(super) fn new(routes: Vec<Route>) -> Self {
-        Self { routes, before: Vec::new(), dropped_before: 0 }
+        Self { routes, before: Vec::new(), dropped_before: 0, has_traffic: true }
+    }
+
+    /// For routes that are not in use when the fault begins.
+    pub(super) fn idle(routes: Vec<Route>) -> Self {
+        Self { has_traffic: false, ..Self::new(routes) }
     }
 
     /// Returns the number of packets that this cut has dropped.
@@ -58,7 +65,7 @@ impl Fault for Cut {
             format!(", {} of {} got back", probed.arrived, probed.sent)
         };
         let dropped = self.dropped(cluster);
-        ensure!(dropped > u64::from(PROBE_DATAGRAMS), "the cut dropped only the probes");
+        ensure!(!self.has_traffic || dropped > u64::from(PROBE_DATAGRAMS), "the cut dropped only the probes");
         Ok(format!(
             "0 of {} datagrams got from {from} to {to}{and_back}; {dropped} packets were dropped on {} routes",
             probed.sent,

@@ -64,7 +64,7 @@ impl Fault for Rollout {
         let (tenant, bystander) =
             (Tenant::create(cluster, None).await?, Tenant::create(cluster, None).await?);
         let last = cluster.nodes.len() - 1;
-        if cluster.victims(Target::Leader).await? != [last] {
+        if cluster.victims(Target::Leader, None).await? != [last] {
             tenant.operator.transfer_leader(cluster.nodes[last].id).await?;
         }
         bystander.publish(Format::Json, OLD.to_owned()).await?;

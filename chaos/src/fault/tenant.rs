@@ -10,20 +10,20 @@ use meridian_client::{Client, Error, Options, Published};
 
 use crate::cluster::Cluster;
 
-pub(super) const ENVIRONMENT: &str = "live";
+pub(crate) const ENVIRONMENT: &str = "live";
 
 /// A debug build takes seconds to check a large document.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Tenant {
-    pub(super) operator: Client,
-    pub(super) project: String,
-    pub(super) key: String,
+pub(crate) struct Tenant {
+    pub(crate) operator: Client,
+    pub(crate) project: String,
+    pub(crate) key: String,
 }
 
 impl Tenant {
     /// Creates the project, with one environment and one SDK key.
-    pub(super) async fn create(cluster: &Cluster, key_lifetime: Option<Duration>) -> anyhow::Result<Self> {
+    pub(crate) async fn create(cluster: &Cluster, key_lifetime: Option<Duration>) -> anyhow::Result<Self> {
         let options = cluster.operator_options(0..cluster.nodes.len());
         let operator = Client::new(Options { deadline: TIMEOUT, attempt_timeout: TIMEOUT, ..options })?;
         let id = uuid::Uuid::new_v4().simple();
@@ -44,7 +44,7 @@ impl Tenant {
         Ok(Self { operator, project: project(), key })
     }
 
-    pub(super) async fn publish(&self, format: Format, document: String) -> Result<Published, Error> {
+    pub(crate) async fn publish(&self, format: Format, document: String) -> Result<Published, Error> {
         let request = PublishRequest {
             project: self.project.clone(),
             environment: ENVIRONMENT.to_owned(),

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use meridian_client::{Config, Error, Published};
 use serde::{Deserialize, Serialize};
 
-use super::{Application, ApplicationExit, Observation, StopWait};
+use super::{
+    Application, ApplicationExit, Background, Comeback, Connections, Look, Observation, Sdk, Stop, StopWait,
+};
 use crate::document::{self, Digest};
 
 /// The time allowed after a total outage for nodes to start and elect a leader, and for clients to reconnect.
@@ -28,6 +30,13 @@ pub enum Event {
     Observation(Observation),
     StopWait(StopWait),
     ApplicationExit(ApplicationExit),
+    Sdk(Sdk),
+    Look(Look),
+    Stop(Stop),
+    Comeback(Comeback),
+    Connections(Connections),
+    Background(Background),
+    Elections(Elections),
     /// The last line.
     End(End),
 }
@@ -78,6 +87,9 @@ pub struct Requirements {
     /// The longest time without an acknowledged publish around a fault, by its class.
     #[serde(default)]
     pub write_gap: BTreeMap<String, Bounds>,
+    /// The most elections during a fault, by its class.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub elections: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -259,6 +271,16 @@ pub enum FaultOutcome {
     },
 }
 
+/// The rise of the term during a fault, after the nodes that it spares have agreed on a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Elections {
+    pub class: String,
+    pub from_us: u64,
+    pub until_us: u64,
+    pub count: u64,
+}
+
 /// One node's releases of one environment at the end. Empty if the node does not know the environment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Held {
@@ -367,3 +389,4 @@ macro_rules! into_event {
 }
 into_event!(Read, Publish, Delivery, WatchLink, Attempts, Fault, Held, Breakdown);
 into_event!(Application, Observation, StopWait, ApplicationExit);
+into_event!(Sdk, Look, Stop, Comeback, Connections, Background, Elections);

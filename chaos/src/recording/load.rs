@@ -7,8 +7,9 @@ use std::path::Path;
 use anyhow::{Context as _, bail, ensure};
 
 use super::{
-    Application, ApplicationExit, Attempts, Breakdown, Delivery, End, Event, FILE, Fault, Held, Observation,
-    Publish, Read, Run, StopWait, WatchLink,
+    Application, ApplicationExit, Attempts, Background, Breakdown, Comeback, Connections, Delivery,
+    Elections, End, Event, FILE, Fault, Held, Look, Observation, Publish, Read, Run, Sdk, Stop, StopWait,
+    WatchLink,
 };
 
 /// The events of a run by kind, each kind in recorded order.
@@ -27,6 +28,13 @@ pub struct Recording {
     pub observations: Vec<Observation>,
     pub stop_waits: Vec<StopWait>,
     pub application_exits: Vec<ApplicationExit>,
+    pub sdks: Vec<Sdk>,
+    pub looks: Vec<Look>,
+    pub stops: Vec<Stop>,
+    pub comebacks: Vec<Comeback>,
+    pub connections: Vec<Connections>,
+    pub backgrounds: Vec<Background>,
+    pub elections: Vec<Elections>,
     /// `None` if the run was aborted.
     pub end: Option<End>,
 }
@@ -69,6 +77,13 @@ impl Recording {
             Event::Observation(observation) => self.observations.push(observation),
             Event::StopWait(wait) => self.stop_waits.push(wait),
             Event::ApplicationExit(exit) => self.application_exits.push(exit),
+            Event::Sdk(sdk) => self.sdks.push(sdk),
+            Event::Look(look) => self.looks.push(look),
+            Event::Stop(stop) => self.stops.push(stop),
+            Event::Comeback(comeback) => self.comebacks.push(comeback),
+            Event::Connections(connections) => self.connections.push(connections),
+            Event::Background(background) => self.backgrounds.push(background),
+            Event::Elections(elections) => self.elections.push(elections),
             Event::End(end) => self.end = Some(end),
         }
     }

@@ -47,6 +47,18 @@ pub(super) fn requirements(recording: &Recording) -> Vec<Requirement> {
         ));
     }
 
+    for background in &recording.backgrounds {
+        let is_idle = background.changes == 0 || background.loop_reads == 0;
+        let idle = format!(
+            "the pipeline made {} changes, and the neighbour's loop {} reads",
+            background.changes, background.loop_reads
+        );
+        requirements.push(Requirement::new(
+            "a pipeline and a neighbour work beside the stops",
+            is_idle.then_some(idle),
+        ));
+    }
+
     let reads = recording.reads.iter().map(|read| read.sent_us - read.intended_us);
     let publishes = recording.publishes.iter().map(|publish| publish.sent_us - publish.intended_us);
     let requests = recording.reads.len() + recording.publishes.len();

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
-use super::{Report, limits};
+use super::{Report, limits, stops};
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
 use crate::check::Status;
@@ -38,7 +38,7 @@ pub(super) fn page(report: &Report) -> String {
 {facts}
 <section class="planes">
 {reads}{linearizable}{publishes}{watches}</section>
-{applications}<section>
+{stops}{applications}<section>
 <h2>Course of the run</h2>
 <div class="wide">{timeline}</div>
 {legend}
@@ -63,6 +63,7 @@ pub(super) fn page(report: &Report) -> String {
             .unwrap_or_default(),
         publishes = plane("Publishes", "control plane", &report.publishes, ""),
         watches = watches(&report.watch_gaps),
+        stops = stops::tables(report).iter().map(stops::Table::html).collect::<String>(),
         applications = applications(report),
         limits = limits(report),
         classes = classes(report),

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::html::{count, time};
 use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
-use super::{Report, limits};
+use super::{Report, limits, stops};
 use crate::availability::percent;
 use crate::check::Status;
 use crate::output::printable;
@@ -27,6 +27,10 @@ pub(super) fn of(report: &Report) -> String {
         let _ = writeln!(text, "**Missing:**\n\n{}", block(&report.shortfalls.join("\n")));
     }
 
+    for stops::Table { title, head, rows } in stops::tables(report) {
+        let rows = rows.iter().map(|row| row.iter().map(|cell| escape(cell)).collect());
+        let _ = write!(text, "**{title}:**\n\n{}", table(head, rows));
+    }
     let applications = report.applications.iter().map(|application| {
         [application.name.clone()]
             .into_iter()

@@ -49,6 +49,7 @@ fn events(defect: Defect) -> Vec<Event> {
             watch_gap_ms: None,
             min_deliveries: 0,
             write_gap: [("kill".to_owned(), Bounds { p50_ms: Some(5_000.0), p99_ms: None })].into(),
+            elections: [].into(),
         },
     }))];
     let kinds = ["kill", "region-loss", "kill", "slow-link", "region-loss", "kill"];

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::Report;
 use super::html::{count, time};
+use super::{Report, stops};
 use crate::availability::{Plane, percent};
 use crate::check::applications::Experience;
 use crate::recording::Ending;
@@ -59,6 +59,9 @@ impl Report {
                  wait: {for_stop}",
                 application.name,
             );
+        }
+        for table in stops::tables(self) {
+            text += &table.text();
         }
         for finding in &self.findings {
             let _ = writeln!(text, "  {:<12}{}", finding.status().word(), finding.check.promise);

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Deserialize;
 
-use super::DocumentFile;
+use super::{DocumentFile, Sdk};
 
 /// Statsig's SDKs wait up to a minute before they reconnect.
 const DEFAULT_MAX_WAIT_MS: u64 = 60_000;
@@ -25,6 +25,8 @@ pub(crate) struct Application {
     #[serde(default)]
     pub(crate) observes: bool,
     pub(super) max_wait_ms: Option<u64>,
+    /// The application prints the flags that the operator of `stops` stops.
+    pub(crate) sdk: Option<Sdk>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

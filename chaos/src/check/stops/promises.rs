@@ -1,0 +1,159 @@
+//! Judges what the operator and the SDKs experienced. A promise without evidence is not tested.
+
+use super::{
+    Arrival, Comeback, Command, Endurance, Relapse, Stops, Wait, fault_at, is_proved, looks_of, name_of,
+};
+use crate::check::{Finding, seconds};
+use crate::fault::Class;
+use crate::recording::{Demand, Fault, ReadOutcome, Recording, Sdk, Way};
+
+/// For ten minutes without a majority, and so for any shorter time.
+const MAX_RECONNECTS: u64 = 5;
+const RECONNECTS_PERIOD_US: u64 = 600_000_000;
+
+/// Returns no findings for a run without stops.
+pub(crate) fn check(recording: &Recording) -> Vec<Finding> {
+    let Some(stops) = Stops::of(recording) else { return Vec::new() };
+    let mut findings = vec![stops.commands_succeed()];
+    findings.extend([Way::Agent, Way::Edge, Way::Balancer].map(|way| stops.arrive_through(way)));
+    findings.extend([stops.stay(), stops.outlast_comebacks(), values_stay(recording)]);
+    findings.extend([stops.reads_go_on(recording), stops.clients_stay_calm(recording)]);
+    findings
+}
+
+impl Stops {
+    fn commands_succeed(&self) -> Finding {
+        let failures = self.commands.iter().filter_map(|Command { fault, family, failure, .. }| {
+            Some(format!("{fault}, {family}: {}", failure.as_ref()?))
+        });
+        let promise = "a new token stops a flag while the operator reaches a node of the majority";
+        Finding::new(promise, self.commands.len(), failures.collect())
+    }
+
+    fn arrive_through(&self, way: Way) -> Finding {
+        let (mut judged, mut violations, mut undecided) = (0, Vec::new(), Vec::new());
+        for Wait { fault, application, within_ms, arrival, .. } in
+            self.waits.iter().filter(|it| it.way == way)
+        {
+            let late = |how: &str, ms: u64| {
+                format!("{fault}: {application} {how} after {ms} ms, where {within_ms} ms are allowed")
+            };
+            match *arrival {
+                Arrival::Came { after_ms } => {
+                    judged += 1;
+                    violations.extend((after_ms > *within_ms).then(|| late("got the stop", after_ms)));
+                }
+                Arrival::Lacking { after_ms } if after_ms > *within_ms => {
+                    judged += 1;
+                    violations.push(late("still lacked the stop", after_ms));
+                }
+                Arrival::NeverOn => {}
+                Arrival::Lacking { .. } | Arrival::Unknown => {
+                    undecided
+                        .push(format!("{fault}: the history does not say when {application} got the stop"));
+                }
+            }
+        }
+        let promise = format!("a stop reaches each SDK behind its {way} in time");
+        Finding { undecided, ..Finding::new(promise, judged, violations) }
+    }
+
+    fn stay(&self) -> Finding {
+        let relapses = self.relapses.iter().filter(|relapse| !relapse.is_at_isolated_node);
+        let violations = relapses.map(|Relapse { fault, application, at_us, for_ms, .. }| {
+            format!("{fault}: {application} had the flag on again {}", span(*at_us, *for_ms))
+        });
+        let has_stop = |wait: &&Wait| matches!(wait.arrival, Arrival::Came { .. } | Arrival::NeverOn);
+        let promise = "no SDK goes back from a stop, unless a balancer sends it to an isolated node";
+        Finding::new(promise, self.waits.iter().filter(has_stop).count(), violations.collect())
+    }
+
+    fn outlast_comebacks(&self) -> Finding {
+        let violations =
+            self.comebacks.iter().filter_map(|Comeback { fault, node, on_at_us, on_for_ms, .. }| {
+                Some(format!("{fault}: {node} served the flag as on {}", span((*on_at_us)?, *on_for_ms)))
+            });
+        let lacking = self.comebacks.iter().filter(|comeback| !comeback.has_stop);
+        let undecided =
+            lacking.map(|it| format!("{}: {} did not serve the stop", it.fault, it.node)).collect();
+        let promise = "no starting or returning node switches a stopped flag on again";
+        Finding { undecided, ..Finding::new(promise, self.comebacks.len(), violations.collect()) }
+    }
+
+    /// Judges the SDKs, and the load's reads that demand no freshness.
+    fn reads_go_on(&self, recording: &Recording) -> Finding {
+        let (mut judged, mut violations, mut undecided) = (0, Vec::new(), Vec::new());
+        for Endurance { application, from_us, evaluations, failed_reads, .. } in &self.without_majority {
+            judged += evaluations;
+            if *failed_reads > 0 {
+                violations.push(format!(
+                    "{failed_reads} reads of {application} failed after {}",
+                    seconds(*from_us)
+                ));
+            }
+            if *evaluations == 0 {
+                undecided.push(format!("{application} printed nothing without a majority"));
+            }
+        }
+        for read in recording.reads.iter().filter(|read| read.demand == Demand::Any) {
+            if fault_at(recording, read.sent_us).is_some_and(|(fault, _)| is_majority_loss(fault)) {
+                judged += 1;
+                if let ReadOutcome::Failed { reason } = &read.outcome {
+                    violations.push(format!("client {} at {}: {reason}", read.client, seconds(read.sent_us)));
+                }
+            }
+        }
+        Finding { undecided, ..Finding::new("no read fails without a majority", judged, violations) }
+    }
+
+    fn clients_stay_calm(&self, recording: &Recording) -> Finding {
+        let counted = self.without_majority.iter().filter_map(|it| Some((it, it.reconnects?)));
+        let violations =
+            counted.clone().filter_map(|(Endurance { application, from_us, until_us, .. }, reconnects)| {
+                // The fault lasts a moment longer than planned, so a period must be half over to count.
+                let periods = ((until_us - from_us + RECONNECTS_PERIOD_US / 2) / RECONNECTS_PERIOD_US).max(1);
+                let (from, until) = (seconds(*from_us), seconds(*until_us));
+                let text = format!("{application} opened {reconnects} connections from {from} to {until}");
+                (reconnects > MAX_RECONNECTS * periods).then_some(text)
+            });
+        let promise =
+            format!("no SDK reconnects more than {MAX_RECONNECTS} times in ten minutes without a majority");
+        let mut finding = Finding::new(promise, counted.clone().count(), violations.collect());
+        let losses =
+            recording.faults.iter().filter(|fault| is_proved(fault) && is_majority_loss(fault)).count();
+        if self.without_majority.len() < losses * recording.sdks.len() {
+            finding.undecided.push("the connections of an application were not counted".to_owned());
+        }
+        finding
+    }
+}
+
+fn values_stay(recording: &Recording) -> Finding {
+    let defaults = recording.looks.iter().filter(|look| look.flags.contains(&None));
+    let violations =
+        defaults.map(|look| format!("{} at {}", name_of(recording, look.application), seconds(look.at_us)));
+    let mut finding =
+        Finding::new("no SDK gives a default value", recording.looks.len(), violations.collect());
+    for Sdk { application, .. } in &recording.sdks {
+        let name = name_of(recording, *application);
+        if looks_of(recording, *application).next().is_none() {
+            finding.undecided.push(format!("{name} printed no line such as {{\"meridian_flags\": [true]}}"));
+        }
+        if recording.application_exits.iter().any(|exit| exit.application == *application && exit.dropped > 0)
+        {
+            finding
+                .undecided
+                .push(format!("{name} printed too many lines: print changes, and one line a second"));
+        }
+    }
+    finding
+}
+
+fn is_majority_loss(fault: &Fault) -> bool {
+    fault.class == Class::MajorityLoss.to_string()
+}
+
+fn span(from_us: u64, for_ms: Option<u64>) -> String {
+    let how_long = for_ms.map_or_else(|| "to the end".to_owned(), |for_ms| format!("for {for_ms} ms"));
+    format!("from {} {how_long}", seconds(from_us))
+}

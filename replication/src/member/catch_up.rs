@@ -291,8 +291,9 @@ mod tests {
             snapshot: Some(NotReady::Receiving { received_bytes: second.min(50), size_bytes: 99 }),
             ..Progress::default()
         };
+        type ProgressAt = fn(u64) -> Progress;
         // The leader is heard before the given second.
-        let cases: [(fn(u64) -> Progress, u64, _); 5] = [
+        let cases: [(ProgressAt, u64, _); 5] = [
             (stuck, 0, Some((2, GiveUp::NoLeader))),
             (applying, 21, Some((26, GiveUp::NoLeader))),
             (stuck, 100, Some((40, GiveUp::NoProgress))),

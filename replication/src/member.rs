@@ -42,6 +42,7 @@ use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 mod catch_up;
+mod contacts;
 pub(crate) mod daemon;
 mod lateness;
 mod outage;
@@ -186,6 +187,8 @@ impl MemberState {
         reported.read_only = self.raft.read_only().unwrap_or_default();
         reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
         reported.sync_ms = millis(self.store.flushes.latency());
+        reported.reached = self.reached();
+        reported.acknowledged = self.acknowledged();
         self.raft.with_metrics(|metrics| NodeStatus {
             node_id: self.identity.node_id,
             term: metrics.current_term,

@@ -17,6 +17,7 @@ mod rollout;
 mod service_levels;
 mod status;
 mod trial;
+mod unconfirmed;
 
 pub use change::*;
 pub use comparison::*;
@@ -32,6 +33,7 @@ pub use rollout::*;
 pub use service_levels::*;
 pub use status::*;
 pub use trial::*;
+pub use unconfirmed::*;
 
 /// JSON that the node has written. Null if there is none.
 fn parsed(json: &[u8]) -> serde_json::Value {

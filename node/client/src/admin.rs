@@ -5,6 +5,7 @@
 pub(crate) mod accept;
 pub(crate) mod backup;
 mod cluster;
+mod current;
 mod deletions;
 pub(crate) mod events;
 pub(crate) mod id_lists;

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,6 +42,8 @@ pub(crate) struct Caller {
     pub(crate) hedges: Budget,
     pub(crate) retries: Budget,
     pub(crate) counters: Counters,
+    /// Set from the warning about a stale response to the next current one.
+    pub(crate) has_warned_of_staleness: AtomicBool,
 }
 
 #[derive(Default)]

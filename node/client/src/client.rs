@@ -25,6 +25,9 @@ use crate::{Endpoint, Error, Fetched, Options, Secret, Tls, Upstream, Watch};
 ///
 /// Every call ends within [`Options::deadline`]. A change uses the request id in its message, or a new one if
 /// that is empty. Repeat a change with the same id after [`Error::Unknown`].
+///
+/// A read of the admin API prefers a current node. If only stale ones answer, it returns the least stale response, and logs a
+/// warning.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) caller: Arc<Caller>,
@@ -93,6 +96,7 @@ impl Client {
             hedges: Budget::of_hedges(),
             retries: Budget::of_retries(),
             counters: Counters::default(),
+            has_warned_of_staleness: false.into(),
         };
         Ok(Self { caller: Arc::new(caller) })
     }

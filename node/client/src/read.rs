@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::Error;
-use crate::attempts::Call;
+use crate::attempts::{AttemptTime, Call};
 use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
 use crate::health::Circuit;
 use crate::peer::Peer;
@@ -48,9 +48,19 @@ impl ReadMode {
     }
 }
 
+/// The first definite response to a read.
+pub(crate) struct Answered {
+    pub(crate) response: AnyResponse,
+    /// The node that has responded, unless the read was hedged.
+    pub(crate) peer: Arc<Peer>,
+    /// The nodes that the round has not come to.
+    pub(crate) others: VecDeque<Arc<Peer>>,
+    pub(crate) time: AttemptTime,
+}
+
 impl Caller {
     /// Tries the nodes in rounds until a definite response or the deadline. Gives up after a round in which
-    /// no node accepts a connection, and no timeout has grown.
+    /// no node accepts a connection, and no timeout has grown. An operator's read takes `read_current` instead.
     pub(crate) async fn read<M, T, F>(
         self: &Arc<Self>,
         mode: ReadMode,
@@ -62,14 +72,14 @@ impl Caller {
         T: Send + 'static,
         F: Rpc<M, T, Future: Send> + Send + Sync + 'static,
     {
-        self.ask_in_order(mode, any_request(message, send)).await.map(downcast)
+        self.ask_in_order(mode, any_request(message, send)).await.map(|answered| downcast(answered.response))
     }
 
-    async fn ask_in_order(
+    pub(crate) async fn ask_in_order(
         self: &Arc<Self>,
         mode: ReadMode,
         request: AnyRequest,
-    ) -> Result<AnyResponse, Error> {
+    ) -> Result<Answered, Error> {
         self.counters.reads.fetch_add(1, Relaxed);
         self.retries.earn();
         let mut call = match mode {
@@ -91,8 +101,10 @@ impl Caller {
                 return Err(call.into_read_error());
             }
             let mut peers = round.peers;
-            if let Some(max_staleness) = mode.max_staleness() {
-                put_stale_behind(&mut peers, max_staleness);
+            match (mode, mode.max_staleness()) {
+                (_, Some(max_staleness)) => put_stale_behind(&mut peers, max_staleness),
+                (ReadMode::Plain | ReadMode::Patient, None) => put_stale_behind(&mut peers, Duration::ZERO),
+                (ReadMode::Hedged { .. }, None) => {}
             }
             let mut reached = false;
             while let Some(peer) = peers.pop_front() {
@@ -124,7 +136,7 @@ impl Caller {
                     Attempt { peer, task }
                 };
                 let failures = match self.race(mode, start, peer.clone(), &mut peers).await {
-                    Ok(response) => return Ok(response),
+                    Ok(response) => return Ok(Answered { response, peer, others: peers, time }),
                     Err(failures) => failures,
                 };
                 // The next round gives the node more time, which a slow link needs.

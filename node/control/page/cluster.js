@@ -18,12 +18,12 @@ export function showCluster({ status, diagnoses, refused, freshness }) {
 }
 
 function showFacts(status, leader) {
-  const { all, there } = voters(status.nodes);
-  const staleness = status.nodes.map(({ staleness_ms }) => staleness_ms).filter((ms) => ms !== null);
+  const { all, current } = voters(status.nodes);
+  const staleness = status.nodes.map(({ staleness_ms }) => staleness_ms);
   const facts = [
     ["Term", leader ? count(leader.term) : "–"],
-    ["Voters there", `${there} of ${all}`],
-    ["Fresh within", staleness.length > 0 ? span(Math.max(...staleness)) : "unknown"],
+    ["Current voters", `${current} of ${all}`],
+    ["Fresh within", staleness.length > 0 && !staleness.includes(null) ? span(Math.max(...staleness)) : "unknown"],
     ["Streams", count(status.nodes.reduce((sum, { streams }) => sum + streams, 0))],
   ];
   const fact = () => make("div", {}, make("dt"), make("dd"));

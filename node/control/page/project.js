@@ -2,6 +2,7 @@
 
 import { each, fill, find, make, mark, write } from "./dom.js";
 import { begins, isRunning, stageOf, summary } from "./rollout-state.js";
+import { answers } from "./verdict.js";
 import { ago, clock, date, person, several } from "./words.js";
 
 /** The number of events that the page keeps. */
@@ -32,10 +33,11 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
     lively: true,
     of: (environment) => {
       const versions = nodes.map(({ id }) => served[id]?.[environment.name]).filter((version) => version !== undefined);
+      const silent = nodes.filter((node) => !answers(node)).map(({ id }) => id);
       const { version, rollout } = environment;
       const stage = isRunning(rollout) && stageOf(rollout, region);
-      if (!stage || stage <= rollout.stage) return against(version, versions);
-      return { note: `stage ${stage}, ${begins(rollout, stage)}`, ...against(rollout.from_version, versions) };
+      if (!stage || stage <= rollout.stage) return against(version, versions, silent);
+      return { note: `stage ${stage}, ${begins(rollout, stage)}`, ...against(rollout.from_version, versions, silent) };
     },
   });
   const flags = (find("to-flags").href = `flags.html?project=${name}`);
@@ -52,10 +54,11 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
 }
 
 /** Compares the versions on a region's nodes with the newest one that it may serve. */
-function against(newest, served) {
+function against(newest, served, silent) {
   if (served.length === 0) return { text: "–", note: "no answer", tone: "odd" };
   const oldest = Math.min(...served);
   if (newest === 0) return { text: "–", note: "nothing yet" };
+  if (oldest >= newest && silent.length > 0) return { text: String(oldest), note: `no answer from node ${silent.join(", ")}`, tone: "odd" };
   if (oldest >= newest) return { text: String(oldest) };
   return { text: oldest === 0 ? "–" : String(oldest), note: `behind ${newest}`, tone: "odd" };
 }

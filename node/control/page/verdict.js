@@ -38,7 +38,8 @@ export function withRegions(seen, nodes) {
 export function voters(nodes) {
   const all = nodes.filter(({ role }) => role === "voter");
   const silent = all.filter((node) => !answers(node));
-  return { all: all.length, there: all.length - silent.length, silent, isLost: all.length > 0 && 2 * silent.length >= all.length };
+  const current = all.filter(({ healthy }) => healthy).length;
+  return { all: all.length, current, silent, isLost: all.length > 0 && 2 * silent.length >= all.length };
 }
 
 /** Describes the leader, or why there is none.
@@ -46,7 +47,7 @@ export function voters(nodes) {
 export function leadership({ nodes }) {
   if (nodes.length === 0) return { text: "This node is not in a cluster yet" };
   const { isLost, silent } = voters(nodes);
-  if (isLost) return { text: `Quorum lost without ${regionsOf(silent)}: reads go on, nothing can be published` };
+  if (isLost) return { text: `Quorum lost, or this node is cut off from ${regionsOf(silent)}: it serves reads, and cannot publish` };
   const leader = nodes.find((node) => node.is_leader);
   return { leader, text: leader ? `${leader.region} leads` : "No leader: reads go on, nothing can be published" };
 }

@@ -25,10 +25,12 @@ use meridian_client::FreshnessProver;
 use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
 use meridian_proto::relay::{NodeUptake, ReportUptakeRequest, UptakeQuestion, VersionUptake};
-use meridian_replication::{Catalog, Handle};
+use meridian_replication::{Catalog, Handle, Replica};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
+
+use crate::config::Freshness;
 
 mod baselines;
 mod clients;
@@ -43,6 +45,7 @@ mod record;
 
 pub use baselines::Baselines;
 pub use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
+pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
 pub(crate) use local::MAX_LOCAL_CLIENTS;
 pub use poller::{Holds, Poll};
@@ -105,6 +108,8 @@ impl Uptake {
     pub async fn report_to(
         self: Arc<Self>,
         upstream: FreshnessProver,
+        replica: Arc<dyn Replica>,
+        freshness: Freshness,
         stopping: CancellationToken,
     ) -> Result<(), Infallible> {
         let (id, mut questions) = (fastrand::u64(..), Vec::new());
@@ -113,7 +118,13 @@ impl Uptake {
         let reporting = async {
             loop {
                 ticks.tick().await;
-                let mut edges = vec![NodeUptake { host: host.trim().to_owned(), ..self.own(id, &questions) }];
+                let staleness = replica.staleness();
+                let mut edges = vec![NodeUptake {
+                    host: host.trim().to_owned(),
+                    is_stale: !freshness.is_current(staleness),
+                    staleness_ms: staleness.map(crate::millis),
+                    ..self.own(id, &questions)
+                }];
                 let mut bytes = 0;
                 edges.extend(self.edges.lock().ask(&questions));
                 edges.retain(|edge| {

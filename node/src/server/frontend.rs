@@ -324,7 +324,9 @@ impl Frontend {
                 Some(writes)
             }
             Backend::Edge(_, upstream) => {
-                tasks.spawn("uptake", Policy::Dispensable, uptake.report_to(upstream, stopping));
+                let reports =
+                    uptake.report_to(upstream, access.replica.clone(), access.stamper.freshness(), stopping);
+                tasks.spawn("uptake", Policy::Dispensable, reports);
                 None
             }
             Backend::Agent(_, upstream) => {

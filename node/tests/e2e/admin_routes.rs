@@ -119,6 +119,9 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
     let [objects, rollout, queue] =
         ["objects", "console/rollout", "console/queue"].map(|route| format!("/{route}/{}", at.environment));
     assert_eq!(port.get(&rollout, 200), Value::Null);
+    let arrival = format!("/console/arrival/{}", at.environment);
+    assert_eq!(port.get(&format!("{arrival}?version=1"), 200), json!({ "unconfirmed": null }));
+    port.get(&arrival, 400);
     port.post(&objects, r#"{"put": {"entry/a": 2}}"#, 200);
     assert_eq!(port.get(&rollout, 200)["carries"], json!(["entry/a"]));
     let undo = port.post(&objects, r#"{"as_in_version": {"entry/a": 1}, "queue": true}"#, 409);

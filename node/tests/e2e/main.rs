@@ -66,6 +66,7 @@ mod scripted_nodes;
 mod secrets;
 mod shares;
 mod sign_in;
+mod staleness;
 mod statsig;
 mod stops;
 mod support;

@@ -1120,7 +1120,7 @@ pub mod rollout_progress {
         pub name: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
         pub region: ::prost::alloc::string::String,
-        /// The label and the beginning of the id of a client's key.
+        /// The label and the beginning of the id of a client's key. Empty for a node or an edge.
         #[prost(string, tag = "3")]
         pub key: ::prost::alloc::string::String,
         /// The version that it has. 0: unknown.
@@ -1851,7 +1851,7 @@ pub struct Node {
     pub lag: u64,
     #[prost(uint64, tag = "9")]
     pub fresh_as_of_ms: u64,
-    /// It answered, is ready, and follows or is a leader.
+    /// It answered, is ready and current, and follows or is a leader.
     #[prost(bool, tag = "10")]
     pub healthy: bool,
     /// 0 where unknown.

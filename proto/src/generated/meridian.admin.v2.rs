@@ -943,7 +943,7 @@ pub struct DescribeClusterRequest {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeClusterResponse {
-    /// At most 1,000, the silent ones first. Those behind a member that does not answer are missing.
+    /// At most 1,000, the silent and the stale ones first. Those behind a member that does not answer are missing.
     #[prost(message, repeated, tag = "1")]
     pub edges: ::prost::alloc::vec::Vec<Edge>,
     #[prost(uint32, tag = "2")]
@@ -993,6 +993,12 @@ pub struct Edge {
     /// The time since its last report. Absent while it reports.
     #[prost(uint64, optional, tag = "5")]
     pub silent_ms: ::core::option::Option<u64>,
+    /// It reports, but may lack changes. An edge before 0.4.0 does not tell.
+    #[prost(bool, tag = "6")]
+    pub is_stale: bool,
+    /// As in `Freshness.staleness_ms`, at its last report.
+    #[prost(uint64, optional, tag = "7")]
+    pub staleness_ms: ::core::option::Option<u64>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1945,6 +1945,12 @@ pub struct StatusResponse {
         ::prost::alloc::string::String,
         u64,
     >,
+    /// The peers that have answered it in the last two seconds. Nodes before 0.4.0 send none.
+    #[prost(uint64, repeated, tag = "60")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    /// On a leader since 0.4.0: the last index that each follower has acknowledged, or 0.
+    #[prost(map = "uint64, uint64", tag = "61")]
+    pub acknowledged: ::std::collections::HashMap<u64, u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {

@@ -134,6 +134,11 @@ pub struct NodeUptake {
     /// The last report of an edge that stops in order.
     #[prost(bool, tag = "11")]
     pub has_stopped: bool,
+    /// An edge that is not current, and its staleness if it knows that. Edges before 0.4.0 send neither.
+    #[prost(bool, tag = "12")]
+    pub is_stale: bool,
+    #[prost(uint64, optional, tag = "13")]
+    pub staleness_ms: ::core::option::Option<u64>,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,

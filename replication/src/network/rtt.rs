@@ -30,6 +30,13 @@ impl RoundTrips {
         measured.retain(|_, of_node| of_node.front().is_some_and(is_recent));
     }
 
+    pub(crate) fn answered_within(&self, age: Duration) -> Vec<u64> {
+        let measured = self.0.lock();
+        let answered =
+            measured.iter().filter(|(_, of_node)| of_node.front().is_some_and(|(at, _)| at.elapsed() < age));
+        answered.map(|(node, _)| *node).collect()
+    }
+
     pub(crate) fn shortest(&self) -> Vec<RoundTrip> {
         let measured = self.0.lock();
         let told = measured.iter().filter_map(|(node, of_node)| {

@@ -1,5 +1,6 @@
 //! The status of a cluster and of its nodes.
 
+use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::node::Service;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, Drill, Node as Message, Placement, Vitals};
 use serde::Serialize;
@@ -16,7 +17,8 @@ pub struct Status {
     /// They wait for an operator, and do not make the cluster unhealthy either.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub paused_rollouts: Vec<String>,
-    /// The cluster works, but would not survive one loss. A check fails, and a rolling restart goes on.
+    /// The cluster works, but would not survive one loss. A check fails, and a rolling restart goes on, because
+    /// that is how voters get another timing profile.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub risks: Vec<String>,
     /// Rollout policies that name a region that is gone. They do not make the cluster unhealthy.
@@ -69,7 +71,9 @@ impl From<ClusterStatusResponse> for Status {
     fn from(answer: ClusterStatusResponse) -> Self {
         let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, diagnoses } = answer;
         let seen = |subject: &str| {
-            diagnoses.iter().filter(|it| it.subject == subject).map(|it| it.seen.clone()).collect::<Vec<_>>()
+            let findings =
+                diagnoses.iter().filter(|it| it.subject == subject && it.severity() != Severity::Ok);
+            findings.map(|it| it.seen.clone()).collect::<Vec<_>>()
         };
         let nodes = nodes.into_iter().map(Node::from).collect();
         Self {
@@ -79,7 +83,7 @@ impl From<ClusterStatusResponse> for Status {
             problems,
             held_rollouts: seen("rollouts"),
             paused_rollouts: seen("pauses"),
-            risks: seen("redundancy"),
+            risks: [seen("redundancy"), seen("latency")].concat(),
             policy_notes: seen("policies"),
             placement: placement.unwrap_or_default(),
         }

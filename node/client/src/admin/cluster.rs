@@ -23,7 +23,7 @@ impl Client {
                 let response = stubs.admin().backup(request).await?;
                 Ok(response.map(|stream| Messages::new(stream, connection)))
             };
-            let stream = self.caller.read(ReadMode::Patient, BackupRequest {}, send).await?;
+            let stream = self.caller.read_current(ReadMode::Patient, BackupRequest {}, send).await?;
             Backup::begin(stream, self.caller.deadline).await
         })
     }

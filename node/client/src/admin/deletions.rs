@@ -20,7 +20,8 @@ impl Client {
                     message.after_environment.clone_from(&last.environment);
                 }
                 let send = rpc!(admin_v2.list_deleted for "deleting");
-                let page: ListDeletedResponse = self.caller.read(ReadMode::Plain, message, send).await?;
+                let page: ListDeletedResponse =
+                    self.caller.read_current(ReadMode::Plain, message, send).await?;
                 all.extend(page.deleted);
                 if !page.has_more {
                     return Ok(all);

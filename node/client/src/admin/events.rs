@@ -64,5 +64,5 @@ async fn open(
         let response = stubs.admin().tail_events(request).await?;
         Ok(response.map(|stream| Messages::new(stream, connection)))
     };
-    client.caller.read(ReadMode::Plain, message, send).await
+    client.caller.read_current(ReadMode::Plain, message, send).await
 }

@@ -83,14 +83,14 @@ impl Client {
         Box::pin(async move {
             let send = |stubs: Stubs, request| async move {
                 let (mut admin, mut parts) = (stubs.admin(), Vec::new());
-                let mut stream = admin.get_id_list(request).await?.into_inner();
+                let (metadata, mut stream, extensions) = admin.get_id_list(request).await?.into_parts();
                 while let Some(part) = stream.message().await? {
                     parts.push(part.entries);
                 }
-                Ok(Response::new(parts))
+                Ok(Response::from_parts(metadata, parts, extensions))
             };
             let mut ids = IdSet::default();
-            for entries in self.caller.read(ReadMode::Patient, message, send).await? {
+            for entries in self.caller.read_current(ReadMode::Patient, message, send).await? {
                 ids.replay(&entries);
             }
             Ok(ids)

@@ -21,7 +21,7 @@ impl Client {
             message.needs = NEEDS;
             message.selection.clone_from(&selection);
             let send = rpc!(admin_v2.describe_operators for "listing the operators of a project");
-            let released = match (self.caller.read(ReadMode::Plain, message, send).await, selection) {
+            let released = match (self.caller.read_current(ReadMode::Plain, message, send).await, selection) {
                 (Err(error), None) if is_old(&error) => self.operators().await?,
                 (Err(error), Some(Selection::Own(_))) if is_old(&error) => vec![self.who_am_i().await?],
                 (described, _) => return Ok(described?.operators),

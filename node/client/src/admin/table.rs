@@ -4,6 +4,7 @@
 use meridian_proto::admin::{Environment, *};
 use meridian_proto::admin_v2::*;
 
+use super::current::Doubt;
 use super::send::{NEEDS, request_id, rpc};
 use crate::change::Effect;
 use crate::read::ReadMode;
@@ -50,10 +51,22 @@ macro_rules! with_needs {
 /// The kinds of calls. The kind decides which node gets the message, and when a retry is safe.
 macro_rules! send {
     (read, $caller:expr, $message:ident, $rpc:ident) => {
-        $caller.read(ReadMode::Plain, $message, $rpc).await
+        $caller.read_current(ReadMode::Plain, $message, $rpc).await
     };
+    // The response has a field `freshness`, which older nodes fill too.
     (patient_read, $caller:expr, $message:ident, $rpc:ident) => {
-        $caller.read(ReadMode::Patient, $message, $rpc).await
+        $caller
+            .read_judged(ReadMode::Patient, $message, $rpc, |response, doubt| {
+                doubt.or_else(|| Doubt::of_freshness(response.freshness.as_ref()?))
+            })
+            .await
+    };
+    (status_read, $caller:expr, $message:ident, $rpc:ident) => {
+        $caller.read_judged(ReadMode::Plain, $message, $rpc, Doubt::of_status).await
+    };
+    // The call is about the node itself, so its staleness does not matter.
+    (ask_node, $caller:expr, $message:ident, $rpc:ident) => {
+        $caller.read(ReadMode::Plain, $message, $rpc).await
     };
     (ask_leader, $caller:expr, $message:ident, $rpc:ident) => {
         $caller.change(Effect::None, $message, $rpc).await
@@ -283,9 +296,10 @@ calls! {
 
     // The cluster itself.
 
-    /// Returns the status of every node, as the responding node sees it.
+    /// Returns the status of every node, as the responding node sees it. It shows a lost quorum only if no other endpoint
+    /// reaches a majority.
     fn cluster_status() -> ClusterStatusResponse =
-        read admin.cluster_status(ClusterStatusRequest {});
+        status_read admin.cluster_status(ClusterStatusRequest {});
 
     /// Returns the service level objectives, and the levels that all nodes measured.
     fn service_levels() -> GetServiceLevelsResponse =
@@ -302,7 +316,7 @@ calls! {
     /// Starts, renews or ends one node's drill lease. Idempotent. Use a client whose only endpoint is that
     /// node, because other nodes refuse.
     fn hold_drill(message: HoldDrillRequest) -> () =
-        read admin.hold_drill(message), |_| Ok(());
+        ask_node admin.hold_drill(message), |_| Ok(());
 
     /// Drains or undrains nodes. Returns when the request is committed; [`Client::cluster_status`] shows the
     /// progress.

@@ -62,8 +62,13 @@ impl Client {
             let send = |stubs: Stubs, request| async move {
                 if_implemented(stubs.admin_v2().list_key_kinds(request).await)
             };
-            let kinds =
-                self.caller.read(ReadMode::Plain, message, send).await?.unwrap_or_default().kinds.into_iter();
+            let kinds = self
+                .caller
+                .read_current(ReadMode::Plain, message, send)
+                .await?
+                .unwrap_or_default()
+                .kinds
+                .into_iter();
             Ok(kinds.filter_map(|(id, kind)| Some((id, KeyKind::try_from(kind).ok()?))).collect())
         })
     }
@@ -74,7 +79,7 @@ impl Client {
             let send = |stubs: Stubs, request| async move {
                 if_implemented(stubs.admin().list_key_targets(request).await)
             };
-            let Some(listed) = self.caller.read(ReadMode::Plain, message.clone(), send).await? else {
+            let Some(listed) = self.caller.read_current(ReadMode::Plain, message.clone(), send).await? else {
                 // A cluster has no bound key as long as one of its members lacks that call.
                 return Ok(self.keys(message).await?.into_iter().map(|key| (key, Vec::new())).collect());
             };

@@ -7,6 +7,11 @@ import { requestBody, SETTINGS, unsendable } from "./changes.js";
 /** @import {Found, Listing, Outcome, Refusal, Rollout} from "./types.js" */
 /** @typedef {Record<string, string | number | null | undefined>} Parameters */
 
+/** An edge takes two seconds to confirm a version. */
+const ARRIVAL_PATIENCE_MS = 3_000;
+
+const ARRIVAL_POLL_INTERVAL_MS = 300;
+
 const REHEARSAL = /^(dev|develop|development|local|test|testing|qa|uat|ci|stage|staging|stg|preview|sandbox|(pre|non)prod(uction)?)\d*$/;
 
 /**
@@ -65,6 +70,20 @@ export class Environment extends EventTarget {
   /** The running rollout.
    * @type {() => Promise<Rollout | null>} */
   rollout = () => ask(this.route("console/rollout"));
+
+  /**
+   * Names the nodes and edges that may lack a stop.
+   * @param {number} version
+   * @returns {Promise<string | null>} Null if all of them have it.
+   */
+  async unconfirmed(version) {
+    const until = Date.now() + ARRIVAL_PATIENCE_MS;
+    for (;;) {
+      const { unconfirmed } = await ask(`${this.route("console/arrival")}?${encoded({ version })}`);
+      if (!unconfirmed || Date.now() >= until) return unconfirmed;
+      await new Promise((resolve) => setTimeout(resolve, ARRIVAL_POLL_INTERVAL_MS));
+    }
+  }
 
   /**
    * @param {string} id

@@ -435,9 +435,15 @@ class Review {
       changes.every(isStop) &&
       blocks_for_ms === 0 &&
       !outcome.warnings.some(({ rule }) => rule === "stop/unforced") &&
-      `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped in all regions.`;
+      `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped`;
     const published = `Version ${release.version} is published to ${environment.name}.`;
-    this.conclude(`${published} ${stopped || timing(outcome)}`);
+    this.conclude(`${published} ${stopped ? `${stopped}.` : timing(outcome)}`);
+    if (stopped) {
+      environment.unconfirmed(release.version).then(
+        (gap) => toast(`${published} ${stopped}${gap ? `, but ${gap}` : " in all regions"}.`),
+        () => toast(`${published} ${stopped}, but this node cannot tell which regions have the stop.`),
+      );
+    }
     this.stillStopped(outcome).then(
       (text) => text && toast(`${published} ${text} ${timing(outcome)}`),
       () => toast(`${published} ${timing(outcome)} The node does not tell whether a colleague has stopped a flag meanwhile.`),

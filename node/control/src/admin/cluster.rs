@@ -1,9 +1,12 @@
 //! The status and service levels of the whole cluster.
 
+use std::time::Duration;
+
 use meridian_model::EnvironmentRef;
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, Node};
 use meridian_replication::{ListedMember, NodeReport, NodeStatus, NotReady, Readiness};
+use meridian_serve::config::Freshness;
 use meridian_serve::observability::diagnosis::{Subject, sort_by_severity};
 use meridian_serve::observability::slo;
 
@@ -12,11 +15,14 @@ use super::{drill, fleet, members};
 use crate::rollout;
 
 mod cluster_checks;
+mod facts;
+mod links;
 mod member_checks;
 mod policy_checks;
+mod staleness_checks;
 mod vote_checks;
 
-use cluster_checks::ClusterFacts;
+use facts::{ClusterFacts, is_current};
 
 /// The status before it is cut to what a caller may read, so that the consoles of all callers can share it.
 #[derive(Clone)]
@@ -42,13 +48,26 @@ pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStat
 
 pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
     let handle = caller.handle();
-    let (reports, mut holds, policies) =
-        tokio::join!(handle.cluster(), rollout::long_holds(handle), policy_checks::diagnoses(handle));
+    let freshness = caller.access().stamper.freshness();
+    let members = async {
+        let reports = handle.cluster().await;
+        let shrunk_logs = staleness_checks::shrunk_logs(&reports, freshness, handle.cluster()).await;
+        (reports, shrunk_logs)
+    };
+    let ((reports, shrunk_logs), mut holds, policies) =
+        tokio::join!(members, rollout::long_holds(handle), policy_checks::diagnoses(handle));
     let view = handle.catalog().view();
     holds.extend(rollout::pauses(&view.directory));
     let fleet = view.directory.fleet();
-    let seen =
-        ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
+    let seen = ClusterFacts {
+        reports: &reports,
+        answered_by: handle.node_id(),
+        leader: leader(&reports),
+        drained: fleet.drained().collect(),
+        preferred_regions: &fleet.placement().regions,
+        freshness,
+        shrunk_logs,
+    };
     let has_members = !reports.is_empty();
     let mut diagnoses = match has_members {
         true => cluster_checks::diagnoses(&seen),
@@ -59,13 +78,13 @@ pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
     if has_members {
         // Not among the problems, because these must not stop a rolling restart.
         diagnoses.extend(vote_checks::redundancy(&reports));
-        diagnoses.extend(member_checks::diagnoses(&reports, meridian_serve::now_ms()));
+        diagnoses.extend(member_checks::diagnoses(&reports, freshness, meridian_serve::now_ms()));
         diagnoses.extend(policies);
     }
     let without_holds = ClusterStatusResponse {
         cluster_id: handle.cluster_id().to_owned(),
         answered_by: handle.node_id(),
-        nodes: nodes(&reports),
+        nodes: nodes(&reports, freshness),
         problems,
         placement: Some(fleet::placement(fleet.placement())),
         diagnoses,
@@ -108,11 +127,12 @@ fn leader(reports: &[NodeReport]) -> Option<&NodeStatus> {
 }
 
 /// Sorted by id.
-fn nodes(reports: &[NodeReport]) -> Vec<Node> {
+fn nodes(reports: &[NodeReport], freshness: Freshness) -> Vec<Node> {
     let answers = reports.iter().filter_map(|report| report.status.as_ref().ok());
     let longest_log = answers.map(|status| status.last_index).max().unwrap_or(0);
     let leader = leader(reports).map(|status| status.node_id);
-    let mut nodes: Vec<Node> = reports.iter().map(|report| node(report, leader, longest_log)).collect();
+    let mut nodes: Vec<Node> =
+        reports.iter().map(|report| node(report, leader, longest_log, freshness)).collect();
     nodes.sort_by_key(|node| node.id);
     nodes
 }
@@ -121,7 +141,7 @@ fn leads(status: &NodeStatus) -> bool {
     status.leader == status.node_id
 }
 
-fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
+fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64, freshness: Freshness) -> Node {
     let NodeReport { node_id, member, voter, .. } = report.clone();
     let listed = members::node(&ListedMember { node_id, member, voter });
     let known = Node { is_leader: leader == Some(node_id), ..listed };
@@ -133,7 +153,13 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
         _ if !status.read_only.is_empty() => format!("read-only: {}", status.read_only),
         (false, _) => status.problem.clone(),
         (true, 0) => "knows no leader: changes wait, reads are served".to_owned(),
-        (true, _) => String::new(),
+        (true, _) if is_current(status, freshness) => String::new(),
+        (true, _) => match status.staleness_ms.map(Duration::from_millis) {
+            Some(staleness) => {
+                format!("stale: it may lack the changes of the last {} s", staleness.as_secs())
+            }
+            None => "stale: it has not caught up with a leader since it started".to_owned(),
+        },
     };
     Node {
         term: status.term,
@@ -176,6 +202,7 @@ mod tests {
             last_index: applied_index + 1,
             applied_index,
             ready: true,
+            staleness_ms: Some(400),
             state_index: applied_index,
             software_version: "1".to_owned(),
             service: ServiceState::Serving as u32,
@@ -185,6 +212,18 @@ mod tests {
         NodeReport { node_id, member, voter: true, status: Ok(status), clock_ahead_ms: None }
     }
 
+    pub(super) fn facts(reports: &[NodeReport], answered_by: u64) -> ClusterFacts<'_> {
+        ClusterFacts {
+            reports,
+            answered_by,
+            leader: leader(reports),
+            drained: [].into(),
+            preferred_regions: &[],
+            freshness: Freshness::default(),
+            shrunk_logs: Vec::new(),
+        }
+    }
+
     #[test]
     fn status_derives_health_lag_and_leader_from_reports() {
         let silent =
@@ -192,7 +231,15 @@ mod tests {
         let mut behind = answered(5, Some(1), 3, 40);
         let status = behind.status.as_mut().unwrap();
         (status.ready, status.problem) = (false, "catching up: applied 40 of 100".to_owned());
+        let stale = |node_id, staleness_ms| {
+            let mut report = answered(node_id, Some(1), 3, 100);
+            report.status.as_mut().unwrap().staleness_ms = staleness_ms;
+            report
+        };
         let reports = [
+            stale(6, Some(5_000)),
+            stale(7, Some(5_001)),
+            stale(8, None),
             silent,
             behind,
             answered(3, None, 3, 90),
@@ -200,7 +247,7 @@ mod tests {
             answered(1, Some(1), 3, 100),
         ];
 
-        let shown: Vec<_> = nodes(&reports)
+        let shown: Vec<_> = nodes(&reports, Freshness::default())
             .into_iter()
             .map(|node| (node.id, node.is_leader, node.healthy, node.lag, node.problem))
             .collect();
@@ -214,6 +261,9 @@ mod tests {
                 (3, false, false, 11, problem("knows no leader: changes wait, reads are served")),
                 (4, false, false, 0, problem("no answer within 500 ms")),
                 (5, false, false, 61, problem("catching up: applied 40 of 100")),
+                (6, false, true, 1, problem("")),
+                (7, false, false, 1, problem("stale: it may lack the changes of the last 5 s")),
+                (8, false, false, 1, problem("stale: it has not caught up with a leader since it started")),
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! The routes with which the flags page follows a running rollout, and shows and changes its queue.
+//! The routes with which the flags page follows a running rollout and a stop, and shows and changes its queue.
 
 use axum::Router;
 use axum::response::Response;
@@ -26,9 +26,11 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 
 pub(super) fn routes() -> Router<Source> {
     const ROLLOUT: &str = "/console/rollout/{project}/{environment}";
+    const ARRIVAL: &str = "/console/arrival/{project}/{environment}";
     const QUEUE: &str = "/console/queue/{project}/{environment}";
     Router::new()
         .route(ROLLOUT, in_environment(MethodFilter::GET, |_| Role::Reader, rollout))
+        .route(ARRIVAL, in_environment(MethodFilter::GET, |_| Role::Reader, arrival))
         .route(QUEUE, in_environment(MethodFilter::GET, |_| Role::Reader, queued))
         .route(QUEUE, in_environment(MethodFilter::POST, |_| Role::Publisher, change_queue))
 }
@@ -64,6 +66,20 @@ async fn rollout(call: Call) -> Result<Response, Status> {
     json["carries"] = carried.first.iter().take(MAX_CARRIED_IDS).map(|changed| &*changed.id).collect();
     json["carries_total"] = carried.total.into();
     gateway::respond(move || json).await
+}
+
+/// Names the nodes and edges that are not known to serve a version.
+async fn arrival(call: Call) -> Result<Response, Status> {
+    let Call { session, project, environment, mut query, .. } = call;
+    let version = query.parse("version")?.unwrap_or(0);
+    query.finish("version")?;
+    let mut asked = DescribeRolloutsRequest::default();
+    asked.base = Some(ListRolloutsRequest { project, environment, running: false, version });
+    let described = session.call(AdminV2::describe_rollouts, asked).await?;
+    let progress = described.base.and_then(|listed| listed.progress);
+    let progress = progress.ok_or_else(|| Status::invalid_argument("the parameter version is missing"))?;
+    let unconfirmed = views::Unconfirmed::from(&progress).sentence("the stop");
+    gateway::respond(move || json!({ "unconfirmed": unconfirmed })).await
 }
 
 async fn queued(call: Call) -> Result<Response, Status> {

@@ -15,7 +15,7 @@ use meridian_proto::relay::{
     LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::uptake::{Baselines, covers};
+use meridian_serve::uptake::{Baselines, EDGE_LIFETIME_MS, covers, forget_replaced};
 
 use super::groups::{is_in_stage, proof_ms};
 use super::words::{Phase, Words};
@@ -26,7 +26,8 @@ const RECENT_VERSIONS: u64 = 32;
 /// An edge reports once a second, and each edge on the way adds up to a second.
 const EDGE_SILENT_MS: u64 = 4_000;
 
-/// An edge that is silent for this long is gone, unless it is the last node of a region that a stage names.
+/// No rollout or wait is held for an edge that is silent for this long, unless it is the last node of a region that a stage
+/// names. It is still listed.
 const EDGE_GONE_MS: u64 = 600_000;
 
 /// Fits on a screen.
@@ -54,6 +55,9 @@ pub(super) struct Node {
     pub(super) silent_ms: Option<u64>,
     /// It has just failed to answer several times. Only the controller knows this.
     pub(super) is_unsteady: bool,
+    /// Only an edge reports these two.
+    is_stale: bool,
+    staleness_ms: Option<u64>,
     pub(super) boot: u64,
     pub(super) uptime_ms: u64,
     streams: u64,
@@ -83,6 +87,8 @@ impl Node {
             is_drained: false,
             silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
             is_unsteady: false,
+            is_stale: answer.is_stale,
+            staleness_ms: answer.staleness_ms,
             boot: answer.boot,
             uptime_ms: answer.uptime_ms,
             streams: answer.streams,
@@ -97,6 +103,34 @@ impl Node {
 
     pub(super) fn name(&self) -> String {
         self.edge.as_ref().map_or_else(|| format!("node {}", self.id), |address| format!("edge {address}"))
+    }
+
+    fn is_gone(&self) -> bool {
+        self.edge.is_some() && self.silent_ms >= Some(EDGE_GONE_MS)
+    }
+
+    /// False for an edge that has signed off, or that is known only as the last one of its region.
+    fn is_listed(&self) -> bool {
+        self.silent_ms.is_none_or(|ms| ms < EDGE_LIFETIME_MS)
+    }
+
+    /// This node as one that has not confirmed a version.
+    fn laggard(&self, counts: Option<&VersionUptake>, version: Version) -> Laggard {
+        let why = match (counts, self.silent_ms) {
+            (Some(_), _) => format!("has not received version {version}"),
+            (None, None) => "has not counted its clients yet".to_owned(),
+            (None, Some(ms)) if self.edge.is_some() && self.is_listed() => {
+                format!("has not reported for {}", duration_text(ms / 1_000))
+            }
+            (None, Some(_)) => "does not answer".to_owned(),
+        };
+        Laggard {
+            name: self.name(),
+            region: self.region.to_string(),
+            key: String::new(),
+            version: counts.map_or(0, |counts| counts.serves),
+            why,
+        }
     }
 }
 
@@ -150,9 +184,9 @@ impl Survey {
         regions
     }
 
-    /// The edges that are not gone, and that serve all projects or one that `is_visible` accepts.
+    /// The edges that serve all projects or one that `is_visible` accepts.
     pub(crate) fn edges(&self, is_visible: impl Fn(&str) -> bool) -> Vec<Edge> {
-        let present = self.nodes.iter().filter(|node| node.silent_ms.is_none_or(|ms| ms < EDGE_GONE_MS));
+        let present = self.nodes.iter().filter(|node| node.is_listed());
         let visible =
             present.filter(|node| node.scope.is_empty() || node.scope.iter().any(|it| is_visible(it)));
         let edges = visible.filter_map(|node| {
@@ -162,6 +196,8 @@ impl Survey {
             edge.streams = node.streams;
             edge.uptime_ms = node.uptime_ms;
             edge.silent_ms = node.silent_ms;
+            edge.is_stale = node.is_stale && node.silent_ms.is_none();
+            edge.staleness_ms = node.staleness_ms;
             Some(edge)
         });
         edges.collect()
@@ -232,7 +268,12 @@ impl Survey {
         let (mut nodes, mut clients) = (Vec::new(), Vec::new());
         // Other regions never get the document of a rollout that has stopped before them.
         let staged = rollout.filter(|rollout| rollout.state != RolloutState::Superseded);
-        for (node, counts) in &answers {
+        // Gone edges hold no wait, but may still serve clients.
+        let gone = self.nodes.iter().filter(|node| {
+            let is_awaited = || answers.iter().any(|(awaited, _)| std::ptr::eq(*awaited, *node));
+            node.is_gone() && node.is_listed() && covers(&node.scope, &at.to_string()) && !is_awaited()
+        });
+        for (node, counts) in answers.iter().copied().chain(gone.map(|node| (node, None))) {
             if staged.is_some_and(|rollout| !rollout.has_reached(&node.region)) {
                 let is_canary = |client: &&LaggingClient| {
                     let key = self.directory.known_key(KeyId(client.key.to_be_bytes()));
@@ -244,22 +285,14 @@ impl Survey {
                 }
                 continue;
             }
-            let (version, why) = match counts {
+            match counts {
                 Some(counts) if counts.serves >= version => {
                     clients.extend(counts.laggards.iter().map(|client| self.laggard(client, node, version)));
-                    continue;
                 }
-                _ if node.is_drained => continue,
-                Some(counts) => (counts.serves, format!("has not received version {version}")),
-                None => (0, "does not answer".to_owned()),
-            };
-            nodes.push(Laggard {
-                name: node.name(),
-                region: node.region.to_string(),
-                key: String::new(),
-                version,
-                why,
-            });
+                // Only its answer shows that a node is drained, because a cut-off node never learns of the drain.
+                Some(counts) if node.is_drained && counts.clients == 0 => {}
+                Some(_) | None => nodes.push(node.laggard(counts, version)),
+            }
         }
         // A region serves the version if some of its nodes answer, and all of those serve it.
         let mut regions = BTreeMap::<&Name, Option<bool>>::new();
@@ -311,8 +344,7 @@ impl Survey {
         let is_named =
             |region| rollout.is_some_and(|it| it.policy.stage_of(region) < it.policy.stage_count());
         let nodes = self.nodes.iter().filter(|node| covers(&node.scope, &question.0));
-        let (gone, mut nodes): (Vec<_>, Vec<_>) =
-            nodes.partition(|node| node.edge.is_some() && node.silent_ms >= Some(EDGE_GONE_MS));
+        let (gone, mut nodes): (Vec<_>, Vec<_>) = nodes.partition(|node| node.is_gone());
         for edge in gone {
             if is_named(&edge.region) && nodes.iter().all(|node| node.region != edge.region) {
                 nodes.push(edge);
@@ -398,10 +430,12 @@ fn sum(answers: &[NodeCounts<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
     answered(answers).map(|it| u64::from(count(it))).sum()
 }
 
-/// An edge that has changed its upstream appears twice. Its sign-off is its last word, although it counts as the oldest.
+/// An edge that has changed its upstream appears twice, and so does one that has started again at another upstream. A
+/// sign-off is the last word, although it counts as the oldest.
 fn last_reports(mut edges: Vec<NodeUptake>) -> Vec<NodeUptake> {
     edges.sort_by_key(|edge| (edge.id, !edge.has_stopped, edge.age_ms));
     edges.dedup_by_key(|edge| edge.id);
+    forget_replaced(&mut edges);
     edges
 }
 

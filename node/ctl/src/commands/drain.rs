@@ -58,16 +58,68 @@ pub(crate) async fn run(
         request_id: retry.id(),
     };
     let targets = client.drain(request).await?.nodes;
-    if !no_wait {
-        if drains_region && stays_silent(client, &targets).await {
-            return output.show(&silent_region(targets));
-        }
-        let missing = goal.wait(client, &targets, timeout, |progress| output.note(progress)).await?;
-        if !missing.is_empty() {
-            return Err(goal.not_in_time(&missing).into());
+    if no_wait {
+        return output.show(&progress(goal, targets, false));
+    }
+    if drains_region && stays_silent(client, &targets).await {
+        return output.show(&silent_region(targets));
+    }
+    let Awaited { missing, nodes } =
+        goal.wait(client, &targets, timeout, |progress| output.note(progress)).await?;
+    if !missing.is_empty() {
+        return Err(goal.not_in_time(&missing).into());
+    }
+    if goal == Goal::Drained && Votes::without(&targets, &nodes).are_too_few() {
+        return output.show(&needed_for_majority(targets));
+    }
+    output.show(&progress(goal, targets, true))
+}
+
+/// The end of a wait.
+pub(super) struct Awaited {
+    /// Empty if the goal is reached.
+    pub(super) missing: Vec<String>,
+    /// As the last status has shown them.
+    nodes: Vec<admin::Node>,
+}
+
+/// The voters that remain when some nodes stop.
+struct Votes<'a> {
+    remaining: Vec<&'a admin::Node>,
+    all: usize,
+}
+
+impl<'a> Votes<'a> {
+    fn without(targets: &[u64], nodes: &'a [admin::Node]) -> Self {
+        let voters = || nodes.iter().filter(|node| node.role == "voter");
+        Self {
+            remaining: voters().filter(|node| !targets.contains(&node.id)).collect(),
+            all: voters().count(),
         }
     }
-    output.show(&progress(goal, targets, !no_wait))
+
+    /// Whether they are no majority even if all of them are current, so that waiting cannot help.
+    fn are_too_few(&self) -> bool {
+        self.remaining.len() < self.all && 2 * self.remaining.len() <= self.all
+    }
+
+    /// Describes each voter that the majority would need, but that is silent or stale.
+    fn missing(&self) -> Vec<String> {
+        let unhealthy = Vec::from_iter(self.remaining.iter().filter(|node| !node.healthy));
+        let keeps_majority = 2 * (self.remaining.len() - unhealthy.len()) > self.all;
+        if self.remaining.len() == self.all || self.are_too_few() || keeps_majority {
+            return Vec::new();
+        }
+        unhealthy
+            .iter()
+            .map(|node| format!("the majority needs node {}, which {}", node.id, condition(node)))
+            .collect()
+    }
+}
+
+/// Leaves out the node's own problem, because that changes every second and a wait reports each new step.
+fn condition(unhealthy: &admin::Node) -> &'static str {
+    if unhealthy.service() == Service::Unspecified { "does not answer" } else { "is not current" }
 }
 
 /// Whether none of these nodes answers, twice in a row, because one probe may get lost.
@@ -95,7 +147,7 @@ pub(crate) enum Goal {
 }
 
 impl Goal {
-    /// Polls until the nodes reach this state or the timeout ends, and returns the steps still missing.
+    /// Polls until the nodes reach this state or the timeout ends.
     /// Reports each missing step when it first appears.
     pub(super) async fn wait(
         self,
@@ -103,27 +155,29 @@ impl Goal {
         targets: &[u64],
         timeout: Duration,
         report: impl Fn(&str),
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Awaited, Error> {
         let deadline = Instant::now() + timeout;
         let mut reported = Vec::new();
         loop {
-            let missing = match client.cluster_status().await {
-                Ok(status) => self.missing(targets, &status.nodes),
-                Err(error) if error.is_retryable() => vec![error.to_string()],
+            let awaited = match client.cluster_status().await {
+                Ok(status) => Awaited { missing: self.missing(targets, &status.nodes), nodes: status.nodes },
+                Err(error) if error.is_retryable() => {
+                    Awaited { missing: vec![error.to_string()], nodes: Vec::new() }
+                }
                 Err(error) => return Err(error),
             };
-            missing.iter().filter(|step| !reported.contains(*step)).for_each(|step| report(step));
-            if missing.is_empty() || Instant::now() + POLL_INTERVAL >= deadline {
-                return Ok(missing);
+            awaited.missing.iter().filter(|step| !reported.contains(*step)).for_each(|step| report(step));
+            if awaited.missing.is_empty() || Instant::now() + POLL_INTERVAL >= deadline {
+                return Ok(awaited);
             }
-            reported = missing;
+            reported = awaited.missing;
             sleep(POLL_INTERVAL).await;
         }
     }
 
     fn not_in_time(self, missing: &[String]) -> CommandError {
         let (what, still) = match self {
-            Goal::Drained => ("safe to stop", "the nodes go on draining"),
+            Goal::Drained => ("safe to stop", "the nodes that have heard of the drain go on with it"),
             Goal::Serving => ("back in service", "the nodes go on coming back"),
         };
         let request = format!("not {what} in time: {}", missing.join("; "));
@@ -132,7 +186,7 @@ impl Goal {
     }
 
     /// Describes each node that has not reached this state. An unreachable node counts as not having reached
-    /// it.
+    /// it. A drained voter is safe to stop only if a majority is current without it.
     fn missing(self, targets: &[u64], nodes: &[admin::Node]) -> Vec<String> {
         let missing = |id: &u64| {
             let Some(node) = nodes.iter().find(|node| node.id == *id) else {
@@ -140,7 +194,11 @@ impl Goal {
             };
             self.lacks(node).map(|why| format!("node {id} {why}"))
         };
-        targets.iter().filter_map(missing).collect()
+        let mut missing = Vec::from_iter(targets.iter().filter_map(missing));
+        if self == Self::Drained {
+            missing.extend(Votes::without(targets, nodes).missing());
+        }
+        missing
     }
 
     fn lacks(self, node: &admin::Node) -> Option<String> {
@@ -151,6 +209,9 @@ impl Goal {
                 "" => "does not answer".to_owned(),
                 problem => format!("does not answer: {}", clean(problem)),
             }),
+            (Self::Drained, Service::Serving) if !node.healthy => {
+                Some("is not current, so it has not heard of the drain".to_owned())
+            }
             (Self::Drained, Service::Serving | Service::Draining) => {
                 let leads = if node.is_leader { " and leads" } else { "" };
                 Some(match node.streams {
@@ -173,10 +234,31 @@ struct Progress {
     /// The nodes of a region of which none answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     silent: Vec<u64>,
+    /// The nodes are drained, but the other voters are no majority.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    needed_for_majority: bool,
+}
+
+fn needed_for_majority(nodes: Vec<u64>) -> impl View {
+    let progress =
+        Progress { goal: Goal::Drained, nodes, reached: true, silent: Vec::new(), needed_for_majority: true };
+    line(progress, |progress, _| {
+        format!(
+            "{} drained, but the other voters are no majority: stopping now blocks all changes",
+            node_list(&progress.nodes)
+        )
+    })
 }
 
 fn silent_region(nodes: Vec<u64>) -> impl View {
-    line(Progress { goal: Goal::Drained, silent: nodes.clone(), nodes, reached: false }, |progress, _| {
+    let progress = Progress {
+        goal: Goal::Drained,
+        silent: nodes.clone(),
+        nodes,
+        reached: false,
+        needed_for_majority: false,
+    };
+    line(progress, |progress, _| {
         format!(
             "{} marked as drained; the region does not answer, and may still serve clients if it is only cut off. If it \
              is gone for good, run `meridian member remove {}`",
@@ -193,9 +275,10 @@ fn progress(goal: Goal, nodes: Vec<u64>, reached: bool) -> impl View {
         (Goal::Serving, true) => "back in service",
         (Goal::Serving, false) => "told to come back into service",
     };
-    line(Progress { goal, nodes, reached, silent: Vec::new() }, move |progress, _| {
-        format!("{} {state}", node_list(&progress.nodes))
-    })
+    line(
+        Progress { goal, nodes, reached, silent: Vec::new(), needed_for_majority: false },
+        move |progress, _| format!("{} {state}", node_list(&progress.nodes)),
+    )
 }
 
 #[cfg(test)]
@@ -210,7 +293,7 @@ mod tests {
         assert_eq!(
             problem.text(),
             "error: not safe to stop in time: node 1 has 2 streams left\n\
-             hint: the nodes go on draining: wait for them with the same command, or look with `meridian status`"
+             hint: the nodes that have heard of the drain go on with it: wait for them with the same command, or look with `meridian status`"
         );
         assert!(problem.json().contains(r#""code":"not_in_time""#), "{}", problem.json());
     }
@@ -247,6 +330,36 @@ mod tests {
             Goal::Serving.missing(&[1, 3], &nodes),
             ["node 1 is not back in service yet", "node 3 does not answer"]
         );
+    }
+
+    #[test]
+    fn drained_voter_is_safe_to_stop_only_beside_a_current_majority() {
+        // Node 1 is drained. `v` is a current voter, `s` a stale one, `-` a silent one, and `l` a learner.
+        for (members, expected, are_too_few) in [
+            ("vvv", &[][..], false),
+            ("svv", &[], false),
+            ("vvs", &["the majority needs node 3, which is not current"], false),
+            ("vv-l", &["the majority needs node 3, which does not answer"], false),
+            ("vvvvs", &[], false),
+            ("lvvs", &[], false),
+            ("vv", &[], true),
+        ] {
+            let node = |(id, letter)| admin::Node {
+                id,
+                role: if letter == 'l' { "learner" } else { "voter" }.to_owned(),
+                healthy: "vl".contains(letter),
+                service: match (id, letter) {
+                    (1, _) => Service::Drained,
+                    (_, '-') => Service::Unspecified,
+                    _ => Service::Serving,
+                }
+                .into(),
+                ..Default::default()
+            };
+            let nodes = Vec::from_iter((1..).zip(members.chars()).map(node));
+            assert_eq!(Goal::Drained.missing(&[1], &nodes), expected, "{members}");
+            assert_eq!(Votes::without(&[1], &nodes).are_too_few(), are_too_few, "{members}");
+        }
     }
 
     #[test]

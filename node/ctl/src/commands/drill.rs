@@ -282,7 +282,7 @@ impl Run<'_> {
                 let message = DrainRequest { region: region.clone(), ..DrainRequest::default() };
                 let nodes = self.client.drain(message).await?.nodes;
                 self.output.note(&format!("{region} leaves service"));
-                let missing = Goal::Drained.wait(self.client, &nodes, DRAIN_TIMEOUT, |_| {}).await?;
+                let missing = Goal::Drained.wait(self.client, &nodes, DRAIN_TIMEOUT, |_| {}).await?.missing;
                 if !missing.is_empty() {
                     return Err(Error::Unavailable { message: missing.join("; ") });
                 }

@@ -113,7 +113,15 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
     };
     let (change, mut done, can, Checks { force, dry_run }) = match command {
         MemberCommand::List => {
-            let members = client.cluster_status().await?.nodes.into_iter().map(Node::from).collect();
+            let status = client.cluster_status().await?;
+            if let Some(own) = status.nodes.iter().find(|node| node.id == status.answered_by && !node.healthy)
+            {
+                output.warn(&format!(
+                    "the list may be out of date, because it is that of node {}: {}",
+                    own.id, own.problem
+                ));
+            }
+            let members = status.nodes.into_iter().map(Node::from).collect();
             return output.show(&list("members", members, MEMBER_COLUMNS));
         }
         MemberCommand::Add { peer_address, checks } => (

@@ -10,7 +10,6 @@ mod questions;
 mod trial;
 
 use clap::{Args, Subcommand};
-use meridian_api::views::Freshness;
 use meridian_client::Client;
 use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
@@ -184,12 +183,6 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
     };
     objects.changes = ids.into_iter().map(|id| ObjectChange { id, change: Some(change.clone()) }).collect();
     change::send(client, &environment, objects, 0, terms, output).await
-}
-
-pub(crate) fn warn_if_stale(freshness: Option<&Freshness>, output: Output) {
-    if let Some(Freshness { stale: true, text, .. }) = freshness {
-        output.warn(text);
-    }
 }
 
 /// `rollout` is the version of the running rollout, or 0.

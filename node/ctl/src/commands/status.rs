@@ -70,7 +70,7 @@ pub struct StatusArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum WaitFor {
-    /// No problems, and every node healthy or deliberately drained
+    /// No problems, and every node current and healthy, or deliberately drained
     Healthy,
 }
 
@@ -214,6 +214,7 @@ impl View for Overview {
 
 #[cfg(test)]
 mod tests {
+    use meridian_client::proto::admin::diagnosis::Severity;
     use meridian_client::proto::admin::node::Service;
     use meridian_client::proto::admin::{self, ClusterStatusResponse, Node as Message};
 
@@ -306,6 +307,25 @@ mod tests {
             (vec![leader()], &["no node leads"], false),
         ] {
             assert_eq!(status(nodes, problems, None).status.is_healthy(), well);
+        }
+    }
+
+    #[test]
+    fn distance_beyond_the_timers_is_a_risk_that_holds_no_restart() {
+        for (severity, expected) in [(Severity::Ok, 0), (Severity::Warning, 1), (Severity::NeedsHuman, 1)] {
+            let latency = admin::Diagnosis {
+                subject: "latency".into(),
+                severity: severity.into(),
+                ..Default::default()
+            };
+            let response = ClusterStatusResponse {
+                nodes: vec![leader()],
+                diagnoses: vec![latency],
+                ..Default::default()
+            };
+            let status = Status::from(response);
+            assert_eq!(status.risks.len(), expected, "{severity:?}");
+            assert!(status.is_healthy());
         }
     }
 

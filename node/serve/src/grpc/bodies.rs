@@ -3,7 +3,8 @@
 //! A call holds its declared length from the prefix of its message to its response. A call that does not fit
 //! is refused instead of queued, because its unread bytes would stall the other streams of its connection.
 //!
-//! A query then waits for room for its response, and holds that until the client has taken the bytes.
+//! A query then waits for room for its response, and holds that until the client has taken the bytes. A stale node
+//! stamps its responses, so that the client can ask another one.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -253,7 +254,12 @@ where
                 Ok(admitted) => admitted,
                 Err(refused) => return Ok(refused.into_http()),
             };
-            let response = service.oneshot(Request::from_parts(head, body)).await?;
+            // Precedes the handler, because a later proof may not hold for the view that it reads.
+            let (_, stamp) = bodies.access.stamper.look();
+            let mut response = service.oneshot(Request::from_parts(head, body)).await?;
+            if !stamp.is_current() {
+                stamp.write(None, response.headers_mut());
+            }
             let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
             let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
             Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))

@@ -10,6 +10,8 @@ pub enum Subject {
     /// Whether all nodes hold the same state.
     State,
     Quorum,
+    /// Members that answer but are not current, and the causes that the nodes can tell.
+    Staleness,
     Drill,
     Leader,
     Clocks,
@@ -44,6 +46,7 @@ impl Subject {
             Self::Founding => ("founding", "first-cluster.md"),
             Self::State => ("state", "backup-and-damage.md"),
             Self::Quorum => ("quorum", "quorum-lost.md"),
+            Self::Staleness => ("staleness", "doctor.md#staleness"),
             Self::Drill => ("drill", "drills.md"),
             Self::Leader => ("leader", "quorum-lost.md"),
             Self::Clocks => ("clocks", "doctor.md#clocks"),
@@ -128,7 +131,7 @@ mod tests {
         use Subject::*;
         let of_cluster = [
             Founding, State, Quorum, Drill, Leader, Clocks, Votes, Redundancy, Members, Versions, Rollouts,
-            Policies,
+            Policies, Staleness,
         ];
         let of_host = [Configuration, Listeners, Permissions, Certificates, Disk, Latency, Limits];
         let mut names = BTreeSet::new();

@@ -304,6 +304,10 @@ impl Stamper {
         Self(Arc::new(StamperInner { replica, freshness, region }))
     }
 
+    pub fn freshness(&self) -> Freshness {
+        self.0.freshness
+    }
+
     /// The current view and its stamp. Reads the staleness first, because a later proof may not hold for an
     /// earlier view.
     pub fn look(&self) -> (Arc<View>, Stamp) {
@@ -315,6 +319,10 @@ impl Stamper {
 }
 
 impl Stamp {
+    pub fn is_current(&self) -> bool {
+        self.node.freshness.is_current(self.staleness)
+    }
+
     /// A readable ASCII explanation of why newer versions may be missing.
     pub fn degraded(&self) -> Option<String> {
         degraded(self.staleness, self.node.freshness.degraded_after, self.fresh_as_of_ms)
@@ -334,8 +342,7 @@ impl Stamp {
     /// Like [`Self::write`], but only writes what differs from the stamp that the headers have.
     pub(crate) fn rewrite(&self, written: Option<StampValues>, headers: &mut HeaderMap) -> StampValues {
         let Self { revision, fresh_as_of_ms, .. } = *self;
-        let is_degraded =
-            self.staleness.is_none_or(|staleness| staleness > self.node.freshness.degraded_after);
+        let is_degraded = !self.is_current();
         let values =
             StampValues { revision, fresh_as_of_ms, staleness_ms: self.staleness.map(millis), is_degraded };
         match written {

@@ -23,10 +23,17 @@ const QUESTION_LIFETIME: Duration = Duration::from_secs(10);
 /// Twice the rollouts that may run. Further questions do not reach the edges.
 const MAX_QUESTIONS: usize = 2_000;
 
-/// An edge that is silent for this long is forgotten, unless it is the last one of its region and scope.
-const EDGE_LIFETIME_MS: u64 = 60_000;
+/// An edge that is silent for this long is forgotten, unless it is the last one of its region and scope. It lasts until
+/// the next working day, because an edge that is refused or cut off goes on serving its copy.
+pub const EDGE_LIFETIME_MS: u64 = 86_400_000;
 
-/// Keeps a response far below the limit of peer messages. At the bound, edges that have expired make room,
+/// An edge that is silent for this long is *away*: it is neither restarting nor changing its upstream.
+const AWAY_MS: u64 = 60_000;
+
+/// The edges that are away or have stopped, which every response carries. The oldest are forgotten first.
+const MAX_AWAY: usize = 256;
+
+/// Keeps a response far below the limit of peer messages. At the bound, edges that are away make room,
 /// or else a report is ignored.
 const MAX_BYTES: usize = 4 << 20;
 
@@ -52,6 +59,11 @@ struct Report {
 impl Report {
     fn age_ms(&self) -> u64 {
         self.edge.age_ms.saturating_add(millis(self.at.elapsed()))
+    }
+
+    /// A sign-off is kept as long as a report, because the edge's former upstream would otherwise list it as silent.
+    fn kept_ms(&self) -> u64 {
+        if self.edge.has_stopped { millis(self.at.elapsed()) } else { self.age_ms() }
     }
 }
 
@@ -98,20 +110,36 @@ impl Edges {
                 self.questions.insert(question, (Instant::now(), trial.clone().or(known)));
             }
         }
-        let current = |report: &Report| NodeUptake { age_ms: report.age_ms(), ..report.edge.clone() };
-        let mut edges: Vec<_> = self.reports.values().map(current).collect();
+        let mut edges = self.prune();
         edges.sort_by_key(|edge| edge.age_ms);
         let asked: HashSet<_> = questions.iter().map(|it| (it.environment.as_str(), it.version)).collect();
         let is_asked = |it: &UptakeQuestion| asked.contains(&(it.environment.as_str(), it.version));
-        let mut seen = BTreeSet::new();
-        edges.retain_mut(|edge| {
-            edge.versions.retain(|it| it.question.as_ref().is_some_and(is_asked));
-            let stays = seen.insert(group(edge)) || edge.age_ms < EDGE_LIFETIME_MS;
-            if !stays {
-                self.remove(edge.id);
+        for edge in &mut edges {
+            let is_present = edge.age_ms < AWAY_MS;
+            edge.versions.retain(|it| is_present && it.question.as_ref().is_some_and(is_asked));
+        }
+        edges
+    }
+
+    /// Forgets the edges that are beyond a bound or replaced, and returns the others.
+    fn prune(&mut self) -> Vec<NodeUptake> {
+        let mut reports = Vec::from_iter(self.reports.values());
+        reports.sort_by_cached_key(|report| report.kept_ms());
+        let mut groups = BTreeSet::new();
+        let mut away_count = 0;
+        let mut edges = Vec::new();
+        for report in reports {
+            let age_ms = report.age_ms();
+            let is_away = age_ms >= AWAY_MS;
+            away_count += usize::from(is_away);
+            let is_within_bounds = !is_away || away_count <= MAX_AWAY && report.kept_ms() < EDGE_LIFETIME_MS;
+            if groups.insert(group(&report.edge)) || is_within_bounds {
+                edges.push(NodeUptake { age_ms, ..report.edge.clone() });
             }
-            stays
-        });
+        }
+        forget_replaced(&mut edges);
+        let kept: HashSet<u64> = edges.iter().map(|edge| edge.id).collect();
+        self.retain(|report| kept.contains(&report.edge.id));
         edges
     }
 
@@ -119,15 +147,17 @@ impl Edges {
         if edge.has_stopped {
             // It is gone at once, and not only silent.
             edge.age_ms = u64::MAX;
-        } else if self.reports.get(&edge.id).is_some_and(|known| known.age_ms() < edge.age_ms) {
-            // An edge that has moved is still passed on by its former upstream.
+        }
+        // An edge that has moved is still passed on by its former upstream.
+        let is_newer =
+            |known: &Report| known.edge.has_stopped || !edge.has_stopped && known.age_ms() < edge.age_ms;
+        if self.reports.get(&edge.id).is_some_and(is_newer) {
             return;
         }
         self.remove(edge.id);
         let bytes = ENTRY_BYTES + edge.encoded_len();
         if self.bytes + bytes > MAX_BYTES {
-            self.reports.retain(|_, report| report.age_ms() < EDGE_LIFETIME_MS);
-            self.bytes = self.reports.values().map(|report| report.bytes).sum();
+            self.retain(|report| report.age_ms() < AWAY_MS);
         }
         if self.bytes + bytes <= MAX_BYTES {
             self.bytes += bytes;
@@ -138,6 +168,27 @@ impl Edges {
     fn remove(&mut self, id: u64) {
         self.bytes -= self.reports.remove(&id).map_or(0, |report| report.bytes);
     }
+
+    fn retain(&mut self, stays: impl Fn(&Report) -> bool) {
+        self.reports.retain(|_, report| stays(report));
+        self.bytes = self.reports.values().map(|report| report.bytes).sum();
+    }
+}
+
+/// Removes each edge that is away and has started again under a new id: an edge of the same machine, address, region
+/// and scope has started after its last report.
+pub fn forget_replaced(edges: &mut Vec<NodeUptake>) {
+    let is_replaced = |old: &NodeUptake| {
+        edges.iter().any(|new| {
+            let started_ms_ago = new.age_ms.saturating_add(new.uptime_ms);
+            let is_same_place = (&new.host, &new.address, &new.region, &new.projects)
+                == (&old.host, &old.address, &old.region, &old.projects);
+            new.uptime_ms > 0 && started_ms_ago < old.age_ms && is_same_place
+        })
+    };
+    let away = edges.iter().filter(|edge| edge.age_ms >= AWAY_MS && !edge.has_stopped);
+    let replaced: HashSet<u64> = away.filter(|edge| is_replaced(edge)).map(|edge| edge.id).collect();
+    edges.retain(|edge| !replaced.contains(&edge.id));
 }
 
 /// `region/project/…`. Edges of one group can stand in for each other.

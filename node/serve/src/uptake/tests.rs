@@ -246,8 +246,38 @@ async fn edges_stay_in_scope_and_last_of_region_is_remembered() {
         questions[..1]
     );
     assert_eq!(Vec::from_iter(edges.ask(&[]).iter().map(|edge| edge.id)), [2, 1]);
-    pass(90).await;
-    let last = NodeUptake { address: "::1".into(), projects: vec!["shop".into()], ..edge(2, 90_000) };
+    pass(80_000).await;
+    assert_eq!(edges.ask(&[]).len(), 2, "a silent edge may still serve");
+    pass(10_000).await;
+    let last = NodeUptake { address: "::1".into(), projects: vec!["shop".into()], ..edge(2, 90_000_000) };
     assert_eq!(edges.ask(&[]), [last]);
     assert_eq!(edges.report(Vec::new(), "::1", &[]), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_edge_stays_until_it_is_replaced_or_crowded_out() {
+    let mut edges = edges::Edges::default();
+    let edge = |id, host: &str, uptime_ms| NodeUptake {
+        id,
+        host: host.to_owned(),
+        uptime_ms,
+        region: "canary".into(),
+        ..Default::default()
+    };
+    let ids = |edges: &mut edges::Edges| Vec::from_iter(edges.ask(&[]).iter().map(|edge| edge.id));
+    edges.report(vec![edge(1, "a", 5)], "::1", &[]);
+    pass(90).await;
+    edges.report(vec![edge(2, "a", 100_000), edge(3, "b", 5)], "::1", &[]);
+    assert_eq!(ids(&mut edges), [2, 3, 1], "one ran beside it, and one runs elsewhere");
+    edges.report(vec![edge(4, "a", 5)], "::1", &[]);
+    assert_eq!(ids(&mut edges), [2, 3, 4]);
+
+    edges.report(vec![NodeUptake { has_stopped: true, ..edge(4, "a", 5) }], "::1", &[]);
+    edges.report(vec![NodeUptake { age_ms: 9_000, ..edge(4, "a", 5) }], "::2", &[]);
+    assert!(edges.ask(&[]).iter().any(|edge| edge.has_stopped), "its former upstream does not revive it");
+
+    pass(1).await;
+    edges.report((100..400).map(|id| edge(id, "c", 5_000)).collect(), "::1", &[]);
+    pass(90).await;
+    assert_eq!(ids(&mut edges), Vec::from_iter(100..356));
 }

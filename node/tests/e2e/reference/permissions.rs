@@ -110,6 +110,7 @@ const MORE_ROUTES: &[(&str, &str)] = &[
     ("admin GET /console/events/{project}", ""),
     ("admin GET /console/session", ""),
     ("admin GET /console/issuers", ""),
+    ("admin GET /console/arrival/{project}/{environment}", ""),
     ("admin GET /console/queue/{project}/{environment}", ""),
     ("admin GET /console/rollout/{project}/{environment}", ""),
     ("admin POST /console/queue/{project}/{environment}", ""),

@@ -1,17 +1,14 @@
 //! Diagnoses the cluster as a whole from the reports of its nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus};
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 
+use super::facts::{ClusterFacts, without_majority_for};
 use super::vote_checks::votes;
-
-/// A leader that has not heard from a majority for this long cannot commit. It exceeds any sensible election
-/// timeout.
-const MAX_QUORUM_AGE: Duration = Duration::from_secs(2);
+use super::{links, staleness_checks};
 
 /// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
 /// half of the status timeout.
@@ -26,14 +23,6 @@ const SLOW_SYNC_MS: u64 = 2_000;
 /// A sync that takes this long can prevent an election, because a vote is synced before it is granted.
 const SLOW_VOTE_SYNC_MS: u64 = 100;
 
-pub(super) struct ClusterFacts<'a> {
-    pub(super) reports: &'a [NodeReport],
-    /// The leader of the newest term, if any node leads.
-    pub(super) leader: Option<&'a NodeStatus>,
-    /// Nodes that are out of service.
-    pub(super) drained: BTreeSet<u64>,
-}
-
 /// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     [
@@ -42,6 +31,7 @@ pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         quorum(seen),
         drills(seen),
         leadership(seen),
+        staleness_checks::diagnoses(seen),
         clocks(seen),
         votes(seen.reports),
     ]
@@ -67,7 +57,7 @@ fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             "take a backup first, from a node of the majority. Then stop the other node, and follow `meridian help replace-a-lost-node`",
         )
     });
-    problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ in what they hold")))
+    problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ at the same revision")))
 }
 
 fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
@@ -94,15 +84,30 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let voters = seen.reports.iter().filter(|report| report.voter);
     let (answering, silent): (Vec<&NodeReport>, Vec<&NodeReport>) =
         voters.partition(|report| report.status.as_ref().is_ok_and(|status| status.read_only.is_empty()));
+    let stale =
+        answering.iter().filter(|it| it.status.as_ref().is_ok_and(|status| seen.is_left_behind(status)));
+    let stale = Vec::from_iter(stale.map(|it| it.node_id));
     let (answering, silent) = (answering.len(), Vec::from_iter(silent.iter().map(|it| it.node_id)));
     let voters = answering + silent.len();
+    let current = answering - stale.len();
     let majority = voters / 2 + 1;
     let verb = if silent.len() == 1 { "does" } else { "do" };
     let running = seen.reports.iter().filter(|report| report.voter && report.status.is_ok()).count();
+    let here = seen.answered_by;
     vec![if answering <= majority && running > answering {
         Subject::Quorum.needs_human(
             format!("only {answering} of {voters} voters can write, {majority} are needed to publish"),
             "mend the disks of the read-only nodes; they take part again by themselves",
+        )
+    } else if answering < majority
+        && let Some(leader) = seen.working_leader().filter(|leader| leader.node_id != here)
+    {
+        Subject::Quorum.needs_human(
+            format!(
+                "node {here} reaches only {answering} of {voters} voters, but node {} leads a majority",
+                leader.node_id
+            ),
+            "ask the leader with --endpoints, and let the voters reach each other's peer ports again",
         )
     } else if answering < majority {
         Subject::Quorum.needs_human(
@@ -110,15 +115,26 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 "quorum lost: {answering} of {voters} voters answer, {majority} are needed to publish; node {} {verb} not",
                 list(&silent)
             ),
-            "bring one of them back with its disk; if the disks of a majority are gone for good, follow the runbook",
+            format!(
+                "ask the silent voters too, because node {here} may only be cut off from them. Otherwise bring one of them back \
+                 with its disk; if the disks of a majority are gone for good, follow the runbook"
+            ),
         )
-    } else if answering == majority && !silent.is_empty() {
-        Subject::Quorum.needs_human(
-            format!("no further voter may be lost: node {} {verb} not answer", list(&silent)),
-            "start it again. If it is gone for good, follow `meridian help replace-a-lost-node`",
-        )
+    } else if current <= majority && current < voters {
+        let is = if stale.len() == 1 { "is" } else { "are" };
+        let facts = [
+            (!silent.is_empty()).then(|| format!("node {} {verb} not answer", list(&silent))),
+            (!stale.is_empty()).then(|| format!("node {} {is} stale", list(&stale))),
+        ];
+        let facts = Vec::from_iter(facts.into_iter().flatten()).join(", and ");
+        let advice = match silent.is_empty() {
+            true => "stop no other voter until it has caught up",
+            false => "start it again. If it is gone for good, follow `meridian help replace-a-lost-node`",
+        };
+        Subject::Quorum.needs_human(format!("no further voter may be lost: {facts}"), advice)
     } else {
-        Subject::Quorum.ok(format!("{answering} of {voters} voters answer, {majority} are needed to publish"))
+        let state = if stale.is_empty() { "answer" } else { "are current" };
+        Subject::Quorum.ok(format!("{current} of {voters} voters {state}, {majority} are needed to publish"))
     }]
 }
 
@@ -145,13 +161,14 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     const LOOK: &str =
         "see whether a majority of the voters runs, and whether they reach each other's peer listeners";
     let Some(leader) = seen.leader else {
-        let seen = "no node leads: nothing can be published until one is elected";
+        let seen = match links::broken(seen).into_iter().find(|link| Some(link.far) == seen.leader_id()) {
+            Some(link) => format!("node {} leads, but node {} does not reach it", link.far, link.near),
+            None => "no node leads: nothing can be published until one is elected".to_owned(),
+        };
         return vec![Subject::Leader.needs_human(seen, LOOK)];
     };
     let id = leader.node_id;
-    vec![if let Some(age) =
-        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > MAX_QUORUM_AGE)
-    {
+    vec![if let Some(age) = without_majority_for(leader) {
         let seen = format!(
             "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
             age.as_secs()
@@ -169,10 +186,7 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
 
 /// Compares each clock with the leader's.
 fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
-    let clock_of = |node_id| {
-        let report = seen.reports.iter().find(|report| report.node_id == node_id);
-        report.and_then(|report| report.clock_ahead_ms)
-    };
+    let clock_of = |node_id| seen.report(node_id)?.clock_ahead_ms;
     let Some((leader, leads)) = seen.leader.and_then(|it| Some((it.node_id, clock_of(it.node_id)?))) else {
         return Vec::new();
     };
@@ -206,10 +220,11 @@ fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::diagnosis::Severity;
+    use meridian_proto::admin::{RoundTrip, Vitals};
     use meridian_proto::raft::Drill;
     use meridian_replication::Member;
 
-    use super::super::tests::answered;
+    use super::super::tests::{answered, facts};
     use super::*;
 
     /// Three voters in three regions, of which the first leads, and all is well.
@@ -218,6 +233,10 @@ mod tests {
             let mut report = answered(node_id, Some(1), 3, 90);
             report.member = Member { region: region.to_owned(), ..Member::default() };
             report.clock_ahead_ms = Some(5);
+            report.status.as_mut().unwrap().vitals = Some(Vitals {
+                round_trips: [1, 2, 3].map(|node| RoundTrip { node, micros: 1 }).into(),
+                ..Vitals::default()
+            });
             report
         };
         [(1, "a"), (2, "b"), (3, "c")].into_iter().map(node).collect()
@@ -231,10 +250,8 @@ mod tests {
     fn check(change: impl FnOnce(&mut Vec<NodeReport>), drained: &[u64], expected: &[&str]) {
         let mut reports = healthy();
         change(&mut reports);
-        let leads = |status: &&NodeStatus| status.leader == status.node_id;
-        let leader = reports.iter().filter_map(|report| report.status.as_ref().ok()).find(leads);
         let drained = drained.iter().copied().collect();
-        let mut found = diagnoses(&ClusterFacts { reports: &reports, leader, drained });
+        let mut found = diagnoses(&ClusterFacts { drained, ..facts(&reports, 1) });
         found.retain(|found| found.severity() != Severity::Ok);
         assert_eq!(found.len(), expected.len(), "{found:#?} instead of {expected:#?}");
         for (found, expected) in found.iter().zip(expected) {
@@ -269,6 +286,38 @@ mod tests {
             |nodes| status(&mut nodes[0], |status| status.quorum_age_ms = Some(9_000)),
             &[],
             &["!no majority has answered it for 9 s"],
+        );
+        check(
+            |nodes| status(&mut nodes[2], |status| status.staleness_ms = None),
+            &[],
+            &[
+                "!no further voter may be lost: node 3 is stale",
+                "!node 3 is stale, so its clients may lack changes",
+            ],
+        );
+        check(
+            |nodes| {
+                nodes.extend([4, 5].map(|node_id| answered(node_id, Some(2), 4, 90)));
+                status(&mut nodes[0], |status| status.leader = 2);
+                status(&mut nodes[1], |status| status.leader = 2);
+                nodes[2..].iter_mut().for_each(silence);
+            },
+            &[],
+            &["!node 1 reaches only 2 of 5 voters, but node 2 leads a majority"],
+        );
+        check(
+            |nodes| {
+                status(&mut nodes[1], |status| (status.leader, status.reached) = (3, vec![1, 3]));
+                status(&mut nodes[0], |status| status.leader = 3);
+                status(&mut nodes[0], |status| (status.staleness_ms, status.vitals) = (None, None));
+                silence(&mut nodes[2]);
+            },
+            &[],
+            &[
+                "!no further voter",
+                "!node 3 leads, but node 1 does not reach it",
+                "!link between node 1 and node 3",
+            ],
         );
         check(|_| {}, &[1], &["!node 1 is drained and leads all the same"]);
         check(
@@ -331,15 +380,15 @@ mod tests {
     #[test]
     fn cluster_checks_list_healthy_subjects() {
         let reports = healthy();
-        let leader = reports[0].status.as_ref().ok();
-        let found = diagnoses(&ClusterFacts { reports: &reports, leader, drained: BTreeSet::new() });
+        let found = diagnoses(&facts(&reports, 1));
         let found: Vec<_> = found.iter().map(|it| (it.subject.as_str(), it.seen.as_str())).collect();
         assert_eq!(
             found,
             [
-                ("state", "no two nodes differ in what they hold"),
+                ("state", "no two nodes differ at the same revision"),
                 ("quorum", "3 of 3 voters answer, 2 are needed to publish"),
                 ("leader", "node 1 leads in term 3"),
+                ("staleness", "3 of 3 members are current"),
                 ("clocks", "at most 0 ms from the leader's"),
                 ("votes", "a 1, b 1, c 1"),
             ]

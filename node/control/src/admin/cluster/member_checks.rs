@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus, ServiceState};
+use meridian_serve::config::Freshness;
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 use meridian_serve::observability::host_checks::{NodeFacts, diagnose};
 
+use super::facts::is_current;
+
 /// Returns the problems of each subject, or one line that it is fine.
-pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
+pub(super) fn diagnoses(reports: &[NodeReport], freshness: Freshness, now_ms: u64) -> Vec<Diagnosis> {
     let answers: Vec<&NodeStatus> = reports.iter().filter_map(|report| report.status.as_ref().ok()).collect();
     let told = reports.iter().filter_map(|report| {
         let NodeStatus { vitals, certificate_lives_ms, .. } = report.status.as_ref().ok()?;
@@ -19,10 +22,10 @@ pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
             certificate_lives_ms,
         })
     });
-    [members(reports), versions(&answers), diagnose(&told.collect::<Vec<_>>(), now_ms)].concat()
+    [members(reports, freshness), versions(&answers), diagnose(&told.collect::<Vec<_>>(), now_ms)].concat()
 }
 
-fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
+fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
     let voters = || reports.iter().filter(|report| report.voter);
     // A removal is a change, which needs a majority.
     let has_majority = 2 * voters().filter(|report| report.status.is_ok()).count() > voters().count();
@@ -52,7 +55,9 @@ fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
         })
     });
     problems_or(findings.collect(), || {
-        Some(Subject::Members.ok(format!("all {} answer, and are ready", reports.len())))
+        let is_well = |report: &NodeReport| report.status.as_ref().is_ok_and(|it| is_current(it, freshness));
+        let seen = format!("all {} answer, and are ready", reports.len());
+        reports.iter().all(is_well).then(|| Subject::Members.ok(seen))
     })
 }
 
@@ -83,7 +88,11 @@ mod tests {
         for (silent, is_advised) in [(1, true), (2, false)] {
             let mut reports = [1, 2, 3].map(|id| answered(id, Some(1), 3, 90));
             reports[..silent].iter_mut().for_each(|report| report.status = Err("no answer".to_owned()));
-            assert_eq!(members(&reports)[0].advice.contains("member remove"), is_advised, "{silent} silent");
+            assert_eq!(
+                members(&reports, Freshness::default())[0].advice.contains("member remove"),
+                is_advised,
+                "{silent} silent"
+            );
         }
     }
 
@@ -92,7 +101,7 @@ mod tests {
         let check = |change: fn(&mut NodeReport), expected: &[(&str, Severity, &str)]| {
             let mut reports = [answered(1, Some(1), 3, 90), answered(2, Some(1), 3, 90)];
             change(&mut reports[1]);
-            let found = diagnoses(&reports, 0);
+            let found = diagnoses(&reports, Freshness::default(), 0);
             let told: Vec<_> =
                 found.iter().map(|it| (it.subject.as_str(), it.severity(), it.seen.as_str())).collect();
             assert_eq!(told, expected);
@@ -100,6 +109,7 @@ mod tests {
         let everywhere = ("versions", Ok, "1 everywhere");
         let ready = ("members", Ok, "all 2 answer, and are ready");
         check(|_| {}, &[ready, everywhere]);
+        check(|report| report.status.as_mut().unwrap().staleness_ms = None, &[everywhere]);
         check(
             |report| report.status = Err("no answer within 500ms".to_owned()),
             &[("members", NeedsHuman, "node 2: no answer within 500ms"), everywhere],

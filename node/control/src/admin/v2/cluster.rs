@@ -58,7 +58,9 @@ pub(super) async fn describe_cluster(
 
     response.edges = survey.edges(|project| project.parse().is_ok_and(|name: Name| caller.sees(&name)));
     response.edge_count = response.edges.len() as u32;
-    response.edges.sort_by_cached_key(|it| (Reverse(it.silent_ms), it.region.clone(), it.name.clone()));
+    response
+        .edges
+        .sort_by_cached_key(|it| (Reverse((it.silent_ms, it.is_stale)), it.region.clone(), it.name.clone()));
     response.edges.truncate(MAX_EDGES);
     Ok(response)
 }

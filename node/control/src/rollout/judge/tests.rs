@@ -278,6 +278,29 @@ fn laggards_of_reverted_rollout_are_those_of_its_stages() {
 }
 
 #[test]
+fn silent_node_is_a_laggard_also_if_no_wait_is_held_for_it() {
+    const HOUR_MS: u64 = 3_600_000;
+    for (edge, is_drained, silent_ms, expected) in [
+        (None, false, 0, Some("node 1 does not answer")),
+        (None, true, 0, Some("node 1 does not answer")),
+        (Some("::1"), false, 5_000, Some("edge ::1 has not reported for 5 s")),
+        (Some("::1"), false, 23 * HOUR_MS, Some("edge ::1 has not reported for 23 h")),
+        (Some("::1"), false, u64::MAX, None),
+    ] {
+        let mut case = Case::new();
+        case.counts(2).serves = 42;
+        let node = &mut case.survey.nodes[1];
+        node.edge = edge.map(str::to_owned);
+        node.is_drained = is_drained;
+        node.silent_ms = Some(silent_ms);
+        let progress = case.survey.progress(&meridian_serve::uptake::parse(SHOP).unwrap(), 42, None);
+        let named = Vec::from_iter(progress.laggards.iter().map(|it| format!("{} {}", it.name, it.why)));
+        assert_eq!(named, Vec::from_iter(expected));
+        assert!(progress.in_all_regions, "the other node of its region has the version");
+    }
+}
+
+#[test]
 fn missing_name_holds_from_second_session() {
     let mut case = Case::new();
     let held = r#"hold missing-name: at least 2 applications ask for "old_banner", which version 42 lacks"#;

@@ -8,6 +8,7 @@ use std::mem;
 use std::time::Duration;
 
 use meridian_api::rollouts::DescribedRollout;
+use meridian_api::views::Unconfirmed;
 use meridian_client::Error;
 use meridian_client::proto::admin::ListRolloutsRequest;
 use meridian_client::proto::admin::rollout::State;
@@ -241,17 +242,18 @@ async fn ending(
     let asked = ListRolloutsRequest { project, environment, running: false, version };
     let described = applier.run.client.describe_rollouts(asked.clone()).await?;
     let results = Results::of(&described, version);
-    let done =
-        Done { project: asked.project, environment: asked.environment, version, state: "done", results };
     let listed = described.base.unwrap_or_default();
     let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
+    let unconfirmed = Unconfirmed::from(&progress);
     let ended = match progress.state() {
         State::Done if progress.in_all_regions => {
-            applier.show(&done);
+            let ListRolloutsRequest { project, environment, .. } = asked;
+            applier.show(&Done { project, environment, version, state: "done", unconfirmed, results });
             return Ok(Outcome::Reached);
         }
         State::Done | State::Baking | State::Paused => {
-            *last_seen = format!("not all regions are known to serve version {version}");
+            let gap = unconfirmed.sentence("it").map(|gap| format!(": {gap}")).unwrap_or_default();
+            *last_seen = format!("not all regions are known to serve version {version}{}", clean(&gap));
             return Ok(Outcome::Waits);
         }
         State::Unspecified => {
@@ -278,18 +280,22 @@ struct Done {
     environment: String,
     version: u64,
     state: &'static str,
+    #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
+    unconfirmed: Unconfirmed,
     #[serde(flatten)]
     results: Results,
 }
 
 impl View for Done {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Self { project, environment, version, results, .. } = self;
-        writeln!(
-            to,
-            "{}",
-            results.after(format!("done: all regions serve {project}/{environment} version {version}"))
-        )
+        let Self { project, environment, version, unconfirmed, results, .. } = self;
+        let line = match unconfirmed.sentence("it") {
+            Some(gap) => {
+                format!("done: {project}/{environment} version {version} is served; {}", clean(&gap))
+            }
+            None => format!("done: all regions serve {project}/{environment} version {version}"),
+        };
+        writeln!(to, "{}", results.after(line))
     }
 }
 

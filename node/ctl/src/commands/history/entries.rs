@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use meridian_api::views::{Entry, Freshness};
+use meridian_api::views::Entry;
 use meridian_client::proto::admin::GetObjectsRequest;
 use meridian_client::proto::admin_v2::HistoryRequest;
 use meridian_client::{Client, Error};
@@ -70,9 +70,6 @@ async fn fetch(
         request.limit = missing.min(MAX_PAGE_RELEASES);
         request.object = history.id.clone().unwrap_or_default();
         let page = client.history(request.clone()).await?;
-        if history.id.is_some() && request.before_version == 0 {
-            crate::commands::objects::warn_if_stale(page.freshness.map(Freshness::from).as_ref(), output);
-        }
         history.id = history.id.and(Some(page.id));
         history.releases.extend(page.entries.into_iter().take(missing as usize).map(Entry::from));
         if page.next_before_version == 0 && history.id.is_some() && page.oldest_version > 1 {

@@ -3,16 +3,18 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use meridian_api::views::Unconfirmed;
 use meridian_client::Client;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::commands::rollout::wait::{self, Laggard};
 use crate::names::EnvironmentName;
+use crate::text::clean;
 use crate::view::View;
 
-/// Streams have a stop within this time, and so the count tells of those that hang or poll.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Streams have a stop within this time, and edges have counted their clients. So the count tells of those that hang or poll.
+const PATIENCE: Duration = Duration::from_millis(2_500);
 
 /// The stop is made, so its answer must not wait long for a count.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -21,65 +23,85 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Serialize)]
 pub(super) struct Arrival {
-    clients: u64,
-    updated_clients: u64,
-    /// A sample.
-    laggards: Vec<Laggard>,
-    /// Clients reject the version of the running rollout, and so its twin with the stop.
-    needs_abort: bool,
+    /// `None` if no node has answered in time.
+    #[serde(flatten)]
+    count: Option<Count>,
     #[serde(skip)]
     at: String,
     #[serde(skip)]
     names_laggards: bool,
 }
 
+#[derive(Serialize)]
+struct Count {
+    clients: u64,
+    updated_clients: u64,
+    /// A sample.
+    laggards: Vec<Laggard>,
+    #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
+    unconfirmed: Unconfirmed,
+    /// Clients reject the version of the running rollout, and so its twin with the stop.
+    needs_abort: bool,
+}
+
 impl Arrival {
-    /// `None` if no node answers in time.
     pub(super) async fn of(
         client: &Client,
         at: &EnvironmentName,
         version: u64,
         names_laggards: bool,
-    ) -> Option<Self> {
+    ) -> Self {
         let began = Instant::now();
-        let mut arrival = None;
+        let mut count = None;
         while let Ok(Ok(seen)) = timeout_at(began + TIMEOUT, wait::poll(client, at, version)).await {
             let is_complete = seen.progress.laggards.is_empty();
-            arrival = Some(Self {
+            count = Some(Count {
                 clients: seen.progress.clients,
                 updated_clients: seen.progress.updated_clients,
+                unconfirmed: Unconfirmed::from(&seen.progress),
                 laggards: seen.progress.laggards.into_iter().map(Laggard::from).collect(),
                 needs_abort: seen.is_rollout_rejected,
-                at: at.to_string(),
-                names_laggards,
             });
             if is_complete || began.elapsed() >= PATIENCE {
                 break;
             }
             sleep(POLL_INTERVAL).await;
         }
-        arrival
+        Self { count, at: at.to_string(), names_laggards }
+    }
+
+    pub(super) fn is_uncounted(arrival: &Option<Self>) -> bool {
+        arrival.as_ref().is_none_or(|arrival| arrival.count.is_none())
+    }
+
+    pub(super) fn is_on_all_nodes(&self) -> bool {
+        self.count.as_ref().is_some_and(|count| count.unconfirmed.is_empty())
     }
 }
 
 impl View for Arrival {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Self { clients, updated_clients, laggards, at, .. } = self;
-        let count = match clients {
-            0 => "the nodes know of no client that streams or polls".to_owned(),
-            _ => format!("{updated_clients} of {clients} clients have the stop"),
+        let Some(Count { clients, updated_clients, laggards, unconfirmed, needs_abort }) = &self.count else {
+            let hint = if self.names_laggards { "" } else { "; repeat it with --wait" };
+            return writeln!(to, "no node has told in time which clients have the stop{hint}");
         };
-        match (laggards.is_empty(), self.names_laggards) {
-            (true, _) => writeln!(to, "{count}")?,
-            (false, false) => {
-                writeln!(to, "{count}; repeat it with --wait to see which clients and nodes lack it")?
+        let count = match (clients, unconfirmed.sentence("it")) {
+            (0, None) => "the nodes know of no client that streams or polls".to_owned(),
+            (_, None) => format!("{updated_clients} of {clients} clients have the stop"),
+            (_, Some(gap)) => {
+                format!("{updated_clients} of {clients} counted clients have the stop; {}", clean(&gap))
             }
-            (false, true) => {
-                writeln!(to, "{count}; these lack it:")?;
-                Laggard::write_all(laggards, now_ms, to)?;
-            }
+        };
+        if self.names_laggards && !laggards.is_empty() {
+            writeln!(to, "{count}{}", if unconfirmed.is_empty() { "; these lack it:" } else { ":" })?;
+            Laggard::write_all(laggards, now_ms, to)?;
+        } else if laggards.len() > unconfirmed.named_count() {
+            writeln!(to, "{count}; repeat it with --wait to see which clients and nodes lack it")?;
+        } else {
+            writeln!(to, "{count}")?;
         }
-        if self.needs_abort {
+        if *needs_abort {
+            let at = &self.at;
             writeln!(
                 to,
                 "clients that reject the running rollout lack the stop: `meridian rollout abort {at} --reason TEXT` delivers it"

@@ -73,14 +73,18 @@ pub(super) async fn send(
         .await
         .map_err(|error| with_hint(*error, at, now, queue))?;
     let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
-    let mut report = Report::new(ChangedObjects::new(&request, response), &objects);
-    let change = &report.change;
-    super::warn_if_stale(change.freshness.as_ref(), output);
-    // A staged stop has not reached most clients yet, and `--wait` follows it.
-    if change.is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
-        report.arrival = Arrival::of(client, at, version, wait.requested().is_some()).await;
+    let change = ChangedObjects::new(&request, response);
+    if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {
+        output.warn(&freshness.text);
     }
-    let (Some(queued), Some(mut wait)) = (&change.queued, wait.requested()) else {
+    // A staged stop has not reached most clients yet, and `--wait` follows it.
+    let arrival =
+        match change.is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
+            true => Some(Arrival::of(client, at, version, wait.requested().is_some()).await),
+            false => None,
+        };
+    let mut report = Report::new(change, &objects, arrival);
+    let (Some(queued), Some(mut wait)) = (&report.change.queued, wait.requested()) else {
         return wait.show_and_wait(client, at, version, &report, output).await;
     };
     output.show_before_wait(&report);
@@ -148,7 +152,7 @@ struct Report {
     lines: Vec<String>,
     #[serde(flatten)]
     change: ChangedObjects,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Arrival::is_uncounted")]
     arrival: Option<Arrival>,
 }
 
@@ -179,14 +183,15 @@ fn words(changed: &Changed) -> Vec<String> {
 }
 
 impl Report {
-    fn new(change: ChangedObjects, objects: &Objects) -> Self {
+    fn new(change: ChangedObjects, objects: &Objects, arrival: Option<Arrival>) -> Self {
         let is_unforced = change.warnings.iter().any(|warning| warning.rule == rule::STOP_UNFORCED);
         let switch = match objects.changes.first().and_then(|first| first.change.as_ref()) {
             _ if is_unforced => Some("off"),
             Some(Change::Enabled(on)) => Some(if *on { "on" } else { "off" }),
             _ => change.is_stop.then_some("stopped"),
         };
-        let mut lines = lines(&change, switch);
+        let is_everywhere = arrival.as_ref().is_none_or(Arrival::is_on_all_nodes);
+        let mut lines = lines(&change, switch, is_everywhere);
         if change.validate_only || change.is_stop || objects.edits.iter().any(|edit| edit.content.is_some()) {
             lines.extend(change.changed.iter().flat_map(words));
         }
@@ -195,7 +200,7 @@ impl Report {
         lines.extend(lifts.map(|Stop { id, gives }| {
             format!("{id} gives {gives} until `meridian flag enable {at} {}`", shell_word(id))
         }));
-        Self { lines, change, arrival: None }
+        Self { lines, change, arrival }
     }
 }
 
@@ -218,7 +223,7 @@ impl View for Report {
 }
 
 /// The first line says what happened, and when all regions have it. Several objects get a line each.
-fn lines(change: &ChangedObjects, switch: Option<&str>) -> Vec<String> {
+fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> Vec<String> {
     let at = format!("{}/{}", change.project, change.environment);
     if let Some(queued) = &change.queued {
         return vec![format!(
@@ -249,7 +254,8 @@ fn lines(change: &ChangedObjects, switch: Option<&str>) -> Vec<String> {
     let first = if change.validate_only {
         format!("valid: {at} would be at version {version} ({summary}): {long}{when}")
     } else if change.blocks_for_ms == 0 && !rollout.is_empty() {
-        format!("{at}: {short} in all regions (version {version}){when}")
+        let place = if is_everywhere { " in all regions" } else { "" };
+        format!("{at}: {short}{place} (version {version}){when}")
     } else {
         format!("published {at} version {version} ({summary}): {long}{when}")
     };

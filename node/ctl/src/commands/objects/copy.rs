@@ -41,7 +41,6 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     let mut objects = Objects::default();
     objects.edits = std::mem::take(&mut compared.copies);
     let comparison = Comparison::from(compared);
-    super::warn_if_stale(comparison.freshness.as_ref(), output);
     for id in &comparison.differing {
         output.warn(&format!("the copy uses {id}, which differs in {}: name it to copy it too", copy.to));
     }

@@ -95,7 +95,6 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         all.more = next.more;
         all.objects.extend(next.objects);
     }
-    super::warn_if_stale(all.surroundings.freshness.as_ref(), output);
     if all.last_changes_pending {
         output.note("the node has not compared all releases yet: list again for the missing last changes");
     }

@@ -84,10 +84,6 @@ async fn get_rules(client: &Client, source: &Source, ids: Vec<String>, output: O
     for id in ids {
         request.id = id;
         let described = Objects::from(client.describe_objects(request.clone()).await?);
-        super::warn_if_stale(
-            described.surroundings.freshness.as_ref().filter(|_| rules.objects.is_empty()),
-            output,
-        );
         rules.objects.extend(described.objects);
     }
     output.show(&rules)

@@ -42,7 +42,6 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     }
     let has_changes = request.changes.is_some();
     let tried = Tried { has_changes, ..client.try_user(request).await?.into() };
-    super::warn_if_stale(tried.freshness.as_ref(), output);
     let (project, environment) = asked.environment.parts();
     let mut listing = DescribeObjectsRequest::default();
     listing.base = Some(ListObjectsRequest { project, environment, limit: 1, ..Default::default() });

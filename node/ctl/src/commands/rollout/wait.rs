@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use meridian_api::rollouts::DescribedRollout;
-use meridian_api::views::{Rollout, is_running, state_name};
+use meridian_api::views::{Rollout, Unconfirmed, is_running, state_name};
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
 use meridian_client::{Client, Error};
@@ -244,6 +244,8 @@ pub(crate) struct Waited {
     clients: u64,
     updated_clients: u64,
     laggards: Vec<Laggard>,
+    #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
+    unconfirmed: Unconfirmed,
     rollout: Option<Rollout>,
     #[serde(flatten)]
     results: Results,
@@ -284,18 +286,9 @@ impl Waited {
     fn new(goal: Goal, at: &EnvironmentName, version: u64, seen: Seen) -> Self {
         let Seen { progress, rollout, results, .. } = seen;
         let (reached, state) = (goal.is_reached(&progress), progress.state());
+        let unconfirmed = Unconfirmed::from(&progress);
+        let share = share(&progress, &unconfirmed, version);
         let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
-        // Rounded down, so that 100.0 % means all.
-        let share = match updated_clients.saturating_mul(1_000).checked_div(clients) {
-            Some(share) => {
-                format!(
-                    "{updated_clients} of {clients} clients ({}.{} %) have version {version}",
-                    share / 10,
-                    share % 10
-                )
-            }
-            None => "no client has a config stream".to_owned(),
-        };
         let ended = rollout
             .as_ref()
             .map(|it| it.base.clone())
@@ -322,6 +315,12 @@ impl Waited {
             State::Done if !reached => {
                 late(format!("; not all regions are known to serve version {version}"))
             }
+            State::Done if !unconfirmed.is_empty() => {
+                Ok(format!("done: {at} version {version} is served; {share}"))
+            }
+            State::Baking | State::Paused if !unconfirmed.is_empty() => {
+                Ok(format!("{at} version {version} is served; {share}"))
+            }
             State::Done if in_all_regions => {
                 Ok(format!("done: all regions serve {at} version {version}; {share}"))
             }
@@ -339,6 +338,7 @@ impl Waited {
             clients,
             updated_clients,
             laggards: laggards.into_iter().map(Laggard::from).collect(),
+            unconfirmed,
             rollout: rollout.map(Rollout::from),
         }
     }
@@ -348,6 +348,26 @@ impl Waited {
         let failure = self.result.as_ref().err().map(|error| output.error(error));
         let shown = output.show(view);
         failure.map_or(shown, |code| Err(Exit::Code(code)))
+    }
+}
+
+/// Has a percentage only if every node and edge has confirmed the version, because the others may have uncounted clients.
+fn share(progress: &RolloutProgress, unconfirmed: &Unconfirmed, version: u64) -> String {
+    let RolloutProgress { clients, updated_clients, .. } = *progress;
+    // Rounded down, so that 100.0 % means all.
+    let per_mille = updated_clients.saturating_mul(1_000).checked_div(clients);
+    match (unconfirmed.sentence("it"), per_mille) {
+        (Some(gap), _) => {
+            format!("{updated_clients} of {clients} counted clients have version {version}; {}", clean(&gap))
+        }
+        (None, Some(share)) => {
+            format!(
+                "{updated_clients} of {clients} clients ({}.{} %) have version {version}",
+                share / 10,
+                share % 10
+            )
+        }
+        (None, None) => "no client has a config stream".to_owned(),
     }
 }
 
@@ -418,13 +438,24 @@ mod tests {
         check(
             &late,
             "LAGGARD  REGION   KEY  HAS  WHY\nnode 5   eu-west       -    does not answer\n",
-            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
+            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"unconfirmed":["node 5 in eu-west does not answer"],"rollout":null}"#,
         );
-        assert!(
-            late.result
-                .unwrap_err()
-                .text()
-                .contains("not in time: 970 of 1000 clients (97.0 %) have version 42")
+        assert!(late.result.unwrap_err().text().contains(
+            "not in time: 970 of 1000 counted clients have version 42; node 5 in eu-west does not answer"
+        ));
+    }
+
+    #[test]
+    fn wait_says_all_only_without_a_silent_node() {
+        assert_eq!(
+            waited("done", State::Done, true, 1_000).result.ok().unwrap(),
+            "done: shop/live version 42 is served; 1000 of 1000 counted clients have version 42; node 5 in eu-west does not \
+             answer, so its clients may lack it"
+        );
+        let progress = RolloutProgress { clients: 1_000, updated_clients: 970, ..Default::default() };
+        assert_eq!(
+            share(&progress, &Unconfirmed::default(), 42),
+            "970 of 1000 clients (97.0 %) have version 42"
         );
     }
 }

@@ -200,6 +200,18 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
         record("meridian:follower_answers:max", followers("meridian_raft_follower_answers")),
         record("meridian:follower_lag_entries:max", followers("meridian_raft_follower_lag_entries")),
         record("meridian:voters_silent:count", format!("sum by (cluster_id, role) ({VOTERS} == bool 0)")),
+        record("meridian:member_current:min", aggregate("min", &["node"], "meridian_member_current")),
+        record(
+            "meridian:voters_stale:count",
+            format!(
+                "count by (cluster_id, role) (\n  {VOTERS} == 1\n  and on (cluster_id, node) meridian:member_current:min == 0\n)"
+            ),
+        ),
+        record(
+            "meridian:voters_not_current:count",
+            "meridian:voters_silent:count + meridian:voters_stale:count\n  or meridian:voters_silent:count"
+                .to_owned(),
+        ),
         // The number of followers that can fail without losing the quorum.
         record("meridian:voters_spare:count", format!("floor(count by (cluster_id, role) ({VOTERS}) / 2)")),
         record("meridian:raft_term:max", aggregate("max", &[], "meridian_raft_term")),
@@ -219,7 +231,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
         ),
         alert(
             "MeridianNoSpareVoter",
-            "meridian:voters_silent:count > 0\n  and meridian:voters_silent:count >= meridian:voters_spare:count",
+            "meridian:voters_not_current:count > 0\n  and meridian:voters_not_current:count >= meridian:voters_spare:count",
             "1m",
             PAGE,
             "if one more voter is lost, nothing can be published",

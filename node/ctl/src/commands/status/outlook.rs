@@ -20,7 +20,7 @@ const MAX_EDGES_SHOWN: usize = 20;
 const EDGE_COLUMNS: &[Column<Edge>] = &[
     ("EDGE", |edge, _| edge.name.clone()),
     ("REGION", |edge, _| edge.region.clone()),
-    ("HEALTH", |edge, _| edge.silent_ms.map_or("connected".into(), |ms| format!("silent for {}", span(ms)))),
+    ("HEALTH", |edge, _| edge.health()),
     ("UPTIME", |edge, _| if edge.uptime_ms == 0 { "unknown".into() } else { span(edge.uptime_ms) }),
     ("STREAMS", |edge, _| edge.streams.to_string()),
 ];
@@ -56,6 +56,10 @@ struct Edge {
     uptime_ms: u64,
     /// `None` while it reports.
     silent_ms: Option<u64>,
+    /// It reports, but is not current.
+    stale: bool,
+    /// `None` if the edge does not know it, or is too old to tell.
+    staleness_ms: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -71,13 +75,18 @@ struct Credential {
 
 impl From<DescribeClusterResponse> for Outlook {
     fn from(response: DescribeClusterResponse) -> Self {
-        let edge = |admin_v2::Edge { name, region, streams, uptime_ms, silent_ms, .. }| Edge {
-            name,
-            region,
-            streams,
-            uptime_ms,
-            silent_ms,
-        };
+        let edge =
+            |admin_v2::Edge {
+                 name, region, streams, uptime_ms, silent_ms, is_stale, staleness_ms, ..
+             }| Edge {
+                name,
+                region,
+                streams,
+                uptime_ms,
+                silent_ms,
+                stale: is_stale,
+                staleness_ms,
+            };
         let credential = |credential: admin_v2::ExpiringCredential| Credential {
             id: credential.id,
             environment: Some(credential.environment).filter(|name| !name.is_empty()),
@@ -117,16 +126,20 @@ impl Outlook {
     }
 
     pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {
-        let mut diagnoses = Vec::new();
-        let silent = Vec::from_iter(self.edges.iter().filter_map(|edge| Some((edge, edge.silent_ms?))));
-        for (Edge { name, region, .. }, silent_ms) in silent.iter().take(MAX_EDGES_SHOWN) {
-            let seen = format!("edge {name} in {region} has not reported for {}", span(*silent_ms));
-            let advice =
-                "check that it runs and reaches its upstream; the cluster forgets it within ten minutes";
-            diagnoses.push(warning("edges", seen, advice.to_owned(), "edge.md"));
+        let mut diagnoses = Vec::from_iter(self.edges.iter().filter_map(Edge::diagnosis));
+        let connected = self.edge_count.saturating_sub(diagnoses.len());
+        if diagnoses.len() > MAX_EDGES_SHOWN {
+            let seen = format!("{} more are silent or stale", diagnoses.len() - MAX_EDGES_SHOWN);
+            diagnoses.truncate(MAX_EDGES_SHOWN);
+            diagnoses.push(warning(
+                "edges",
+                seen,
+                "see `meridian status --output json`".to_owned(),
+                "edge.md",
+            ));
         }
-        if self.edge_count > silent.len() {
-            diagnoses.push(ok("edges", format!("{} connected", self.edge_count - silent.len())));
+        if connected > 0 {
+            diagnoses.push(ok("edges", format!("{connected} connected")));
         }
         let expiring = |seen, advice| warning("credentials", seen, advice, "doctor.md#credentials");
         diagnoses.extend(self.expiring.iter().map(|it| expiring(it.fact(now_ms), it.advice())));
@@ -158,6 +171,33 @@ impl Outlook {
     fn unlisted(&self) -> Option<String> {
         let more = self.expiring_count.saturating_sub(self.expiring.len());
         (more > 0).then(|| format!("{more} more keys or tokens expire soon"))
+    }
+}
+
+impl Edge {
+    fn health(&self) -> String {
+        match (self.silent_ms, self.stale, self.staleness_ms) {
+            (Some(silent_ms), ..) => format!("silent for {}", span(silent_ms)),
+            (None, true, Some(staleness_ms)) => format!("stale for {}", span(staleness_ms)),
+            (None, true, None) => "stale".to_owned(),
+            (None, false, _) => "connected".to_owned(),
+        }
+    }
+
+    /// `None` if it is well.
+    fn diagnosis(&self) -> Option<Diagnosis> {
+        let (fact, advice) = match self.silent_ms {
+            Some(silent_ms) => (
+                format!("has not reported for {}", span(silent_ms)),
+                "if it runs, it serves old flags: check its token and its upstream. The cluster forgets it after a day",
+            ),
+            None if self.stale => {
+                (format!("is {}", self.health()), "check its log, and whether its upstream is current")
+            }
+            None => return None,
+        };
+        let seen = format!("edge {} in {} {fact}", self.name, self.region);
+        Some(warning("edges", seen, advice.to_owned(), "edge.md"))
     }
 }
 

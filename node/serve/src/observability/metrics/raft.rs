@@ -1,4 +1,4 @@
-//! Metrics of the leader's followers, and the flush latency of the Raft log.
+//! Metrics of this member and of the leader's followers, and the flush latency of the Raft log.
 
 use std::fmt;
 
@@ -26,6 +26,13 @@ impl Collector for Raft {
         let Some(handle) = self.0.handle() else { return Ok(()) };
         let followers = handle.followers();
         let mut out = Scrape(encoder);
+        if let Some((replica, freshness)) = self.0.freshness() {
+            let help = "1 if the member's staleness is at most `freshness.degraded_after_ms`, else 0";
+            let mut metric = out.family("meridian_member_current", help, MetricType::Gauge)?;
+            let is_current = freshness.is_current(replica.staleness());
+            let labels = [("node", handle.node_id().to_string())];
+            ConstGauge::new(f64::from(is_current)).encode(metric.encode_family(&labels)?)?;
+        }
         for (index, (name, help)) in FOLLOWER_METRICS.into_iter().enumerate() {
             let mut metric = out.family(name, help, MetricType::Gauge)?;
             for (node_id, follower) in &followers {

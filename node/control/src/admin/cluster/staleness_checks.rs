@@ -1,0 +1,191 @@
+//! Diagnoses the members that answer but are not current, with the causes that the reports show.
+//!
+//! `meridian status` prints no advice, so a finding names the command that helps.
+
+use meridian_proto::admin::Diagnosis;
+use meridian_replication::{NodeReport, NodeStatus};
+use meridian_serve::config::Freshness;
+use meridian_serve::observability::diagnosis::{Subject, problems_or};
+
+use super::facts::{ClusterFacts, ShrunkLog, is_current};
+use super::links::{self, Link};
+
+pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    let left_behind = seen.answers().filter(|(_, status)| seen.is_left_behind(status));
+    let mut findings = Vec::from_iter(left_behind.map(|(_, status)| stale(status)));
+    findings.extend(links::broken(seen).into_iter().map(|link| broken_link(seen, link)));
+    findings.extend(seen.shrunk_logs.iter().map(|log| shrunk_log(seen, log)));
+    problems_or(findings, || {
+        let current = seen.answers().filter(|(_, status)| is_current(status, seen.freshness)).count();
+        let members = seen.reports.len();
+        (current == members)
+            .then(|| Subject::Staleness.ok(format!("{current} of {members} members are current")))
+    })
+}
+
+/// Finds the stale followers whose log ends before the index that they have acknowledged.
+///
+/// Awaits `later` only to confirm a suspicion, because a follower may have answered before the leader did.
+pub(super) async fn shrunk_logs(
+    reports: &[NodeReport],
+    freshness: Freshness,
+    later: impl Future<Output = Vec<NodeReport>>,
+) -> Vec<ShrunkLog> {
+    let Some(leader) = super::leader(reports) else { return Vec::new() };
+    let shrunk = |report: &NodeReport| {
+        let status = report.status.as_ref().ok()?;
+        let acknowledged_index = *leader.acknowledged.get(&report.node_id)?;
+        // The leader of a later term may have removed entries that were not committed.
+        let is_shrunk = status.term == leader.term && status.last_index < acknowledged_index;
+        let log = ShrunkLog { node_id: report.node_id, acknowledged_index, last_index: status.last_index };
+        (is_shrunk && !is_current(status, freshness)).then_some(log)
+    };
+    match reports.iter().find_map(shrunk) {
+        Some(_) => later.await.iter().filter_map(shrunk).collect(),
+        None => Vec::new(),
+    }
+}
+
+/// The text has no time, because a drill compares the problems before and after its fault.
+fn stale(status: &NodeStatus) -> Diagnosis {
+    let id = status.node_id;
+    match status.ready {
+        true => Subject::Staleness.needs_human(
+            format!("node {id} is stale, so its clients may lack changes"),
+            "if its lag falls, it is catching up: wait. Otherwise look at its log, its disk and its link to the leader",
+        ),
+        false => Subject::Staleness.warning(
+            format!("node {id} is stale, and not ready yet"),
+            "wait; if this does not change for minutes, look at its log",
+        ),
+    }
+}
+
+fn broken_link(seen: &ClusterFacts<'_>, Link { near, far }: Link) -> Diagnosis {
+    let mut text = format!("the link between node {near} and node {far} is broken");
+    let leader =
+        seen.leader_id().filter(|leader| [near, far].contains(leader)).and_then(|id| seen.report(id));
+    if let Some(leader) = leader
+        && let Some(next) = links::successor(seen, &[near, far])
+    {
+        text += &format!(
+            "; `meridian leader transfer --to {}` gives the lead to a voter that reaches both",
+            next.node_id
+        );
+        if links::rank(seen, leader) < links::rank(seen, next) {
+            text += &format!(", but the placement takes it back unless it prefers {}", next.member.region);
+        }
+    }
+    Subject::Staleness.needs_human(text, "let the two nodes reach each other's peer ports again")
+}
+
+fn shrunk_log(seen: &ClusterFacts<'_>, log: &ShrunkLog) -> Diagnosis {
+    let ShrunkLog { node_id, acknowledged_index, last_index } = log;
+    let way_out = match links::successor(seen, &[]) {
+        Some(next) => format!("`meridian leader transfer --to {}`", next.node_id),
+        None => "a restart of the leader".to_owned(),
+    };
+    Subject::Staleness.needs_human(
+        format!(
+            "the log of node {node_id} has gone back from entry {acknowledged_index} to {last_index}, as with an old image of its \
+             disk; it catches up only after {way_out}"
+        ),
+        "never start a node from a copy of its disk, because it forgets its votes and the changes that it has acknowledged. \
+         If no copy was used, the disk loses synced writes: follow `meridian help replace-a-lost-node`",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_model::Name;
+    use meridian_proto::admin::diagnosis::Severity;
+
+    use super::super::tests::{answered, facts};
+    use super::*;
+
+    const STALE: &str = "node 3 is stale, so its clients may lack changes";
+    const LINK: &str = "the link between node 1 and node 3 is broken";
+    const TRANSFER: &str = "; `meridian leader transfer --to 2` gives the lead to a voter that reaches both";
+
+    /// Node 1 leads three voters in regions of their own. Each list has the peers that a node reaches.
+    fn cluster(reached: [&[u64]; 3]) -> Vec<NodeReport> {
+        let report = |(node_id, reached): (u64, &[u64])| {
+            let mut report = answered(node_id, Some(1), 3, 90);
+            report.member.region = format!("r{node_id}");
+            status(&mut report).reached = reached.to_vec();
+            report
+        };
+        (1..).zip(reached).map(report).collect()
+    }
+
+    fn status(report: &mut NodeReport) -> &mut NodeStatus {
+        report.status.as_mut().unwrap()
+    }
+
+    fn problems(seen: &ClusterFacts<'_>) -> Vec<String> {
+        diagnoses(seen).into_iter().filter(|it| it.severity() != Severity::Ok).map(|it| it.seen).collect()
+    }
+
+    #[test]
+    fn broken_link_to_the_leader_is_named_at_each_node() {
+        let link = format!("{LINK}{TRANSFER}");
+        let mut reports = cluster([&[2], &[1, 3], &[2]]);
+        status(&mut reports[2]).staleness_ms = Some(9_000);
+        assert_eq!(problems(&facts(&reports, 2)), [STALE, &link]);
+
+        let preferred: [Name; 1] = ["r1".parse().unwrap()];
+        let placed = ClusterFacts { preferred_regions: &preferred, ..facts(&reports, 2) };
+        assert_eq!(
+            problems(&placed)[1],
+            format!("{link}, but the placement takes it back unless it prefers r2")
+        );
+        assert_eq!(problems(&ClusterFacts { drained: [2].into(), ..facts(&reports, 2) }), [STALE, LINK]);
+
+        let mut at_leader = reports.clone();
+        at_leader[2].status = Err("no answer".to_owned());
+        assert_eq!(problems(&facts(&at_leader, 1)), [link]);
+
+        reports[0].status = Err("no answer".to_owned());
+        let reversed = format!("the link between node 3 and node 1 is broken{TRANSFER}");
+        assert_eq!(problems(&facts(&reports, 3)), [reversed]);
+    }
+
+    #[test]
+    fn link_is_not_blamed_for_a_dead_slow_or_starting_node() {
+        let mut dead = cluster([&[2], &[1], &[]]);
+        dead[2].status = Err("no answer".to_owned());
+        assert_eq!(problems(&facts(&dead, 1)), [""; 0]);
+
+        let mut slow = cluster([&[2, 3], &[1, 3], &[1, 2]]);
+        status(&mut slow[2]).staleness_ms = Some(9_000);
+        assert_eq!(problems(&facts(&slow, 2)), [STALE]);
+
+        let mut starting = cluster([&[2], &[1], &[]]);
+        status(&mut starting[2]).staleness_ms = None;
+        status(&mut starting[2]).ready = false;
+        assert_eq!(problems(&facts(&starting, 2)), ["node 3 is stale, and not ready yet"]);
+    }
+
+    #[test]
+    fn broken_link_between_followers_needs_no_transfer() {
+        let mut reports = cluster([&[2, 3], &[1], &[1]]);
+        reports[2].status = Err("no answer".to_owned());
+        assert_eq!(problems(&facts(&reports, 2)), ["the link between node 2 and node 3 is broken"]);
+    }
+
+    #[tokio::test]
+    async fn log_has_shrunk_only_if_a_later_report_confirms_it() {
+        let mut reports = cluster([&[2, 3], &[1, 3], &[1, 2]]);
+        status(&mut reports[0]).acknowledged = [(2, 95), (3, 95)].into();
+        status(&mut reports[2]).staleness_ms = None;
+        for (term, last_index, is_shrunk) in [(3, 91, true), (3, 95, false), (4, 91, false)] {
+            let mut later = reports.clone();
+            status(&mut later[2]).term = term;
+            status(&mut later[2]).last_index = last_index;
+            let found = shrunk_logs(&reports, Freshness::default(), async { later }).await;
+            let expected = is_shrunk.then_some(ShrunkLog { node_id: 3, acknowledged_index: 95, last_index });
+            assert_eq!(found, Vec::from_iter(expected), "term {term}, index {last_index}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! What the commands say beside a node that runs, but is not current.
+
+use super::support::{JOIN_TOKEN, ManualCluster, SOON, eventually, until};
+
+const FLAGS: &str = r#"{"checkout": true}"#;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+#[test]
+fn broken_link_is_named_with_the_transfer_that_helps() {
+    let cluster = ManualCluster::seeded(3, FLAGS);
+    cluster.meridian(&words("leader transfer --to 1")).ok();
+    let [leader, third, far] = &cluster.nodes[..] else { panic!("three nodes") };
+    let is_stale = || far.metric(r#"meridian_member_current{node="3"}"#) == Some(0.0);
+    until("node 3 is current", || !is_stale());
+    let _drill = cluster.start_drill(&words("peer-cut 3 --from 1"), is_stale);
+
+    let stop = third.meridian(&words("flag stop shop/live checkout --now --reason INC-1"));
+    stop.says(&[
+        "counted clients have the stop; node 3 in r3 has not received version 2, so its clients may lack it",
+    ]);
+
+    let link = "the link between node 1 and node 3 is broken; `meridian leader transfer --to 2`";
+    for node in [leader, third] {
+        until("the link is named", || node.meridian(&["status"]).stdout.contains(link));
+    }
+    let check = third.meridian(&words("status --check"));
+    assert_eq!(check.code, 10);
+    for part in ["no further voter may be lost: node 3 is stale", "\nnode 3: stale: it may lack the changes"]
+    {
+        assert!(check.stdout.contains(part), "{check:#?}");
+    }
+    assert_eq!(third.meridian(&["doctor"]).code, 10);
+
+    cluster.meridian(&words("leader transfer --to 2")).ok();
+    until("node 3 has the stop", || far.meridian(&words("get shop/live")).stdout.contains("false"));
+}
+
+#[test]
+fn reads_prefer_a_current_node_to_the_cut_off_first_one() {
+    let cluster = ManualCluster::seeded(3, FLAGS);
+    cluster.meridian(&words("leader transfer --to 2")).ok();
+    let cut_off = &cluster.nodes[0];
+    let is_stale = || cut_off.metric(r#"meridian_member_current{node="1"}"#) == Some(0.0);
+    until("node 1 is current", || !is_stale());
+    let _drill = cluster.start_drill(&words("peer-cut 1"), is_stale);
+    cluster.meridian(&words("project create blog")).ok();
+    cluster.meridian(&words("env create blog/live")).ok();
+
+    // A follower applies a change a moment after the leader.
+    until("the list has the new project", || {
+        cluster.meridian(&words("project list")).stdout.contains("blog")
+    });
+    until("the new environment is found", || cluster.meridian(&words("history blog/live")).code == 0);
+    let alone = cut_off.meridian(&words("project list"));
+    assert!(alone.code == 0 && !alone.stdout.contains("blog"), "{alone:#?}");
+    assert!(
+        alone.stderr.contains("warning: no current node answers, and node 1 has heard from no leader"),
+        "{alone:#?}"
+    );
+
+    assert!(cut_off.meridian(&["status"]).stdout.contains("quorum lost"));
+    let status = eventually("a node of the majority answers", SOON, || {
+        Some(cluster.meridian(&["status"]).ok()).filter(|status| !status.contains("quorum lost"))
+    });
+    assert!(status.contains("no further voter may be lost: node 1 does not answer"), "{status}");
+}
+
+#[test]
+fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
+    let mut cluster = ManualCluster::seeded(3, FLAGS);
+    let mut learner = cluster.joiner(0, "r3", "learner", JOIN_TOKEN);
+    learner.start_ready();
+    cluster.meridian(&words("leader transfer --to 1")).ok();
+    cluster.nodes[2].kill();
+
+    let stop = cluster.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
+    let last = stop.lines().last().unwrap();
+    assert!(last.starts_with("done: ") && !last.contains("all regions"), "{stop}");
+    assert!(last.ends_with("node 3 in r3 does not answer, so its clients may lack it"), "{stop}");
+
+    let drain = |node| cluster.meridian(&["drain", node, "--timeout", "2s"]);
+    drain("2").fails(11, &["the majority needs node 3, which does not answer"]);
+    until("the learner is safe to stop", || drain("4").stdout.contains("node 4 drained: safe to stop"));
+}

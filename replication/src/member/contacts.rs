@@ -1,0 +1,37 @@
+//! What a node's status says about its peers, so that any member can find a broken link or a log that has gone back.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use openraft::Instant as _;
+
+use super::MemberState;
+
+/// Spans four pings. It is shorter than the life of a round trip, so a dead peer leaves all nodes' lists before one node
+/// misses its round trip.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+
+impl MemberState {
+    /// The peers that have just answered a ping, a proof or a heartbeat.
+    pub(super) fn reached(&self) -> Vec<u64> {
+        let mut reached = BTreeSet::from_iter(self.peers.round_trips.answered_within(MAX_SILENCE));
+        self.raft.with_metrics(|metrics| {
+            for (node_id, answered) in metrics.heartbeat.iter().flatten() {
+                if answered.is_some_and(|at| at.elapsed() < MAX_SILENCE) {
+                    reached.insert(*node_id);
+                }
+            }
+        });
+        reached.remove(&self.raft.id);
+        reached.into_iter().collect()
+    }
+
+    /// The last index that each follower has acknowledged. Empty unless this node leads.
+    pub(super) fn acknowledged(&self) -> HashMap<u64, u64> {
+        self.raft.with_metrics(|metrics| {
+            let followers =
+                metrics.replication.iter().flatten().filter(|(node_id, _)| **node_id != metrics.id);
+            followers.map(|(node_id, matched)| (*node_id, matched.map_or(0, |log_id| log_id.index))).collect()
+        })
+    }
+}

@@ -29,6 +29,9 @@ const NEW_NAME_WAIT: Duration = Duration::from_secs(1);
 const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// How often the log repeats that a peer cannot be reached.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
 type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// The routes by `host:port`. Cheap to clone.
@@ -52,8 +55,8 @@ pub(super) struct Route {
     resolve: Resolve,
     name: watch::Sender<Name>,
     handshake_timeout: Mutex<Duration>,
-    /// Why the newest connection failed, so that the log tells each cause once.
-    failure: Mutex<Option<String>>,
+    /// When the log last told of a failure. `None` while connections succeed.
+    logged_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +84,7 @@ impl Route {
             resolve,
             name: watch::Sender::default(),
             handshake_timeout: Mutex::new(MIN_HANDSHAKE_TIMEOUT),
-            failure: Mutex::default(),
+            logged_at: Mutex::default(),
         }
     }
 
@@ -150,13 +153,18 @@ impl Route {
         ended.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the handshake takes too long"))
     }
 
-    /// Logs why the peer cannot be reached, if the cause is new.
+    /// Logs why the peer cannot be reached, and when it is reached again.
     pub(super) fn note(&self, failure: Option<String>) {
-        let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
+        let mut logged_at = self.logged_at.lock();
         match failure {
-            _ if failure == before => {}
-            Some(why) => tracing::info!(peer = self.address, why, "this node cannot connect to a peer"),
-            None => tracing::info!(peer = self.address, "this node has connected to a peer"),
+            Some(why) if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) => {
+                *logged_at = Some(Instant::now());
+                tracing::info!(peer = self.address, why, "this node cannot connect to a peer");
+            }
+            None if logged_at.take().is_some() => {
+                tracing::info!(peer = self.address, "this node has connected to a peer");
+            }
+            _ => {}
         }
     }
 }

@@ -133,7 +133,7 @@ impl Peer {
     /// The same address without a connection. If that address is a balancer's, the twin may reach another node.
     pub(crate) fn twin(&self) -> Self {
         let twin = Self::new(self.endpoint.clone(), self.address, self.rank, self.dialer.clone());
-        Self { label: self.label.clone(), ..twin }
+        Self { label: self.label.clone(), timeouts: Mutex::new(*lock(&self.timeouts)), ..twin }
     }
 
     /// Uses the connection of a [`Self::twin`] from now on. Calls on the old connection go on.

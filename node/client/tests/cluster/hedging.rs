@@ -135,5 +135,6 @@ async fn retries_in_outage_stay_within_budget() {
     let allowed = 200 + 300 / 5 + 10 * (began.elapsed().as_secs() + 1);
     assert!(counts.retries <= allowed, "{counts:?}, {allowed} allowed");
     assert!(counts.held_back > 0, "{counts:?}");
-    assert!(counts.attempts <= 300 + counts.retries, "{counts:?}");
+    // A busy machine delays some refusals beyond the time of a hedge, and hedges have their own budget.
+    assert!(counts.attempts <= 300 + counts.retries + counts.hedges, "{counts:?}");
 }

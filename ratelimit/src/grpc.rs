@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn grpc_rejection_has_reason_and_delay() {
         let retry_after = Duration::from_micros(1_250_400);
-        let refused = LimitError { limit: Limit::Key, retry_after, quota: Quota::new(100.0, 200).ok() };
+        let refused = LimitError::new(Limit::Key, retry_after, Quota::new(100.0, 200).ok());
         let response: Response<tonic::body::Body> = response(&refused);
         assert!(http_body::Body::is_end_stream(response.body()));
         let headers = response.headers();

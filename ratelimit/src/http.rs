@@ -116,7 +116,7 @@ mod tests {
     fn http_rejection_has_delay_and_policy() {
         let check = |limit, after_ms, quota: Option<(f64, i64)>, expected: [Option<&str>; 3]| {
             let quota = quota.map(|(rate, burst)| Quota::new(rate, burst).unwrap());
-            let refused = LimitError { limit, retry_after: Duration::from_millis(after_ms), quota };
+            let refused = LimitError::new(limit, Duration::from_millis(after_ms), quota);
             let response: Response<String> = response(&refused);
             assert_eq!(response.status(), 429);
             let shown = [RETRY_AFTER, RATE_LIMIT_POLICY, RATE_LIMIT]

@@ -29,5 +29,5 @@ pub use budget::ByteBudget;
 pub use http::GuardLayer;
 pub use limiter::{Counts, Limiter, Peer};
 pub use quota::Quota;
-pub use rejection::{Limit, LimitError};
+pub use rejection::{Demand, Limit, LimitError};
 pub use retry_after::RetryAfter;

@@ -77,6 +77,15 @@ impl Limit {
     }
 }
 
+/// What a refused client asks for, compared with its fair share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Demand {
+    /// The client stays within its share, so the refusal is a failure of the service.
+    Light,
+    /// The client asks for more than its share, or has no valid key.
+    Heavy,
+}
+
 /// A limit rejected the request before any work was done.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[error("{}{}: retry in {:.3} s", self.limit.exceeded(), Allowed(self.quota), self.retry_after.as_secs_f64())]
@@ -86,12 +95,18 @@ pub struct LimitError {
     pub retry_after: Duration,
     /// The client's own quota. `None` for node-wide limits, because they would reveal the node's capacity.
     pub quota: Option<Quota>,
+    pub demand: Demand,
 }
 
 impl LimitError {
     /// Raises the delay to at least a millisecond, because clients take zero as "at once".
     pub fn new(limit: Limit, retry_after: Duration, quota: Option<Quota>) -> Self {
-        Self { limit, retry_after: retry_after.max(Duration::from_millis(1)), quota }
+        Self { limit, retry_after: retry_after.max(Duration::from_millis(1)), quota, demand: Demand::Light }
+    }
+
+    #[must_use]
+    pub fn of(self, demand: Demand) -> Self {
+        Self { demand, ..self }
     }
 }
 

@@ -1,6 +1,8 @@
 //! The handle through which the daemon reads and changes the replicated state.
 
 use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -217,6 +219,11 @@ impl Handle {
     /// leader. Waits for no peer.
     pub fn least_staleness_of_others(&self) -> Option<Duration> {
         self.state.least_staleness_of_others()
+    }
+
+    /// The addresses of a `host:port`. Those of the voters' gRPC ports are known in advance, and outlast a failure of DNS.
+    pub async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        self.state.peers.routes().to(address).addresses().await.map_err(io::Error::other)
     }
 
     /// Keeps an entry out of Raft until the disk can take it.

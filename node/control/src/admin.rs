@@ -105,12 +105,12 @@ impl Admin {
             identities: Identities::new(client_secrets_dir),
             sign_ins: Semaphore::new(MAX_PENDING_SIGN_INS),
         };
-        Self { shared: Arc::new(shared), forwarder: Forwarder::default() }
+        Self { forwarder: Forwarder::new(shared.handle.clone()), shared: Arc::new(shared) }
     }
 
     /// Forwards commands as these settings require. The gRPC ports of the other members are assumed to match.
     pub fn with_tls(self, settings: Settings) -> Self {
-        Self { forwarder: Forwarder::new(settings), ..self }
+        Self { forwarder: self.forwarder.with_tls(settings), ..self }
     }
 
     /// The refusal of a node that serves, but reaches no majority of the voters.

@@ -3,8 +3,6 @@
 //! Each command gets a connection of its own. The node thus keeps no token, notices renewed certificates, and sends
 //! nothing to a leader that has gone, which would leave the outcome unknown.
 
-use std::collections::HashMap;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +10,17 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_client::tls::Identity;
 use meridian_client::{Client, Endpoint, Error, Options, Resolver, Secret, Tls, forward};
+use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use meridian_serve::tls::settings::{PeerTls, Settings};
-use parking_lot::Mutex;
 use rustls::RootCertStore;
-use tokio::sync::watch;
 
-/// Exceeds the voters of a cluster. The node forgets all names when it is reached.
-const MAX_NAMES: usize = 64;
-
-/// Cheap to clone. The default speaks plaintext.
-#[derive(Clone, Default)]
+/// Cheap to clone.
+#[derive(Clone)]
 pub(crate) struct Forwarder {
+    /// `None` speaks plaintext.
     settings: Option<Arc<Settings>>,
-    names: Arc<Mutex<HashMap<(String, u16), Name>>>,
+    resolver: Resolver,
 }
 
 /// The sender of a command that is forwarded.
@@ -35,18 +30,18 @@ pub(crate) struct Behalf {
     pub(crate) token: Option<Secret>,
 }
 
-type Name = watch::Sender<Lookup>;
-
-#[derive(Default)]
-struct Lookup {
-    is_under_way: bool,
-    /// A failed look-up keeps the earlier ones.
-    addresses: Vec<SocketAddr>,
-}
-
 impl Forwarder {
-    pub(crate) fn new(settings: Settings) -> Self {
-        Self { settings: Some(Arc::new(settings)), names: Arc::default() }
+    /// Takes the addresses of names from the member, which remembers them while DNS fails.
+    pub(crate) fn new(handle: Handle) -> Self {
+        let resolver = Resolver::new(move |host, port| {
+            let handle = handle.clone();
+            async move { handle.resolve(&format!("{host}:{port}")).await }
+        });
+        Self { settings: None, resolver }
+    }
+
+    pub(crate) fn with_tls(self, settings: Settings) -> Self {
+        Self { settings: Some(Arc::new(settings)), ..self }
     }
 
     /// Makes a client of these gRPC addresses, for one command.
@@ -57,8 +52,7 @@ impl Forwarder {
         deadline: Duration,
     ) -> Result<Client, Error> {
         let settings = self.settings.clone().filter(|settings| settings.tls.is_some());
-        let this = self.clone();
-        let resolver = Resolver::new(move |host, port| this.clone().look_up(host, port));
+        let resolver = self.resolver.clone();
         let made = offload(move || {
             let tls = settings.map(|settings| tls(settings.peer_tls.as_ref()));
             let scheme = if tls.is_some() { "https" } else { "http" };
@@ -68,36 +62,6 @@ impl Forwarder {
             forward::client(options, address.map(|address| address.ip()))
         });
         made.await.unwrap_or_else(|_| Err(Error::Unavailable { message: "this node is stopping".to_owned() }))
-    }
-
-    /// Renews the addresses of a name in the background. A slow name server gets a moment, and then the last ones serve.
-    async fn look_up(self, host: String, port: u16) -> io::Result<Vec<SocketAddr>> {
-        const PATIENCE: Duration = Duration::from_millis(200);
-        let name = self.name(&host, port);
-        if name.send_if_modified(|lookup| !std::mem::replace(&mut lookup.is_under_way, true)) {
-            let name = name.clone();
-            tokio::spawn(async move {
-                let found = tokio::net::lookup_host((host, port)).await;
-                name.send_modify(|lookup| {
-                    lookup.is_under_way = false;
-                    if let Ok(found) = found {
-                        lookup.addresses = found.collect();
-                    }
-                });
-            });
-        }
-        let patience = if name.borrow().addresses.is_empty() { Duration::MAX } else { PATIENCE };
-        let _ =
-            tokio::time::timeout(patience, name.subscribe().wait_for(|lookup| !lookup.is_under_way)).await;
-        Ok(name.borrow().addresses.clone())
-    }
-
-    fn name(&self, host: &str, port: u16) -> Name {
-        let mut names = self.names.lock();
-        if names.len() >= MAX_NAMES {
-            names.clear();
-        }
-        names.entry((host.to_owned(), port)).or_default().clone()
     }
 }
 

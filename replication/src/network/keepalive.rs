@@ -18,7 +18,7 @@ use crate::time::ticker;
 /// Bounds how long a lost connection stays closed.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Also applies membership changes to the links.
+/// Also applies membership changes to the links, and looks up where this node may have to forward a command.
 pub(crate) async fn run(raft: Raft, peers: Peers) {
     let (mut interval, peers) = (ticker(PING_INTERVAL), &peers);
     loop {
@@ -27,6 +27,12 @@ pub(crate) async fn run(raft: Raft, peers: Peers) {
         peers.update(|node_id| membership.membership().get_node(&node_id));
         peers.set_voters(membership.voter_ids());
         let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
+        // A simulation has no name server.
+        if !cfg!(feature = "simulation") {
+            for (_, voter) in membership.nodes().filter(|(node_id, _)| voters.contains(node_id)) {
+                peers.routes().to(&voter.grpc_address).keep_known();
+            }
+        }
         if !voters.remove(&raft.id) {
             continue;
         }

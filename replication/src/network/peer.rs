@@ -94,6 +94,10 @@ impl Peers {
         &self.identity.cluster_id
     }
 
+    pub(crate) fn routes(&self) -> &Routes {
+        &self.dialler.routes
+    }
+
     pub(super) fn has_learner_authorities(&self) -> bool {
         self.dialler.tls.as_ref().is_some_and(|tls| tls.configs().voters.is_some())
     }

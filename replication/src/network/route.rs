@@ -20,6 +20,10 @@ const MAX_ROUTES: usize = 1_024;
 /// Connections to a dead peer are tried many times a second, and must not flood the name server.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How often a name without connections is looked up. It is sooner while the name has no address.
+const IDLE_LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+const IDLE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
 /// How long a connection waits for a lookup, from its start. A known name waits a little, because its peer may have
 /// moved.
 const KNOWN_NAME_WAIT: Duration = Duration::from_millis(100);
@@ -36,21 +40,22 @@ type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// The routes by `host:port`. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Routes(Arc<Mutex<HashMap<String, Arc<Route>>>>);
+pub(crate) struct Routes(Arc<Mutex<HashMap<String, Arc<Route>>>>);
 
 impl Routes {
-    pub(super) fn to(&self, address: &str) -> Arc<Route> {
+    pub(crate) fn to(&self, address: &str) -> Arc<Route> {
+        let address = address.to_ascii_lowercase();
         let mut routes = self.0.lock();
         if routes.len() >= MAX_ROUTES {
             routes.retain(|_, route| Arc::strong_count(route) > 1);
         }
         let resolve: Resolve = |name| Box::pin(async { Ok(tokio::net::lookup_host(name).await?.collect()) });
-        routes.entry(address.to_owned()).or_insert_with(|| Arc::new(Route::new(address, resolve))).clone()
+        routes.entry(address).or_insert_with_key(|address| Arc::new(Route::new(address, resolve))).clone()
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Route {
+pub(crate) struct Route {
     pub(super) address: String,
     resolve: Resolve,
     name: watch::Sender<Name>,
@@ -72,7 +77,7 @@ struct Name {
 
 #[derive(Debug, thiserror::Error)]
 #[error("DNS gives no address for {name}: {why}")]
-pub(super) struct NameError {
+pub(crate) struct NameError {
     name: String,
     why: String,
 }
@@ -89,11 +94,11 @@ impl Route {
     }
 
     /// Returns the newest known addresses, and looks the name up again if that is due.
-    pub(super) async fn addresses(self: &Arc<Self>) -> Result<Vec<SocketAddr>, NameError> {
+    pub(crate) async fn addresses(self: &Arc<Self>) -> Result<Vec<SocketAddr>, NameError> {
         if let Ok(address) = self.address.parse() {
             return Ok(vec![address]);
         }
-        let deadline = self.refresh();
+        let deadline = self.refresh(LOOKUP_INTERVAL);
         let mut changes = self.name.subscribe();
         let _ = timeout_at(deadline, changes.wait_for(|name| !name.is_under_way)).await;
         let name = self.name.borrow();
@@ -104,11 +109,19 @@ impl Route {
         Err(NameError { name: self.address.clone(), why })
     }
 
-    /// Returns the end of the wait for the newest lookup.
-    fn refresh(self: &Arc<Self>) -> Instant {
+    /// Looks the name up if that is due, so that its addresses are known before a connection needs them.
+    pub(super) fn keep_known(self: &Arc<Self>) {
+        if self.address.parse::<SocketAddr>().is_err() {
+            let is_known = !self.name.borrow().addresses.is_empty();
+            self.refresh(if is_known { IDLE_LOOKUP_INTERVAL } else { IDLE_RETRY_INTERVAL });
+        }
+    }
+
+    /// Begins a lookup unless one has begun within `interval`. Returns the end of the wait for the newest one.
+    fn refresh(self: &Arc<Self>, interval: Duration) -> Instant {
         let mut deadline = Instant::now();
         self.name.send_modify(|name| {
-            if !name.is_under_way && name.began.is_none_or(|began| began.elapsed() >= LOOKUP_INTERVAL) {
+            if !name.is_under_way && name.began.is_none_or(|began| began.elapsed() >= interval) {
                 name.began = Some(Instant::now());
                 name.is_under_way = true;
                 tokio::spawn(self.clone().look_up());
@@ -233,6 +246,21 @@ mod tests {
             assert!(began.elapsed() <= KNOWN_NAME_WAIT);
             sleep(6 * SECOND).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn name_without_connections_is_known_when_dns_fails() {
+        let route = route();
+        for (answer, seconds) in [(None, 3), (Some("192.0.2.1:7401"), 10), (Some("192.0.2.2:7401"), 40)] {
+            SERVER.set((Duration::ZERO, answer));
+            for _ in 0..seconds {
+                route.keep_known();
+                sleep(SECOND).await;
+            }
+        }
+        assert_eq!(LOOKUPS.get(), 3);
+        SERVER.set((3_600 * SECOND, None));
+        assert_eq!(address(&route).await, "192.0.2.2:7401");
     }
 
     #[tokio::test(start_paused = true)]

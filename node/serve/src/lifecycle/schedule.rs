@@ -16,7 +16,14 @@ const URGENT_WINDOW: Duration = Duration::from_secs(8);
 /// The pause doubles after each round, so ten minutes without a majority have four. SDKs reset their back-off within
 /// the first pause, and Unleash's for Node stops streaming after five ends in a minute.
 const FIRST_PAUSE: Duration = Duration::from_secs(60);
-const MAX_PAUSE: Duration = Duration::from_secs(480);
+
+/// An isolated node cannot see a majority return, so its clients may then wait this long. With half of it, ten minutes
+/// would have more than five rounds.
+const MAX_PAUSE: Duration = Duration::from_secs(240);
+
+/// After this time without a current member, all nodes may have let their clients go, and some have come here. The next
+/// current member then starts an urgent round. The time doubles with each use, because a link may flap.
+const FIRST_MAJORITY_LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// A repeated round is spread over this part of the pause before it.
 const WINDOWS_PER_PAUSE: u32 = 4;
@@ -51,6 +58,9 @@ pub(super) struct Round {
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     current_since: Option<Instant>,
+    /// Since when the node has been stale, and has known no current member.
+    alone_since: Option<Instant>,
+    lost_majorities: u32,
     current_member: Trigger,
     fails_healthz: Trigger,
     last: Option<LastRound>,
@@ -72,6 +82,7 @@ impl Schedule {
     /// Records that the node has no reason to let clients go.
     pub(super) fn current(&mut self, now: Instant) {
         let current_for = now - *self.current_since.get_or_insert(now);
+        self.alone_since = None;
         self.current_member.holds_since = None;
         self.fails_healthz.holds_since = None;
         if current_for >= RECOVERED_AFTER {
@@ -79,6 +90,7 @@ impl Schedule {
         }
         if current_for >= STABLE_AFTER {
             self.current_member.has_had_round = false;
+            self.lost_majorities = 0;
             self.last = None;
         }
     }
@@ -86,6 +98,7 @@ impl Schedule {
     /// Records that the node is stale, and returns the round that begins now, if any.
     pub(super) fn stale(&mut self, now: Instant, stale: Stale) -> Option<Round> {
         self.current_since = None;
+        self.note_majority(now, stale.knows_current_member);
         let current_member = self.current_member.observe(now, stale.knows_current_member);
         let fails_healthz = self.fails_healthz.observe(now, stale.fails_healthz);
         let cause = match (current_member, fails_healthz) {
@@ -102,6 +115,16 @@ impl Schedule {
         let pause = self.last.map_or(FIRST_PAUSE, |last| (last.pause * 2).min(MAX_PAUSE));
         self.last = Some(LastRound { began: now, pause });
         Some(Round { cause, window })
+    }
+
+    fn note_majority(&mut self, now: Instant, knows_current_member: bool) {
+        self.alone_since = (!knows_current_member).then(|| self.alone_since.unwrap_or(now));
+        let lost_after = FIRST_MAJORITY_LOST_AFTER * 2_u32.saturating_pow(self.lost_majorities);
+        let is_lost = self.alone_since.is_some_and(|since| now - since >= lost_after);
+        if is_lost && self.current_member.has_had_round {
+            self.current_member.has_had_round = false;
+            self.lost_majorities += 1;
+        }
     }
 }
 
@@ -166,7 +189,7 @@ mod tests {
     fn node_without_current_member_waits_for_balancers_and_repeats_ever_more_seldom() {
         let in_ten_minutes = [(20, 28), (80, 95), (200, 230), (440, 500)];
         assert_eq!(rounds(&[(Cut, 600)]), in_ten_minutes);
-        assert_eq!(rounds(&[(Cut, 1_500)])[4..], [(920, 1_040), (1_400, 1_520)]);
+        assert_eq!(rounds(&[(Cut, 1_500)])[4..], [(680, 740), (920, 980), (1_160, 1_220), (1_400, 1_460)]);
     }
 
     #[test]
@@ -177,6 +200,14 @@ mod tests {
     #[test]
     fn majority_that_returns_without_the_node_ends_its_pause() {
         assert_eq!(rounds(&[(Cut, 100), (Broken, 20)]), [(20, 28), (80, 95), (105, 113)]);
+        let after_an_earlier_round = rounds(&[(Broken, 30), (Cut, 60), (Broken, 20)]);
+        assert_eq!(after_an_earlier_round, [(10, 18), (20, 28), (95, 103)]);
+    }
+
+    #[test]
+    fn flapping_link_to_a_current_member_is_urgent_only_at_first() {
+        let rounds = rounds(&[(Broken, 20), (Cut, 20)].repeat(15));
+        assert_eq!(rounds, [(10, 18), (20, 28), (45, 53), (285, 345), (525, 585)]);
     }
 
     #[test]

@@ -266,7 +266,10 @@ impl<K: Hash + Eq> KeyedLimit<K> {
                 self.counters.overflowed.fetch_add(1, Relaxed);
                 self.overflow.take(&self.quotas.load().default.unwrap_or(quota), now, retry_after)
             });
-        self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, Some(quota)).of(crate::Demand::Heavy)))
+        self.counters.count(
+            decision
+                .map_err(|delay| LimitError::new(self.limit, delay, Some(quota)).of(crate::Demand::Heavy)),
+        )
     }
 
     /// The overflow bucket is never refunded.

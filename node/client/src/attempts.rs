@@ -10,6 +10,7 @@ use crate::Error;
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
 use crate::peer::Peer;
+use crate::pool::Pool;
 use crate::retry_policy::AttemptError;
 
 /// No attempt starts with less time left, because its outcome would probably be unknown.
@@ -18,7 +19,8 @@ const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(50);
 /// Keeps the list of failed endpoints in an error readable.
 const MAX_REPORTED_ENDPOINTS: usize = 16;
 
-pub(crate) struct Call {
+pub(crate) struct Call<'a> {
+    pool: &'a Pool,
     pub(crate) deadline: Instant,
     attempt_timeout: Duration,
     backoff: Backoff,
@@ -47,12 +49,21 @@ pub(crate) struct AttemptTime {
 struct Note {
     label: Arc<str>,
     why: String,
-    is_silent: bool,
+    contact: Contact,
 }
 
-impl Call {
-    pub(crate) fn new(deadline: Duration, attempt_timeout: Duration) -> Self {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contact {
+    Answered,
+    Silent,
+    /// The lookup or the handshake has failed.
+    Unusable,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new(pool: &'a Pool, deadline: Duration, attempt_timeout: Duration) -> Self {
         Self {
+            pool,
             deadline: Instant::now() + deadline,
             attempt_timeout,
             backoff: Backoff::within_a_call(),
@@ -84,12 +95,12 @@ impl Call {
         {
             self.denied = Some(error.clone());
         }
-        if let AttemptError::Limited { limited, .. } = &failure {
-            self.retry_no_earlier_than(Instant::now() + limited.wait);
+        if let AttemptError::Limited { wait, .. } = &failure {
+            self.retry_no_earlier_than(Instant::now() + *wait);
         }
         if let AttemptError::Handshake { why } = failure {
             self.had_handshake_failure = true;
-            self.write_down(Note { label: peer.label.clone(), why, is_silent: false });
+            self.write_down(Note { label: peer.label.clone(), why, contact: Contact::Unusable });
         } else {
             self.had_other_failure = true;
             let is_silent = matches!(
@@ -98,7 +109,8 @@ impl Call {
                     | AttemptError::Silent
                     | AttemptError::Ambiguous { is_broken: true, .. }
             );
-            self.write_down(Note { label: peer.label.clone(), why: failure.why(), is_silent });
+            let contact = if is_silent { Contact::Silent } else { Contact::Answered };
+            self.write_down(Note { label: peer.label.clone(), why: failure.why(), contact });
         }
     }
 
@@ -120,20 +132,21 @@ impl Call {
 
     pub(crate) fn note_text(&mut self, label: &Arc<str>, why: String) {
         self.had_other_failure = true;
-        self.write_down(Note { label: label.clone(), why, is_silent: false });
+        self.write_down(Note { label: label.clone(), why, contact: Contact::Answered });
     }
 
     fn write_down(&mut self, note: Note) {
         if let Some(last) = self.notes.iter_mut().find(|last| last.label == note.label) {
             *last = note;
-        } else if self.notes.len() < MAX_REPORTED_ENDPOINTS {
+        } else {
             self.notes.push(note);
         }
     }
 
     pub(crate) fn note_unresolved(&mut self, unresolved: Vec<(crate::Endpoint, String)>) {
         for (endpoint, why) in unresolved {
-            self.note_text(&endpoint.to_string().into(), why);
+            self.had_other_failure = true;
+            self.write_down(Note { label: endpoint.to_string().into(), why, contact: Contact::Unusable });
         }
     }
 
@@ -166,17 +179,29 @@ impl Call {
 
     /// A lost quorum comes first and replaces the errors of sockets, because those are only its symptoms.
     pub(crate) fn summary(&self) -> String {
-        let names_quorum = |note: &&Note| note.why.starts_with(Error::QUORUM_LOST);
-        let quorum = self.notes.iter().find(names_quorum).map(|note| note.why.clone());
-        let others =
-            self.notes.iter().filter(|note| !names_quorum(note)).map(|Note { label, why, is_silent }| {
-                if *is_silent && quorum.is_some() {
-                    format!("{label} does not answer")
-                } else {
-                    format!("{label}: {why}")
-                }
-            });
-        Vec::from_iter(quorum.iter().cloned().chain(others)).join("; ")
+        let quorum = self.lost_quorum();
+        let describe = |Note { label, why, contact }: &Note| match why.strip_prefix(Error::QUORUM_LOST) {
+            Some(_) if quorum.is_some() => None,
+            Some(own_view) => Some(format!("{label}: {own_view}")),
+            None if quorum.is_some() && *contact == Contact::Silent => {
+                Some(format!("{label} does not answer"))
+            }
+            None => Some(format!("{label}: {why}")),
+        };
+        let others = self.notes.iter().filter_map(describe).take(MAX_REPORTED_ENDPOINTS);
+        Vec::from_iter(quorum.map(str::to_owned).into_iter().chain(others)).join("; ")
+    }
+
+    /// A node's report of a lost quorum, if the call has tried every node and none says otherwise. A node that is only
+    /// cut off reports the same.
+    fn lost_quorum(&self) -> Option<&str> {
+        let names_quorum = |note: &Note| note.why.starts_with(Error::QUORUM_LOST);
+        let report = self.notes.iter().find(|note| names_quorum(note))?;
+        let has_tried_all =
+            self.pool.peers().all(|peer| self.notes.iter().any(|note| note.label == peer.label));
+        let is_disputed =
+            self.notes.iter().any(|note| note.contact == Contact::Answered && !names_quorum(note));
+        (has_tried_all && !is_disputed).then_some(&report.why)
     }
 
     /// The error of a read that no node answered.

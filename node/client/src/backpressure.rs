@@ -1,7 +1,7 @@
 //! Honours the retry-after of nodes that refuse load.
 //!
-//! An overloaded node is skipped for the time that it gives. An exhausted project or key quota pauses the
-//! whole client, because other nodes would refuse too. Jitter only ever lengthens a pause.
+//! The client skips a node for the time that it gives, and asks the others meanwhile, because each node counts quotas by
+//! itself. Jitter only ever lengthens a pause.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,21 +27,6 @@ const MIN_WAIT: Duration = Duration::from_millis(20);
 /// Caps the jitter, which is up to a quarter of the wait.
 const MAX_JITTER: Duration = Duration::from_secs(1);
 
-/// The reach of a pause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
-    /// The responding node is overloaded.
-    Node,
-    /// The client's project or key is over its quota.
-    Client,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RetryAfter {
-    pub(crate) scope: Scope,
-    pub(crate) wait: Duration,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
     pub(crate) until: Instant,
@@ -60,7 +45,7 @@ impl Pause {
 }
 
 /// Parses the retry-after of a status; `None` if the refusal is final.
-pub(crate) fn limited(status: &Status) -> Option<RetryAfter> {
+pub(crate) fn retry_after(status: &Status) -> Option<Duration> {
     let pushback = match status.metadata().get(PUSHBACK_MS) {
         // A negative or malformed value forbids a retry.
         Some(ms) => Some(Duration::from_millis(ms.to_str().ok()?.parse().ok()?)),
@@ -68,18 +53,12 @@ pub(crate) fn limited(status: &Status) -> Option<RetryAfter> {
     };
     let reported = status.get_details_retry_info().and_then(|info| info.retry_delay).max(pushback);
     let info = status.get_details_error_info().filter(|info| info.domain == DOMAIN);
-    let reason = info.as_ref().map(|info| info.reason.as_str()).filter(|reason| reason.starts_with("LIMIT_"));
-    if reported.is_none() && reason.is_none() {
-        return None;
-    }
-    let scope = match reason {
-        Some("LIMIT_PROJECT" | "LIMIT_KEY") => Scope::Client,
-        _ => Scope::Node,
-    };
-    Some(RetryAfter { scope, wait: reported.unwrap_or(DEFAULT_WAIT).clamp(MIN_WAIT, Options::MAX_DEADLINE) })
+    let is_limit = info.is_some_and(|info| info.reason.starts_with("LIMIT_"));
+    let wait = reported.or(is_limit.then_some(DEFAULT_WAIT))?;
+    Some(wait.clamp(MIN_WAIT, Options::MAX_DEADLINE))
 }
 
-/// The pause of a whole client, or of one node.
+/// The pause of one node.
 #[derive(Default)]
 pub(crate) struct Throttle(Mutex<Option<Pause>>);
 
@@ -125,25 +104,22 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_parses_scope_and_wait() {
-        let client = |ms| Some((Scope::Client, ms));
-        let node = |ms| Some((Scope::Node, ms));
+    fn retry_after_parses_wait() {
         for (reason, delay_ms, pushback, expected) in [
-            ("meridian LIMIT_KEY", Some(700), None, client(700)),
-            ("meridian LIMIT_PROJECT", None, Some("30"), client(30)),
-            ("meridian LIMIT_TOTAL", Some(700), Some("30"), node(700)),
-            ("meridian LIMIT_PRESSURE", Some(30), Some("700"), node(700)),
-            ("meridian LIMIT_OF_A_LATER_VERSION", Some(0), None, node(20)),
-            ("meridian LIMIT_PEER", None, None, node(1_000)),
-            ("elsewhere LIMIT_KEY", Some(50), None, node(50)),
-            ("", None, Some("18446744073709551615"), node(24 * 3_600_000)),
+            ("meridian LIMIT_KEY", Some(700), None, Some(700)),
+            ("meridian LIMIT_PROJECT", None, Some("30"), Some(30)),
+            ("meridian LIMIT_TOTAL", Some(700), Some("30"), Some(700)),
+            ("meridian LIMIT_PRESSURE", Some(30), Some("700"), Some(700)),
+            ("meridian LIMIT_OF_A_LATER_VERSION", Some(0), None, Some(20)),
+            ("meridian LIMIT_PEER", None, None, Some(1_000)),
+            ("elsewhere LIMIT_KEY", Some(50), None, Some(50)),
+            ("", None, Some("18446744073709551615"), Some(24 * 3_600_000)),
             ("meridian LIMIT_KEY", Some(5), Some("-1"), None),
             ("meridian LIMIT_KEY", Some(5), Some("soon"), None),
             ("meridian DISK_FULL", None, None, None),
             ("", None, None, None),
         ] {
-            let found = limited(&status(reason, delay_ms, pushback));
-            let found = found.map(|limited| (limited.scope, limited.wait.as_millis() as u64));
+            let found = retry_after(&status(reason, delay_ms, pushback)).map(|wait| wait.as_millis());
             assert_eq!(found, expected, "{reason} {delay_ms:?} {pushback:?}");
         }
     }

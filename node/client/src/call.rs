@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Error;
 use crate::attempts::{AttemptTime, Call};
-use crate::backpressure::{Pause, RetryAfter, Scope, Throttle};
+use crate::backpressure::Pause;
 use crate::budget::Budget;
 use crate::credential::Credential;
 use crate::handshake_error::HandshakeFailure;
@@ -37,8 +37,6 @@ pub(crate) struct Caller {
     pub(crate) forwarded_for: Option<MetadataValue<Ascii>>,
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
-    /// Pauses all calls while the project or key is over its quota.
-    pub(crate) throttle: Throttle,
     pub(crate) hedges: Budget,
     pub(crate) retries: Budget,
     pub(crate) counters: Counters,
@@ -189,7 +187,7 @@ impl Caller {
             }
             AttemptError::Silent => peer.timed_out(connection, sent, "no answer in time"),
         }
-        self.apply_retry_after(peer, &failure);
+        apply_retry_after(peer, &failure);
         tracing::debug!(endpoint = %peer.label, ?failure, "attempt failed");
         Err(failure)
     }
@@ -233,25 +231,10 @@ impl Caller {
         Err(failure)
     }
 
-    /// Records that a node refused or ended a stream, and returns the reason. Staleness, backpressure and the
-    /// maximum stream age do not count as failures.
-    pub(crate) fn lost(&self, peer: &Peer, failure: AttemptError) -> String {
-        self.apply_retry_after(peer, &failure);
-        let is_healthy = matches!(
-            failure,
-            AttemptError::Stale(_) | AttemptError::Limited { .. } | AttemptError::Aged { .. }
-        );
-        let why = failure.why();
-        if !is_healthy {
-            peer.failed(&why);
-        }
-        why
-    }
-
     /// Calls one node, without retries.
     pub(crate) async fn ask_one(&self, peer: &Peer, request: AnyRequest) -> Result<AnyResponse, Error> {
-        let mut call = Call::new(self.deadline, self.deadline);
-        if let Some(pause) = self.pause(peer)
+        let mut call = Call::new(&self.pool, self.deadline, self.deadline);
+        if let Some(pause) = peer.pause()
             && !call.wait_out(pause).await
         {
             return Err(call.no_effect_error());
@@ -281,27 +264,30 @@ impl Caller {
             }
         }
     }
+}
 
-    /// Starts the pause that a node asked for.
-    pub(crate) fn apply_retry_after(&self, peer: &Peer, failure: &AttemptError) {
-        let AttemptError::Limited { limited: RetryAfter { scope, wait }, why } = failure else { return };
-        let throttle = match scope {
-            Scope::Node => &peer.throttle,
-            Scope::Client => &self.throttle,
-        };
-        throttle.extend(Pause {
-            until: Instant::now() + *wait,
-            endpoint: peer.endpoint.clone(),
-            label: peer.label.clone(),
-            why: why.clone(),
-        });
+/// Records that a node refused or ended a stream, and returns the reason. Staleness, backpressure and the
+/// maximum stream age do not count as failures.
+pub(crate) fn lost(peer: &Peer, failure: AttemptError) -> String {
+    apply_retry_after(peer, &failure);
+    let is_healthy =
+        matches!(failure, AttemptError::Stale(_) | AttemptError::Limited { .. } | AttemptError::Aged { .. });
+    let why = failure.why();
+    if !is_healthy {
+        peer.failed(&why);
     }
+    why
+}
 
-    /// The pause of the whole client or of this node, if one is in force.
-    pub(crate) fn pause(&self, peer: &Peer) -> Option<Pause> {
-        let now = Instant::now();
-        self.throttle.pause(now).or_else(|| peer.throttle.pause(now))
-    }
+/// Starts the pause that a node asked for.
+fn apply_retry_after(peer: &Peer, failure: &AttemptError) {
+    let AttemptError::Limited { wait, why } = failure else { return };
+    peer.throttle.extend(Pause {
+        until: Instant::now() + *wait,
+        endpoint: peer.endpoint.clone(),
+        label: peer.label.clone(),
+        why: why.clone(),
+    });
 }
 
 /// Classifies a status. A handshake failure takes precedence over the transport error that it caused.

@@ -80,9 +80,9 @@ impl Caller {
     ) -> Result<AnyResponse, Error> {
         let mut call = match effect {
             Effect::None | Effect::Change(_) => {
-                Call::new(deadline, self.attempt_timeout.saturating_add(extra))
+                Call::new(&self.pool, deadline, self.attempt_timeout.saturating_add(extra))
             }
-            Effect::State | Effect::Step => Call::new(deadline, deadline),
+            Effect::State | Effect::Step => Call::new(&self.pool, deadline, deadline),
         };
         let mut rotation = Rotation::default();
         let mut hints_in_a_row = 0;
@@ -107,7 +107,7 @@ impl Caller {
                     }
                 },
             };
-            if let Some(pause) = self.pause(&peer)
+            if let Some(pause) = peer.pause()
                 && !call.wait_out(pause).await
             {
                 return Err(give_up(&call, effect, in_doubt));
@@ -179,7 +179,7 @@ fn forwarded(request: AnyRequest, leader: &Endpoint) -> AnyRequest {
     Arc::new(move |stubs, time| request(Stubs { forward_to: forward_to.clone(), ..stubs }, time))
 }
 
-fn give_up(call: &Call, effect: Effect<'_>, in_doubt: bool) -> Error {
+fn give_up(call: &Call<'_>, effect: Effect<'_>, in_doubt: bool) -> Error {
     let message = call.summary();
     match effect {
         Effect::Change(request_id) if in_doubt => {

@@ -9,7 +9,6 @@ use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 
-use crate::backpressure::Throttle;
 use crate::budget::Budget;
 use crate::call::{Caller, Counters};
 use crate::credential::{Credential, Renew};
@@ -92,7 +91,6 @@ impl Client {
             forwarded_for,
             deadline: deadline.min(Options::MAX_DEADLINE),
             attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),
-            throttle: Throttle::default(),
             hedges: Budget::of_hedges(),
             retries: Budget::of_retries(),
             counters: Counters::default(),

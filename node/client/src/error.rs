@@ -50,7 +50,7 @@ pub enum Error {
         message: String,
     },
     /// The cluster sheds load, or the project or key is over its quota. The call had no effect, and its
-    /// deadline ends before the retry-after time. The client sends no affected requests until then.
+    /// deadline ends before the retry-after time. The client sends those nodes no request until then.
     #[error("the cluster is busy: {message}")]
     Busy {
         /// Human-readable description.
@@ -124,6 +124,7 @@ pub enum Error {
 
 impl Error {
     /// Begins the message of a node that reaches no majority of the voters, and that of a call which has met one.
+    /// Such a call has tried all endpoints, and none has given another answer.
     pub const QUORUM_LOST: &str = "quorum lost: ";
 
     /// Whether the same call may succeed later. After [`Error::Unknown`], reuse the request id.

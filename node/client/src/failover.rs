@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::Endpoint;
 use crate::attempts::Call;
 use crate::backoff::Backoff;
-use crate::call::Caller;
+use crate::call::{Caller, lost};
 use crate::peer::Peer;
 use crate::retry_policy::AttemptError;
 
@@ -302,7 +302,7 @@ impl Scout {
         let mut peers = self.caller.pool.round(Instant::now() + self.caller.attempt_timeout).await.peers;
         peers.retain(|peer| !Arc::ptr_eq(peer, own));
         peers.push_back(own.clone());
-        let may_dial = dial == Dial::Anew && self.caller.pause(own).is_none();
+        let may_dial = dial == Dial::Anew && own.pause().is_none();
         let twin = may_dial.then(|| Arc::new(own.twin()));
         peers.extend(twin.clone());
         let found = self.first_fresh(peers.into()).await?;
@@ -319,14 +319,14 @@ impl Scout {
     async fn first_fresh(&self, peers: Vec<Arc<Peer>>) -> Result<Arc<Peer>, String> {
         let probe = |(place, peer): (u32, Arc<Peer>)| async move {
             sleep(PROBE_STAGGER * place).await;
-            let probed = match self.caller.pause(&peer) {
+            let probed = match peer.pause() {
                 Some(pause) => Err(pause.why),
-                None => (self.probe)(peer.clone()).await.map_err(|failure| self.caller.lost(&peer, failure)),
+                None => (self.probe)(peer.clone()).await.map_err(|failure| lost(&peer, failure)),
             };
             (peer, probed)
         };
         let mut probes: FuturesUnordered<_> = (0..).zip(peers).map(probe).collect();
-        let mut answers = Call::new(self.caller.deadline, self.caller.attempt_timeout);
+        let mut answers = Call::new(&self.caller.pool, self.caller.deadline, self.caller.attempt_timeout);
         while let Some((peer, probed)) = probes.next().await {
             match probed {
                 Ok(()) => return Ok(peer),

@@ -43,7 +43,7 @@ impl Hop {
     pub async fn open(client: &Client) -> Result<Self, Error> {
         let caller = &client.caller;
         let forwarded_for = caller.forwarded_for.clone().unwrap_or_else(|| reported(None));
-        let mut call = Call::new(caller.deadline, caller.deadline);
+        let mut call = Call::new(&caller.pool, caller.deadline, caller.deadline);
         let round = caller.pool.round(call.deadline).await;
         call.note_unresolved(round.unresolved);
         for peer in round.peers {

@@ -55,8 +55,8 @@
 //! - **A node is cut off from the others.** After 5 s it calls itself stale, and watches move to a fresh node.
 //!   If there is none, they stay and raise their [`StaleAlarm`].
 //!
-//! - **A node sheds load.** The client uses other nodes until the retry-after time. If the project or key is
-//!   over its quota, all calls wait, or fail with [`Error::Busy`].
+//! - **A node sheds load, or the project or key is over its quota there.** The client uses other nodes until the
+//!   retry-after time. If all of them refuse, a call waits, or fails with [`Error::Busy`].
 //!
 //! - **The handshake fails, or the port is not a node's gRPC port.** The client does not retry, and
 //!   [`Error::Handshake`] says what answered.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tower::service_fn;
 
 use crate::Endpoint;
-use crate::backpressure::Throttle;
+use crate::backpressure::{Pause, Throttle};
 use crate::channel::Channel;
 use crate::dial::{Dialer, Target};
 use crate::endpoint::Scheme;
@@ -258,5 +258,10 @@ impl Peer {
     pub(crate) fn answers_at(&self, circuit: Circuit, now: Instant) -> bool {
         let health = self.health();
         self.throttle.is_open(now) && health.circuit(now) == circuit && !health.is_silent(now)
+    }
+
+    /// The pause that this node has asked for, while it is in force.
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        self.throttle.pause(Instant::now())
     }
 }

@@ -190,8 +190,9 @@ impl Rotation {
         Self { round: first.into_iter().collect() }
     }
 
-    /// Returns the next node. The error is an empty round, with the reasons.
+    /// Returns the next node that is not in a pause. The error is an empty round, with the reasons.
     pub(crate) async fn next(&mut self, pool: &Pool, deadline: Instant) -> Result<Arc<Peer>, Round> {
+        self.round.retain(|peer| peer.pause().is_none());
         if let Some(peer) = self.round.pop_front() {
             return Ok(peer);
         }

@@ -83,23 +83,17 @@ impl Caller {
         self.counters.reads.fetch_add(1, Relaxed);
         self.retries.earn();
         let mut call = match mode {
-            ReadMode::Plain => Call::new(self.deadline, self.attempt_timeout),
-            ReadMode::Patient => Call::new(self.deadline, self.deadline),
+            ReadMode::Plain => Call::new(&self.pool, self.deadline, self.attempt_timeout),
+            ReadMode::Patient => Call::new(&self.pool, self.deadline, self.deadline),
             ReadMode::Hedged { .. } => {
                 self.hedges.earn();
-                Call::new(self.deadline, self.attempt_timeout)
+                Call::new(&self.pool, self.deadline, self.attempt_timeout)
             }
         };
         let mut is_first = true;
         loop {
             let round = self.pool.round(call.deadline).await;
             call.note_unresolved(round.unresolved);
-            if let Some(pause) = round.limited.filter(|_| round.peers.is_empty()) {
-                if call.wait_out(pause).await {
-                    continue;
-                }
-                return Err(call.into_read_error());
-            }
             let mut peers = round.peers;
             match (mode, mode.max_staleness()) {
                 (_, Some(max_staleness)) => put_stale_behind(&mut peers, max_staleness),
@@ -108,11 +102,6 @@ impl Caller {
             }
             let mut reached = false;
             while let Some(peer) = peers.pop_front() {
-                if let Some(pause) = self.throttle.pause(Instant::now())
-                    && !call.wait_out(pause).await
-                {
-                    return Err(call.into_read_error());
-                }
                 // The node has asked for a pause since the round began.
                 if !peer.throttle.is_open(Instant::now()) {
                     reached = true;
@@ -164,14 +153,19 @@ impl Caller {
                     return Err(call.into_read_error());
                 }
             }
-            if !reached || !call.pause().await {
+            let goes_on = match (reached, round.limited) {
+                (true, _) => call.pause().await,
+                (false, Some(pause)) => call.wait_out(pause).await,
+                (false, None) => false,
+            };
+            if !goes_on {
                 return Err(call.into_read_error());
             }
         }
     }
 
     /// Waits for a share of the budget; false when the deadline comes first.
-    async fn may_retry(&self, call: &mut Call) -> bool {
+    async fn may_retry(&self, call: &mut Call<'_>) -> bool {
         while !self.retries.take() {
             self.counters.held_back.fetch_add(1, Relaxed);
             if !call.pause().await {

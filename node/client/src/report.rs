@@ -148,7 +148,7 @@ async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Op
                 stubs.config().report_config(request).await.map_or_else(|status| status.code(), |_| Code::Ok),
             )
         };
-        if caller.pause(&peer).is_none()
+        if peer.pause().is_none()
             && let Ok(Some(Code::Ok | Code::Unimplemented)) = timeout(caller.attempt_timeout, attempt).await
         {
             return Some(());

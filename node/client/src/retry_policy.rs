@@ -1,6 +1,7 @@
 //! Classifies a failed attempt, so that `read` and `change` can decide whether to retry.
 
 use std::error::Error as _;
+use std::time::Duration;
 
 use meridian_proto::admin::Refusal;
 use meridian_proto::config::Stale;
@@ -9,7 +10,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::backpressure::{self, RetryAfter};
+use crate::backpressure;
 use crate::channel::ForeignError;
 use crate::endpoint::Scheme;
 use crate::{Endpoint, Error};
@@ -31,7 +32,7 @@ pub(crate) enum AttemptError {
     /// The handshake failed permanently, or the port is not a node's. The request had no effect.
     Handshake { why: String },
     /// The node did nothing and gave a retry-after.
-    Limited { limited: RetryAfter, why: String },
+    Limited { wait: Duration, why: String },
     /// The stream has reached its maximum age. The node is healthy.
     Aged { why: String },
     /// The node did nothing; another one may do it.
@@ -113,8 +114,8 @@ pub(crate) fn classify(status: &Status) -> AttemptError {
         | Code::Aborted
         | Code::OutOfRange) => AttemptError::Final(match (detail(status, REFUSAL), code) {
             (None, Code::InvalidArgument) => Error::Invalid { message: why() },
-            (None, Code::ResourceExhausted) => match backpressure::limited(status) {
-                Some(limited) => return AttemptError::Limited { limited, why: why() },
+            (None, Code::ResourceExhausted) => match backpressure::retry_after(status) {
+                Some(wait) => return AttemptError::Limited { wait, why: why() },
                 None => Error::Busy { message: why(), retry_after: None },
             },
             (refusal, _) => {
@@ -284,7 +285,7 @@ mod tests {
 
     #[test]
     fn classify_separates_retry_after_from_busy() {
-        let retry = tonic_types::ErrorDetails::with_retry_info(Some(std::time::Duration::from_secs(2)));
+        let retry = tonic_types::ErrorDetails::with_retry_info(Some(Duration::from_secs(2)));
         let limited = Status::with_error_details(Code::ResourceExhausted, "slow down", retry);
         assert!(matches!(classify(&limited), AttemptError::Limited { why, .. } if why == "slow down"));
         let busy = classify(&Status::resource_exhausted("full"));

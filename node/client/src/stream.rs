@@ -8,7 +8,7 @@ use tonic::Streaming;
 
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
-use crate::call::{Caller, Rpc, classify_on};
+use crate::call::{Caller, Rpc, classify_on, lost};
 use crate::failover::{Failover, Move, Probe, StaleAlarm};
 use crate::peer::{Connection, Peer};
 use crate::pool::{Rotation, Round};
@@ -100,9 +100,6 @@ impl<M> ReconnectingStream<M> {
                 return Ok(Step::Disconnected(self.back_off(endpoint, why)));
             }
         };
-        if let Some(pause) = self.caller.pause(&peer) {
-            return Ok(Step::Disconnected(self.paused(pause)));
-        }
         match self.open(&peer, request, send).await {
             Ok(()) => Ok(Step::Connected(peer)),
             Err(failure) => self.failed(&peer, failure).map(Step::Disconnected),
@@ -173,11 +170,7 @@ impl<M> ReconnectingStream<M> {
             self.retry_at = Instant::now() + self.backoff.pause();
             return Err(error);
         }
-        let why = self.caller.lost(peer, failure);
-        Ok(match self.caller.throttle.pause(Instant::now()) {
-            Some(pause) => self.paused(pause),
-            None => self.back_off(peer.endpoint.clone(), why),
-        })
+        Ok(self.back_off(peer.endpoint.clone(), lost(peer, failure)))
     }
 
     fn paused(&mut self, pause: Pause) -> Disconnect {

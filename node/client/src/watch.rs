@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use crate::call::{Caller, any_request, downcast};
+use crate::call::{Caller, any_request, downcast, lost};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::peer::Peer;
 use crate::report::{ReportTask, Reporter};
@@ -71,7 +71,7 @@ pub(crate) enum Update {
 /// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
 ///   one.
 /// - A stale node is replaced by a fresh one. If there is none, see [`Watch::stale_alarm`].
-/// - The watch honours retry-after, for one node or, over quota, for all.
+/// - The watch honours the retry-after of each node, and asks the others meanwhile.
 /// - During a rollout it reports each config that it returns as applied. See [`Watch::manual_reports`].
 pub struct Watch {
     stream: ReconnectingStream<WatchConfigUpdate>,
@@ -217,7 +217,7 @@ impl Watch {
                     }
                     match self.stream.open(&to, self.message.clone(), &send).await {
                         Ok(()) => return Ok(self.connected(&to)),
-                        Err(failure) => drop(self.stream.caller.lost(&to, failure)),
+                        Err(failure) => drop(lost(&to, failure)),
                     }
                 }
                 Step::Idle if self.progress.has_received => {

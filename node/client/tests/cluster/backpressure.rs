@@ -8,15 +8,21 @@ use meridian_client::{Client, Error, Event, Options, UpstreamEvent};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::fake::{Act, Node, client, eventually, limited, pushed};
+use crate::fake::{Act, Node, client, closed_port, eventually, limited, pushed};
 
 const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(600);
 
-/// Reasons that pause one node, and reasons that pause the whole client.
-const NODE_REASONS: [&str; 6] =
-    ["LIMIT_TOTAL", "LIMIT_PEER", "LIMIT_DELIVERIES", "LIMIT_STREAMS", "LIMIT_PRESSURE", "LIMIT_NEW"];
-const CLIENT_REASONS: [&str; 2] = ["LIMIT_PROJECT", "LIMIT_KEY"];
+const REASONS: [&str; 8] = [
+    "LIMIT_TOTAL",
+    "LIMIT_PEER",
+    "LIMIT_DELIVERIES",
+    "LIMIT_STREAMS",
+    "LIMIT_PRESSURE",
+    "LIMIT_NEW",
+    "LIMIT_PROJECT",
+    "LIMIT_KEY",
+];
 
 async fn pair(act: Act) -> (Node, Node, Client) {
     let (first, second) = (Node::start(act).await, Node::start(Act::Serve).await);
@@ -33,7 +39,7 @@ fn assert_busy(error: &Error, reported: Duration) {
 
 #[tokio::test]
 async fn read_skips_overloaded_node() {
-    for reason in NODE_REASONS {
+    for reason in REASONS {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         for _ in 0..3 {
             client.projects().await.unwrap();
@@ -44,9 +50,10 @@ async fn read_skips_overloaded_node() {
 }
 
 #[tokio::test]
-async fn exhausted_quota_pauses_all_calls() {
-    for reason in CLIENT_REASONS {
+async fn quota_exhausted_at_all_nodes_pauses_all_calls() {
+    for reason in ["LIMIT_PROJECT", "LIMIT_KEY"] {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
+        second.will(Act::Say(limited(reason, LONG)));
         let begun = Instant::now();
         for _ in 0..3 {
             assert_busy(&client.projects().await.unwrap_err(), LONG);
@@ -55,7 +62,7 @@ async fn exhausted_quota_pauses_all_calls() {
         }
         let event = client.upstream().next(Default::default).await.unwrap();
         assert!(matches!(event, UpstreamEvent::Disconnected { retry_in, .. } if retry_in > LONG / 2));
-        assert_eq!((first.asked().len(), second.asked().len()), (1, 0), "{reason}");
+        assert_eq!((first.asked().len(), second.asked().len()), (1, 1), "{reason}");
         assert!(begun.elapsed() < Duration::from_secs(1), "the end of the wait is past the deadline anyway");
     }
 }
@@ -64,7 +71,7 @@ async fn exhausted_quota_pauses_all_calls() {
 async fn calls_succeed_after_retry_after() {
     for reason in ["LIMIT_TOTAL", "LIMIT_KEY"] {
         let node = Node::start(Act::Say(limited(reason, SHORT))).await;
-        let client = client([node.endpoint.clone()]);
+        let client = client([node.endpoint.clone(), closed_port().await]);
         let begun = Instant::now();
         let healed = node.serve_after(1);
         let (read, change, ()) =
@@ -78,7 +85,7 @@ async fn calls_succeed_after_retry_after() {
 
 #[tokio::test]
 async fn retry_after_past_deadline_fails_at_once() {
-    for reason in NODE_REASONS {
+    for reason in REASONS {
         let node = Node::start(Act::Say(limited(reason, LONG))).await;
         let client = client([node.endpoint.clone()]);
         let begun = Instant::now();
@@ -104,15 +111,14 @@ async fn change_waits_for_overloaded_leader() {
 
 #[tokio::test]
 async fn watch_honours_retry_after() {
-    for (reason, goes_on) in [("LIMIT_STREAMS", true), ("LIMIT_KEY", false)] {
-        let (_first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
+    for reason in ["LIMIT_STREAMS", "LIMIT_KEY"] {
+        let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         second.pushes(&[1]);
         let mut watch = client.watch("shop", "live", 0);
         let Event::Disconnected { retry_in, .. } = watch.next().await.unwrap() else { panic!("connected") };
-        assert_eq!(retry_in < LONG, goes_on, "{reason}: {retry_in:?}");
-        if goes_on {
-            assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
-        }
+        assert!(retry_in < SHORT, "{reason}: {retry_in:?}");
+        assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
+        assert_eq!(first.asked().len(), 1);
     }
     // Without another node, the watch waits too.
     let node = Node::start(Act::Say(limited("LIMIT_STREAMS", LONG))).await;

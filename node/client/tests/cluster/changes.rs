@@ -202,3 +202,26 @@ async fn overtaken_object_change_repeats_under_the_same_new_ids() {
     assert_eq!(ids[..6], ids[6..]);
     assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 6);
 }
+
+#[tokio::test]
+async fn failed_change_says_quorum_lost_only_if_all_endpoints_allow_it() {
+    const VIEW: &str = "node 1 reaches 1 of 3 voters";
+    let alone = Node::start(Act::Say(Status::unavailable(format!("{}{VIEW}", Error::QUORUM_LOST)))).await;
+    let electing = Node::start(Act::Follow(None)).await;
+    let hung = Node::start(Act::Hang).await;
+    let closed = closed_port().await;
+    // The hung node uses up the deadline, so the call never tries the endpoint after it.
+    for (others, is_lost) in [
+        (vec![closed.clone()], true),
+        (vec![electing.endpoint.clone()], false),
+        (vec![hung.endpoint.clone(), closed], false),
+    ] {
+        let endpoints = [alone.endpoint.clone()].into_iter().chain(others);
+        let deadline = Duration::from_secs(1);
+        let options = Options { deadline, attempt_timeout: deadline, ..Options::new(endpoints) };
+        let failed = Client::new(options).unwrap().create_project(Default::default()).await.unwrap_err();
+        let text = failed.to_string();
+        assert!(text.contains(VIEW), "{text}");
+        assert_eq!(text.contains(Error::QUORUM_LOST), is_lost, "{text}");
+    }
+}

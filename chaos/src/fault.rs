@@ -103,7 +103,10 @@ impl Injector<'_> {
     /// Injects a fault, and retries once if its proof fails. An error ends the run: the cluster did not
     /// recover, or the fault could not be healed.
     pub(crate) async fn inject(&mut self, planned: &Planned, amid: Option<Class>) -> anyhow::Result<()> {
-        if matches!(self.attempt(planned, amid, false).await?, FaultOutcome::Indeterminate { .. }) {
+        // A second attempt would prove nothing, because the region has got the launch of its flag by then.
+        let is_last = planned.class == Class::Backlog && self.drill.is_some();
+        let outcome = self.attempt(planned, amid, is_last).await?;
+        if !is_last && matches!(outcome, FaultOutcome::Indeterminate { .. }) {
             self.attempt(planned, amid, true).await?;
         }
         Ok(())

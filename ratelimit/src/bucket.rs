@@ -1,7 +1,7 @@
 //! Token buckets, and a bounded table of them.
 //!
 //! governor does the arithmetic (the generic cell rate algorithm). A bucket stores only governor's one
-//! number, so that many buckets fit into a table, each under its own quota.
+//! number and the quota that it is for, so that many buckets fit into a table, each under its own quota.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -19,59 +19,88 @@ use governor::state::{NotKeyed, StateStore};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::quota::Quota;
-use crate::retry_after::{RetryAfter, RetryQueue};
 
 type Governor<'a> = RateLimiter<NotKeyed, Store<'a>, Reading, NoOpMiddleware<Nanos>>;
-
-/// The maximum age of a thread's clock reading. Tokens that other threads took since then must not look like
-/// debt from another quota.
-const MAX_CLOCK_LAG_NS: u64 = 1_000_000_000;
 
 /// A new bucket is full.
 #[derive(Debug, Default)]
 pub(crate) struct Bucket {
     /// The time at which the bucket is full again.
     refilled_at: AtomicU64,
-    queue: RetryQueue,
+    /// [`Quota::fill`] of the last quota, which shows that an operator has changed it.
+    fill: AtomicU64,
+}
+
+/// On which terms a request takes a token.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Patience {
+    /// It takes a token that arrives within this time.
+    Waits(Duration),
+    /// It leaves the tokens of this time to others, and at most half of the burst.
+    Leaves(Duration),
 }
 
 impl Bucket {
-    /// Takes one token, or returns the retry delay.
-    pub(crate) fn take(&self, quota: &Quota, now: Nanos, retry_after: &RetryAfter) -> Result<(), Duration> {
-        self.forgive((now + quota.fill()).as_u64());
+    /// Takes a token if half of the burst remains.
+    pub(crate) fn take_spare(&self, quota: &Quota, now: Nanos) -> bool {
+        self.follow(quota, now);
+        let owed = self.refilled_at.load(Relaxed).saturating_sub(now.as_u64());
+        owed + nanos(quota.interval()) <= nanos(quota.fill()) / 2 && self.check(quota, now).is_ok()
+    }
+
+    /// Takes a token, and returns the wait for it. The error is the time from which the terms can be met.
+    pub(crate) fn take(&self, quota: &Quota, now: Nanos, patience: Patience) -> Result<Duration, Nanos> {
+        self.follow(quota, now);
+        match patience {
+            Patience::Waits(most) => match self.check(quota, now) {
+                Ok(()) => Ok(Duration::ZERO),
+                Err(next) if next > now + most => Err(next),
+                Err(next) => self.check(quota, next).map(|()| next.saturating_sub(now).into()),
+            },
+            Patience::Leaves(time) => {
+                let usable = (quota.fill() - time.min(quota.fill() / 2)).saturating_sub(quota.interval());
+                match Nanos::new(self.refilled_at.load(Relaxed).saturating_sub(nanos(usable))) {
+                    next if next > now => Err(next),
+                    _ => self.check(quota, now).map(|()| Duration::ZERO),
+                }
+            }
+        }
+    }
+
+    /// Takes a token at `time`, or returns when the next one arrives.
+    fn check(&self, quota: &Quota, time: Nanos) -> Result<(), Nanos> {
         // governor measures time from the creation of a limiter. This one lives for one decision, so its
-        // clock reads zero at creation and `now` afterwards.
+        // clock reads zero at creation and `time` afterwards.
         let limiter = Governor::new(quota.governor(), Store(self), Reading::default());
-        limiter.clock().0.set(now);
-        limiter.check().map_err(|refused| {
-            retry_after.next(&self.queue, refused.earliest_possible(), quota.interval().into(), now)
-        })
+        limiter.clock().0.set(time);
+        limiter.check().map_err(|refused| refused.earliest_possible())
     }
 
     /// Caps debt from a slower quota at one empty bucket, so that a raised quota takes effect at once.
-    fn forgive(&self, empty: u64) {
-        if self.refilled_at.load(Relaxed) > empty + MAX_CLOCK_LAG_NS {
-            self.refilled_at.fetch_min(empty, Relaxed);
+    fn follow(&self, quota: &Quota, now: Nanos) {
+        let fill = nanos(quota.fill());
+        if self.fill.load(Relaxed) != fill {
+            self.fill.store(fill, Relaxed);
+            self.refilled_at.fetch_min(now.as_u64() + fill, Relaxed);
         }
     }
 
     /// Undoes one [`take`](Self::take) under the same quota.
     pub(crate) fn refund(&self, quota: &Quota) {
-        let interval = Nanos::from(quota.interval()).as_u64();
+        let interval = nanos(quota.interval());
         // Relaxed here and below: the number guards no other memory.
         let undo = |until: u64| Some(until.saturating_sub(interval));
         let _ = self.refilled_at.fetch_update(Relaxed, Relaxed, undo);
-    }
-
-    /// Whether more than half of its tokens are gone, besides one that the caller may have taken.
-    pub(crate) fn is_low(&self, quota: &Quota, now: Nanos) -> bool {
-        self.owes(now + (quota.fill() / 2 + quota.interval()))
     }
 
     /// Whether the bucket is not full. Evicting it would then give its key free tokens.
     pub(crate) fn owes(&self, now: Nanos) -> bool {
         self.refilled_at.load(Relaxed) > now.as_u64()
     }
+}
+
+fn nanos(time: Duration) -> u64 {
+    Nanos::from(time).as_u64()
 }
 
 /// A fixed clock reading, shared by all limits that a request passes.
@@ -195,14 +224,14 @@ mod tests {
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
+    const AT_ONCE: Patience = Patience::Waits(Duration::ZERO);
 
     fn quota(rate_per_s: f64, burst: i64) -> Quota {
         Quota::new(rate_per_s, burst).unwrap()
     }
 
     fn taken(bucket: &Bucket, quota: &Quota, at: u64) -> usize {
-        let retry_after = RetryAfter::default();
-        (0..1_000).take_while(|_| bucket.take(quota, Nanos::new(at), &retry_after).is_ok()).count()
+        (0..1_000).take_while(|_| bucket.take(quota, Nanos::new(at), AT_ONCE).is_ok()).count()
     }
 
     #[test]
@@ -240,7 +269,7 @@ mod tests {
     fn take(table: &Table, key: u32, at: u64) -> Option<bool> {
         let quota = Quota::new(1.0, 2).unwrap();
         let now = Nanos::new(at);
-        table.with(&key, now, |bucket| bucket.take(&quota, now, &RetryAfter::default()).is_ok())
+        table.with(&key, now, |bucket| bucket.take(&quota, now, AT_ONCE).is_ok())
     }
 
     fn known(table: &Table, keys: Range<u32>) -> usize {

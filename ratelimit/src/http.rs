@@ -1,16 +1,10 @@
-//! Rejections as HTTP 429 responses, and a layer that puts a limit in front of a service.
+//! Rejections as HTTP 429 responses.
 //!
 //! Every rejection has `Retry-After`. If the quota is the client's own, `RateLimit-Policy` and `RateLimit`
 //! (draft-ietf-httpapi-ratelimit-headers-10) describe it.
 
-use std::future::{Ready, ready};
-use std::task::{Context, Poll};
-
-use futures::future::Either;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
-use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
-use tower::{Layer, Service};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 
 use crate::quota::Quota;
 use crate::rejection::LimitError;
@@ -62,46 +56,6 @@ pub fn response<B: From<String>>(refused: &LimitError) -> Response<B> {
 /// 0.401 s", for a refused key.
 pub fn without_denial_codes(json: &str) -> String {
     json.replace("401", r"40\u0031").replace("403", r"40\u0033")
-}
-
-/// Checks each request head with the function `L`. The body of a rejected request is never read.
-#[derive(Clone, Debug)]
-pub struct GuardLayer<L>(pub L);
-
-impl<S, L: Clone> Layer<S> for GuardLayer<L> {
-    type Service = Guard<S, L>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        Guard { inner, limit: self.0.clone() }
-    }
-}
-
-#[derive(Clone, Debug)]
-pub struct Guard<S, L> {
-    inner: S,
-    limit: L,
-}
-
-impl<S, L, In, Out: From<String>> Service<Request<In>> for Guard<S, L>
-where
-    S: Service<Request<In>, Response = Response<Out>>,
-    L: Fn(&mut Parts) -> Result<(), LimitError>,
-{
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<In>) -> Self::Future {
-        let (mut head, body) = request.into_parts();
-        match (self.limit)(&mut head) {
-            Ok(()) => Either::Left(self.inner.call(Request::from_parts(head, body))),
-            Err(refused) => Either::Right(ready(Ok(response(&refused)))),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,26 +1,47 @@
-//! The chain of rate limits, from the widest to the narrowest.
+//! The chain of limits: load shedding, then the rates of the node, the address, the project and the key.
 //!
-//! [`Limiter::enter`] checks the node's total and the peer address before authentication. [`Limiter::admit`]
-//! checks the project and the SDK key after it. A rejection refunds the wider limits, so that a tenant past
-//! its quota does not use up the capacity of others. The peer is never refunded, because its limit bounds the
-//! work of authentication.
+//! A request takes a token from each bucket. While a bucket is more than half full, that is all. Below that,
+//! `fair_share` gives the request a priority, which says how long it may wait for a token.
+//! A refusal refunds the wider limits, so that a client past its quota does not use up the capacity of others.
 
 use std::collections::HashMap;
-use std::fmt;
-use std::hash::Hash;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use foldhash::quality::RandomState;
 use governor::nanos::Nanos;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::bucket::{Bucket, Table};
+use crate::bucket::{Bucket, Patience};
+use crate::fair_share::{FairShares, Path, Priority};
+use crate::peer::Peer;
 use crate::quota::Quota;
-use crate::rejection::{Limit, LimitError};
+use crate::rates::{Counts, KeyedRate, SharedRate};
+use crate::rejection::{Demand, Limit, LimitError};
+use crate::request::{Load, Purpose, Request, Sender};
 use crate::retry_after::RetryAfter;
+
+/// The wait at the highest priority. It bounds the queue of each limit, and Statsig's SDKs wait as long for their start.
+pub const MAX_WAIT: Duration = Duration::from_secs(3);
+
+/// A client that is this many requests ahead of the others is heavy, however large the quota is.
+const MAX_ALLOWANCE: f64 = 200.0;
+
+/// From this pressure on, the node notes which clients are heavy.
+const WATCHED_PRESSURE: f64 = 0.5;
+
+/// About the time to work off the backlog, with jitter.
+const SHED_RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(2_000));
+
+/// A limit lends ten seconds of its rate in one spike, and at least the lists of one client.
+const LENT_SECONDS: f64 = 10.0;
+const MIN_LOANS: u32 = 100;
+const LOANS_WHEN_SHEDDING: u32 = 10_000;
+
+/// A response of this size weighs as much as one more request.
+const BYTES_PER_REQUEST: u64 = 64 << 10;
 
 /// The default quotas. `None` disables a limit.
 #[derive(Clone, Debug)]
@@ -44,82 +65,203 @@ impl Default for Options {
     }
 }
 
-/// `P` identifies a project. `K` identifies an SDK key by its hash.
+/// `N` names a project or an environment. `K` identifies a key or token by its hash.
 #[derive(Debug)]
-pub struct Limiter<P, K> {
+pub struct Limiter<N, K> {
     start: Instant,
     retry_after: RetryAfter,
-    total: SharedLimit,
-    peers: KeyedLimit<Peer>,
-    projects: KeyedLimit<P>,
-    keys: KeyedLimit<K>,
+    total: SharedRate,
+    peers: KeyedRate<(Peer, Option<K>)>,
+    projects: KeyedRate<N>,
+    keys: KeyedRate<K>,
+    shares: Mutex<FairShares>,
+    hasher: RandomState,
 }
 
-impl<P: Hash + Eq, K: Hash + Eq> Limiter<P, K> {
+/// An admitted request.
+#[derive(Debug, Default)]
+pub struct Turn {
+    /// The request must wait this long for its tokens.
+    pub wait: Duration,
+    /// Its parties at each limit that runs low.
+    paths: Vec<Path>,
+    /// The limits that it exceeds by a loan.
+    lenders: Vec<Limit>,
+}
+
+impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
     pub fn new(options: Options, retry_after: RetryAfter) -> Self {
         Self {
             start: Instant::now(),
             retry_after,
-            total: SharedLimit::new(Limit::Total, options.total),
-            peers: KeyedLimit::new(Limit::Peer, options.peer, options.keys),
-            projects: KeyedLimit::new(Limit::Project, options.project, options.keys),
-            keys: KeyedLimit::new(Limit::Key, options.key, options.keys),
+            total: SharedRate::new(options.total),
+            peers: KeyedRate::new(options.peer, options.keys),
+            projects: KeyedRate::new(options.project, options.keys),
+            keys: KeyedRate::new(options.key, options.keys),
+            shares: Mutex::default(),
+            hasher: RandomState::default(),
         }
     }
 
-    /// Charges a request before authentication.
-    pub fn enter(&self, peer: Peer) -> Result<(), LimitError> {
+    /// Charges a request to all its limits, or to none.
+    pub fn admit(&self, request: &Request<'_, N, K>) -> Result<Turn, LimitError> {
         let now = Nanos::from(self.start.elapsed());
-        self.total.take(now, &self.retry_after)?;
-        self.peers.take(&peer, now, &self.retry_after).inspect_err(|_| self.total.refund())
+        let mut turn = Turn::default();
+        if let Load::Pressure(pressure @ WATCHED_PRESSURE..) = request.load {
+            self.shed(request, pressure, now, &mut turn)?;
+        }
+        let limits = request.limits();
+        for (passed, limit) in limits.iter().enumerate() {
+            if let Err(refused) = self.take(*limit, request, now, &mut turn) {
+                let paid = limits[..passed].iter().filter(|limit| !turn.lenders.contains(limit));
+                paid.for_each(|limit| self.refund(*limit, request));
+                return Err(refused);
+            }
+        }
+        self.charge(&turn, 1);
+        Ok(turn)
     }
 
-    /// Like [`enter`](Self::enter), but exempt from the total, for requests that an overloaded node must
-    /// serve.
-    pub fn enter_reserved(&self, peer: Peer) -> Result<(), LimitError> {
-        self.peers.take(&peer, Nanos::from(self.start.elapsed()), &self.retry_after)
+    /// Adds the size of a response to its client's share. Quotas count only requests.
+    pub fn weigh(&self, turn: &Turn, response_bytes: u64) {
+        self.charge(turn, response_bytes / BYTES_PER_REQUEST);
     }
 
-    /// Charges an authenticated request that passed [`enter`](Self::enter).
-    pub fn admit(&self, project: &P, key: &K) -> Result<(), LimitError> {
-        let now = Nanos::from(self.start.elapsed());
-        let admitted = self.projects.take(project, now, &self.retry_after).and_then(|()| {
-            self.keys.take(key, now, &self.retry_after).inspect_err(|_| self.projects.refund(project))
-        });
-        admitted.inspect_err(|_| self.total.refund())
+    fn charge(&self, turn: &Turn, weight: u64) {
+        for path in turn.paths.iter().filter(|_| weight > 0) {
+            self.shares.lock().charge(path, weight as f64);
+        }
     }
 
-    /// Like [`admit`](Self::admit), for a request that yields to the others. It leaves them half of the burst of the
-    /// total and of the project, so it gets only the rate that they do not use.
-    pub fn admit_yielding(&self, project: &P, key: &K) -> Result<(), LimitError> {
-        let now = Nanos::from(self.start.elapsed());
-        let is_low = |quota: &Quota| {
-            self.projects.table.with_known(project, |bucket| bucket.is_low(quota, now)).unwrap_or(false)
+    fn take(
+        &self,
+        limit: Limit,
+        request: &Request<'_, N, K>,
+        now: Nanos,
+        turn: &mut Turn,
+    ) -> Result<(), LimitError> {
+        let decide = |bucket: &Bucket, quota: &Quota| match bucket.take_spare(quota, now) {
+            true => Ok(()),
+            false => self.share(limit, request, bucket, quota, now, turn),
         };
-        let (limit, counters, quota) =
-            if self.total.quota.load().is_some_and(|quota| self.total.bucket.is_low(&quota, now)) {
-                (Limit::Total, &self.total.counters, None)
-            } else if let Some(quota) = self.projects.quota_of(project).filter(is_low) {
-                (Limit::Project, &self.projects.counters, Some(quota))
-            } else {
-                return self.admit(project, key);
-            };
-        self.total.refund();
-        let delay = self.retry_after.between(Duration::from_millis(500), Duration::from_secs(2));
-        counters.count(Err(LimitError::new(limit, delay, quota)))
+        match (limit, &request.sender) {
+            (Limit::Total, _) => self.total.take(decide),
+            (Limit::Project, Sender::Key { project, .. }) => self.projects.take(project, now, decide),
+            (Limit::Key, Sender::Key { key, .. }) => self.keys.take(key, now, decide),
+            _ => self.peers.take(&address(request), now, decide),
+        }
+    }
+
+    fn refund(&self, limit: Limit, request: &Request<'_, N, K>) {
+        match (limit, &request.sender) {
+            (Limit::Total, _) => self.total.refund(),
+            (Limit::Project, Sender::Key { project, .. }) => self.projects.refund(project),
+            _ => self.peers.refund(&address(request)),
+        }
+    }
+
+    /// Decides by fair shares, because the bucket runs low.
+    #[cold]
+    fn share(
+        &self,
+        limit: Limit,
+        request: &Request<'_, N, K>,
+        bucket: &Bucket,
+        quota: &Quota,
+        now: Nanos,
+        turn: &mut Turn,
+    ) -> Result<(), LimitError> {
+        // At most half of the burst, so that a client that empties the bucket by itself has no credit left.
+        let allowance = quota.rate_per_s().clamp(1.0, MAX_ALLOWANCE).min(f64::from(quota.burst()) / 2.0);
+        let path = self.path(limit, request, allowance);
+        let mut shares = self.shares.lock();
+        let (Priority(priority), demand) = shares.judge(&path, now);
+        let patience = match MAX_WAIT.mul_f64(priority.abs()) {
+            time if priority < 0.0 => Patience::Leaves(time),
+            time => Patience::Waits(time),
+        };
+        let loans = MIN_LOANS.max((quota.rate_per_s() * LENT_SECONDS) as u32);
+        match bucket.take(quota, now, patience) {
+            Ok(wait) => turn.wait = turn.wait.max(wait),
+            Err(_) if request.purpose == Purpose::IdList && shares.lend(&path, loans) => {
+                turn.lenders.push(limit);
+            }
+            Err(earliest) => {
+                let retries = shares.refuse(&path, demand, now);
+                let delay = self.retry_after.next(retries, earliest, quota.interval().into(), now);
+                let shown = Some(*quota).filter(|_| limit != Limit::Total);
+                return Err(LimitError::new(limit, delay, shown).of(reported(request, demand)));
+            }
+        }
+        turn.paths.push(path);
+        Ok(())
+    }
+
+    /// Sheds the heaviest client at the threshold, a new client of its key at twice, and all at three times that lag.
+    #[cold]
+    fn shed(
+        &self,
+        request: &Request<'_, N, K>,
+        pressure: f64,
+        now: Nanos,
+        turn: &mut Turn,
+    ) -> Result<(), LimitError> {
+        let path = self.path(Limit::Pressure, request, MAX_ALLOWANCE);
+        let mut shares = self.shares.lock();
+        let (Priority(priority), demand) = shares.judge(&path, now);
+        if pressure < 1.0 + 2.0 * priority
+            || (request.purpose == Purpose::IdList && shares.lend(&path, LOANS_WHEN_SHEDDING))
+        {
+            turn.paths.push(path);
+            return Ok(());
+        }
+        shares.refuse(&path, demand, now);
+        let (shortest, longest) = SHED_RETRY_AFTER;
+        let delay = self.retry_after.between(shortest, longest);
+        Err(LimitError::new(Limit::Pressure, delay, None).of(reported(request, demand)))
+    }
+
+    /// The parties that share `limit`, down to the client.
+    fn path(&self, limit: Limit, request: &Request<'_, N, K>, allowance: f64) -> Path {
+        let hash = &self.hasher;
+        let peer = hash.hash_one(request.peer);
+        let (all, yields) = match &request.sender {
+            Sender::Key { project, environment, key, is_public } => (
+                vec![hash.hash_one(project), hash.hash_one(environment), hash.hash_one(key), peer],
+                *is_public,
+            ),
+            Sender::Token(token) => (vec![hash.hash_one(token), peer], false),
+            Sender::Probe => (vec![0, peer], false),
+            Sender::Keyless => (vec![1, peer], true),
+        };
+        let credential = all.len() - 2;
+        let (owner, members) = match limit {
+            Limit::Peer => (hash.hash_one(address(request)), &all[credential..=credential]),
+            Limit::Project => (all[0], &all[1..]),
+            Limit::Key => (all[credential], &all[credential + 1..]),
+            _ => (0, &all[..]),
+        };
+        let limit = hash.hash_one((limit, owner));
+        let below = |parent: &mut u64, member: &u64| {
+            *parent = hash.hash_one((*parent, member));
+            Some(*parent)
+        };
+        let parties = Vec::from_iter(members.iter().scan(limit, below));
+        // The clients of one key or address have no party above them that could exceed its share.
+        Path { limit, yields: yields && parties.len() > 1, parties, allowance }
     }
 
     /// Replaces the default quotas. The tables keep their size.
     pub fn set_defaults(&self, options: &Options) {
-        self.total.quota.store(Arc::new(options.total));
+        self.total.set(options.total);
         self.peers.set_default(options.peer);
         self.projects.set_default(options.project);
         self.keys.set_default(options.key);
     }
 
-    /// Replaces all project overrides. Spent tokens stay spent, up to an empty bucket of the new quota plus
-    /// one second, so that a raised quota takes effect at once.
-    pub fn set_project_overrides(&self, overrides: HashMap<P, Quota>) {
+    /// Replaces all project overrides. Spent tokens stay spent, up to an empty bucket of the new quota, so that a
+    /// raised quota takes effect at once.
+    pub fn set_project_overrides(&self, overrides: HashMap<N, Quota>) {
         self.projects.set_overrides(Arc::new(overrides));
     }
 
@@ -136,206 +278,22 @@ impl<P: Hash + Eq, K: Hash + Eq> Limiter<P, K> {
             (Limit::Key, self.keys.counts()),
         ]
     }
-}
 
-/// A limit's decisions since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    pub admitted: u64,
-    pub refused: u64,
-    /// Admitted requests that were refunded because a narrower limit rejected them.
-    pub given_back: u64,
-    /// Decisions of the overflow bucket.
-    pub overflowed: u64,
-    /// Keys that have a bucket now.
-    pub keys: usize,
-}
-
-#[derive(Debug, Default)]
-struct Counters {
-    admitted: AtomicU64,
-    refused: AtomicU64,
-    given_back: AtomicU64,
-    overflowed: AtomicU64,
-}
-
-impl Counters {
-    fn count(&self, decision: Result<(), LimitError>) -> Result<(), LimitError> {
-        let counter = if decision.is_ok() { &self.admitted } else { &self.refused };
-        counter.fetch_add(1, Relaxed);
-        decision
-    }
-
-    fn read(&self, keys: usize) -> Counts {
-        Counts {
-            admitted: self.admitted.load(Relaxed),
-            refused: self.refused.load(Relaxed),
-            given_back: self.given_back.load(Relaxed),
-            overflowed: self.overflowed.load(Relaxed),
-            keys,
-        }
+    /// The parties whose shares the node remembers.
+    pub fn parties(&self) -> usize {
+        self.shares.lock().len()
     }
 }
 
-/// A limit that all requests share.
-#[derive(Debug)]
-struct SharedLimit {
-    limit: Limit,
-    quota: ArcSwap<Option<Quota>>,
-    bucket: Bucket,
-    counters: Counters,
-}
-
-impl SharedLimit {
-    fn new(limit: Limit, quota: Option<Quota>) -> Self {
-        Self {
-            limit,
-            quota: ArcSwap::from_pointee(quota),
-            bucket: Bucket::default(),
-            counters: Counters::default(),
-        }
-    }
-
-    fn take(&self, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
-        let Some(quota) = **self.quota.load() else { return Ok(()) };
-        let decision = self.bucket.take(&quota, now, retry_after);
-        self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, None)))
-    }
-
-    fn refund(&self) {
-        if let Some(quota) = **self.quota.load() {
-            self.bucket.refund(&quota);
-            self.counters.given_back.fetch_add(1, Relaxed);
-        }
-    }
-
-    fn counts(&self) -> Counts {
-        self.counters.read(0)
+/// The owner of the bucket of an address.
+fn address<N, K: Copy>(request: &Request<'_, N, K>) -> (Peer, Option<K>) {
+    match request.sender {
+        Sender::Token(token) => (request.peer, Some(token)),
+        Sender::Key { .. } | Sender::Probe | Sender::Keyless => (request.peer, None),
     }
 }
 
-/// A limit with one bucket per key.
-#[derive(Debug)]
-struct KeyedLimit<K> {
-    limit: Limit,
-    quotas: ArcSwap<Quotas<K>>,
-    table: Table,
-    /// Keys that do not fit into the table share this bucket, with the quota of one key.
-    overflow: Bucket,
-    counters: Counters,
-}
-
-#[derive(Debug)]
-struct Quotas<K> {
-    default: Option<Quota>,
-    overrides: Arc<HashMap<K, Quota>>,
-}
-
-impl<K: Hash + Eq> KeyedLimit<K> {
-    fn new(limit: Limit, quota: Option<Quota>, keys: usize) -> Self {
-        Self {
-            limit,
-            quotas: ArcSwap::from_pointee(Quotas { default: quota, overrides: Arc::default() }),
-            table: Table::new(keys),
-            overflow: Bucket::default(),
-            counters: Counters::default(),
-        }
-    }
-
-    fn set_default(&self, default: Option<Quota>) {
-        self.quotas.rcu(|old| Quotas { default, overrides: old.overrides.clone() });
-    }
-
-    fn set_overrides(&self, overrides: Arc<HashMap<K, Quota>>) {
-        self.quotas.rcu(|old| Quotas { default: old.default, overrides: overrides.clone() });
-    }
-
-    fn quota_of(&self, key: &K) -> Option<Quota> {
-        let Quotas { default, overrides } = &**self.quotas.load();
-        // Most clusters have no overrides. This saves them a hash.
-        if overrides.is_empty() {
-            return *default;
-        }
-        overrides.get(key).copied().or(*default)
-    }
-
-    fn take(&self, key: &K, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
-        let Some(quota) = self.quota_of(key) else { return Ok(()) };
-        let decision =
-            self.table.with(key, now, |bucket| bucket.take(&quota, now, retry_after)).unwrap_or_else(|| {
-                self.counters.overflowed.fetch_add(1, Relaxed);
-                self.overflow.take(&self.quotas.load().default.unwrap_or(quota), now, retry_after)
-            });
-        self.counters.count(
-            decision
-                .map_err(|delay| LimitError::new(self.limit, delay, Some(quota)).of(crate::Demand::Heavy)),
-        )
-    }
-
-    /// The overflow bucket is never refunded.
-    fn refund(&self, key: &K) {
-        if let Some(quota) = self.quota_of(key) {
-            self.table.with_known(key, |bucket| bucket.refund(&quota));
-            self.counters.given_back.fetch_add(1, Relaxed);
-        }
-    }
-
-    fn counts(&self) -> Counts {
-        self.counters.read(self.table.len())
-    }
-}
-
-/// The unit of the peer limit: an IPv4 address, or an IPv6 /64, because one customer controls a whole /64.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Peer {
-    /// Includes IPv4-mapped IPv6 addresses.
-    V4([u8; 4]),
-    V6([u8; 8]),
-    /// Connections without an address share one quota, so that a missing address does not lift the limit.
-    Unknown,
-}
-
-impl From<IpAddr> for Peer {
-    fn from(address: IpAddr) -> Self {
-        match address.to_canonical() {
-            IpAddr::V4(address) => Self::V4(address.octets()),
-            IpAddr::V6(address) => {
-                let [a, b, c, d, e, f, g, h, ..] = address.octets();
-                Self::V6([a, b, c, d, e, f, g, h])
-            }
-        }
-    }
-}
-
-impl fmt::Display for Peer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::V4(octets) => Ipv4Addr::from(*octets).fmt(f),
-            Self::V6(half) => {
-                let mut octets = [0; 16];
-                octets[..8].copy_from_slice(half);
-                write!(f, "{}/64", Ipv6Addr::from(octets))
-            }
-            Self::Unknown => f.write_str("unknown"),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn peer_groups_ipv6_by_prefix() {
-        for (address, shown) in [
-            ("192.0.2.7", "192.0.2.7"),
-            ("::ffff:192.0.2.7", "192.0.2.7"),
-            ("2001:db8:1:2::1", "2001:db8:1:2::/64"),
-            ("2001:db8:1:2:ffff::9", "2001:db8:1:2::/64"),
-            ("2001:db8:1:3::1", "2001:db8:1:3::/64"),
-        ] {
-            assert_eq!(Peer::from(address.parse::<IpAddr>().unwrap()).to_string(), shown);
-        }
-    }
+/// A request without a valid key is no victim, because it would have failed anyway.
+fn reported<N, K>(request: &Request<'_, N, K>, demand: Demand) -> Demand {
+    if matches!(request.sender, Sender::Keyless) { Demand::Heavy } else { demand }
 }

@@ -47,8 +47,7 @@ impl Limit {
         }
     }
 
-    /// A stable reason for programs. Only project and key quotas are the same on every node. For other
-    /// reasons a client should try another node.
+    /// A stable reason for programs. Each node counts by itself, so another one may admit the request.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Total => "LIMIT_TOTAL",

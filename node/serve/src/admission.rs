@@ -2,11 +2,10 @@
 //!
 //! | when | limits | function |
 //! |---|---|---|
-//! | the headers have arrived | load shedding, node total, peer address | [`Admission::enter`] |
-//! | the credential is known | project, SDK key | [`Admission::admit`] |
+//! | the credential is known | load shedding, node total, peer address, project, SDK key | [`Entry`] |
 //! | a document is sent | bytes in flight | [`Admission::deliver`] |
 //!
-//! Only `deliver` waits, and all memory is bounded. [`quotas`] applies the quotas that operators set.
+//! All waits and all memory are bounded. [`quotas`] applies the quotas that operators set.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,25 +13,27 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use axum::http::request::Parts;
 use futures::FutureExt as _;
-use meridian_model::{KeyHash, KeyId, Name};
+use meridian_model::{KeyId, Name};
 use meridian_proto::raft::RefusedOften;
 use meridian_ratelimit::lease::{Lease, Leases};
-use meridian_ratelimit::{ByteBudget, GuardLayer, Limit, LimitError, Peer, RetryAfter, age, budget, limiter};
-use meridian_replication::failpoint::planted;
+use meridian_ratelimit::request::Load;
+use meridian_ratelimit::{ByteBudget, Limit, LimitError, RetryAfter, age, budget, limiter};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Limits;
 
+mod entry;
 mod metered_body;
 mod metrics;
 pub mod quotas;
 mod top_rejected;
 
+pub use entry::Entry;
+pub(crate) use entry::{Sender, Verdict, sender};
 pub use metered_body::MeteredBody;
-use top_rejected::{Subject, TopRejected};
+use top_rejected::TopRejected;
 
 /// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
 const MAX_UNMETERED_BYTES: u64 = 4 << 10;
@@ -127,52 +128,6 @@ impl Admission {
         }))
     }
 
-    /// Admits a request before authentication. Operators, edges and health checks are never shed and do not
-    /// count towards the total.
-    pub fn enter(&self, peer: impl Into<Peer>, class: Class) -> Result<(), LimitError> {
-        let Inner { limits, shedder, retry_after, refused, .. } = &*self.0;
-        let peer = peer.into();
-        let entered = match class {
-            Class::Operators | Class::Health | Class::Edge => limits.enter_reserved(peer),
-            Class::Stream | Class::Fetch => {
-                // A shed request is not charged.
-                shedder.check(class, retry_after)?;
-                limits.enter(peer)
-            }
-        };
-        entered.inspect_err(|why| {
-            if why.limit == Limit::Peer {
-                refused.note(Subject::Peer(peer), Instant::now());
-            }
-        })
-    }
-
-    /// Charges an authenticated request. Only for requests that count towards the total.
-    pub fn admit(&self, project: &Name, key: &KeyHash) -> Result<(), LimitError> {
-        if planted("ignore-limits") {
-            return Ok(());
-        }
-        self.0.limits.admit(project, &key.id()).inspect_err(|why| self.note_refusal(why, project, key))
-    }
-
-    /// Like [`Self::admit`]. An evaluation yields to reads, in the quotas and when the node falls behind, because any
-    /// visitor of a page can send one.
-    pub(crate) fn admit_evaluation(&self, project: &Name, key: &KeyHash) -> Result<(), LimitError> {
-        self.0.shedder.check_evaluation(&self.0.retry_after)?;
-        self.0
-            .limits
-            .admit_yielding(project, &key.id())
-            .inspect_err(|why| self.note_refusal(why, project, key))
-    }
-
-    fn note_refusal(&self, why: &LimitError, project: &Name, key: &KeyHash) {
-        let subject = match why.limit {
-            Limit::Key => Subject::Key(key.id()),
-            _ => Subject::Project(project.clone()),
-        };
-        self.0.refused.note(subject, Instant::now());
-    }
-
     /// The most rejected peers, projects and keys of the last seconds, in descending order.
     pub fn refused_most(&self) -> Vec<RefusedOften> {
         self.0.refused.top(Instant::now())
@@ -259,16 +214,6 @@ impl Admission {
         let (shortest, longest) = STREAM_RETRY_AFTER;
         LimitError::new(limit, self.0.retry_after.between(shortest, longest), None)
     }
-
-    /// The outermost layer of the routes that axum serves.
-    pub fn http_layer(&self) -> GuardLayer<impl Fn(&mut Parts) -> Result<(), LimitError> + Clone + use<>> {
-        let admission = self.clone();
-        GuardLayer(move |head: &mut Parts| admission.enter(peer(head), Class::Fetch))
-    }
-}
-
-pub(crate) fn peer(head: &Parts) -> Peer {
-    crate::auth::origin(&head.extensions).map_or(Peer::Unknown, |address| address.ip().into())
 }
 
 /// Each sample wakes an idle node once.
@@ -280,10 +225,7 @@ const LAG_SMOOTHING: u64 = 8;
 /// Caps a sample, so that a single stall does not start shedding.
 const MAX_LAG_SAMPLE: Duration = Duration::from_millis(500);
 
-/// About the time to work off the backlog, with jitter.
-const SHED_RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(2_000));
-
-/// Sheds load by the timer lag of the serving runtime, which grows with any kind of queued work. Fetches are
+/// Measures load by the timer lag of the serving runtime, which grows with any kind of queued work. Fetches are
 /// shed first, then new streams, so that admitted requests stay fast and the others try another node.
 #[derive(Debug)]
 struct LoadShedder {
@@ -324,27 +266,26 @@ impl LoadShedder {
         Duration::from_micros(self.lag_us.load(Relaxed))
     }
 
-    fn check(&self, class: Class, retry_after: &RetryAfter) -> Result<(), LimitError> {
-        let shed = match class {
-            Class::Fetch => &self.fetches,
-            Class::Stream => &self.streams,
-            Class::Operators | Class::Health | Class::Edge => return Ok(()),
-        };
-        if !shed.is_on() {
-            return Ok(());
+    /// Operators, edges and health checks are never shed.
+    fn of(&self, class: Class) -> Option<&Shed> {
+        match class {
+            Class::Fetch => Some(&self.fetches),
+            Class::Stream => Some(&self.streams),
+            Class::Operators | Class::Health | Class::Edge => None,
         }
-        shed.refused.fetch_add(1, Relaxed);
-        let (shortest, longest) = SHED_RETRY_AFTER;
-        Err(LimitError::new(Limit::Pressure, retry_after.between(shortest, longest), None))
     }
 
-    /// Refuses from half of the lag at which fetches are shed, so that evaluations alone never cause that.
-    fn check_evaluation(&self, retry_after: &RetryAfter) -> Result<(), LimitError> {
-        if self.fetches.threshold_us.is_none_or(|threshold_us| self.lag_us.load(Relaxed) < threshold_us / 2) {
-            return Ok(());
+    fn load(&self, class: Class) -> Load {
+        let Some(shed) = self.of(class) else { return Load::Exempt };
+        let lag_us = self.lag_us.load(Relaxed) as f64;
+        let pressure = shed.threshold_us.map_or(0.0, |threshold_us| lag_us / threshold_us as f64);
+        Load::Pressure(if shed.is_on() { pressure.max(1.0) } else { pressure })
+    }
+
+    fn count(&self, class: Class) {
+        if let Some(shed) = self.of(class) {
+            shed.refused.fetch_add(1, Relaxed);
         }
-        let (shortest, longest) = SHED_RETRY_AFTER;
-        Err(LimitError::new(Limit::Pressure, retry_after.between(shortest, longest), None))
     }
 }
 
@@ -362,7 +303,10 @@ impl Shed {
         self.is_on.store(is_on, Relaxed);
         match (was_on, is_on) {
             (false, true) => {
-                tracing::warn!(late_ms = lag_us / 1_000, "this node falls behind: it refuses {what}")
+                tracing::warn!(
+                    late_ms = lag_us / 1_000,
+                    "this node falls behind: it refuses the {what} of heavy clients"
+                )
             }
             (true, false) => tracing::info!("this node keeps up again: it takes {what}"),
             (false, false) | (true, true) => {}

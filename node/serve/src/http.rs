@@ -11,9 +11,10 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use matchit::Params;
+use meridian_ratelimit::request::Purpose;
 use percent_encoding::percent_decode_str;
 
-use crate::admission::Class;
+use crate::admission::{Class, Entry};
 use crate::auth::{Credential, Reason};
 use crate::listener::Protocol;
 use crate::observability::slo::Requester;
@@ -62,6 +63,7 @@ pub struct Context {
 pub struct Call<'a> {
     pub(crate) context: &'a Context,
     pub(crate) head: &'a Parts,
+    pub(crate) entry: &'a Entry,
     pub(crate) answering: RequestTrace,
     pub(crate) from: Option<SocketAddr>,
     segments: Params<'a, 'a>,
@@ -74,19 +76,20 @@ impl<'a> Call<'a> {
     fn begin(
         context: &'a Context,
         name: &Arc<str>,
-        class: Class,
+        entry: &'a Entry,
         from: SocketAddr,
         head: &'a Parts,
         segments: Params<'a, 'a>,
     ) -> Self {
         let from = Some(from);
+        let class = entry.class;
         let began = Instant::now();
         let answering = context.access.requests.begin(name, &head.headers, from, began);
         if class == Class::Stream {
             answering.waits();
         }
         let began = (class != Class::Stream).then_some(began);
-        Self { context, head, answering, from, segments, requester: Requester::default(), began }
+        Self { context, head, entry, answering, from, segments, requester: Requester::default(), began }
     }
 
     /// What the path has in the place of the route's `{name}`, decoded. Empty if the route has no such place.
@@ -98,9 +101,9 @@ impl<'a> Call<'a> {
     }
 
     /// Attributes the call to the reader's project and charges its quotas.
-    pub(crate) async fn charge(&self, reader: &Reader) -> Result<(), Refusal> {
+    pub(crate) async fn charge(&self, reader: &Reader, purpose: Purpose) -> Result<(), Refusal> {
         self.requester.reads(&reader.environment.project);
-        self.context.access.charge(&reader.environment, reader.holder.hash(), self.from)?;
+        self.context.access.charge(self.entry, reader, purpose, self.from).wait().await?;
         self.answering.set_project(&reader.environment.project).await;
         Ok(())
     }
@@ -136,19 +139,24 @@ pub(crate) fn parameter<'a>(head: &'a Parts, name: &str) -> Option<Cow<'a, str>>
 }
 
 /// Looks up a key or token for the routes of Statsig's SDKs.
-pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Credential, Refusal> {
+pub(crate) async fn authenticate(
+    access: &Access,
+    entry: &Entry,
+    secret: &str,
+) -> Result<Credential, Refusal> {
     access.health.answers_reads()?;
     if let Some(known) = access.auth.authenticate(secret) {
         return Ok(known);
     }
     if access.auth.denial(secret).may_be_new() {
-        catch_up(access).await?;
+        catch_up(access, entry).await?;
     }
     access.auth.authenticate(secret).ok_or_else(|| Refusal::invalid_key(&access.auth.denial(secret)))
 }
 
 /// Precedes the denial of an unknown credential, because it may be new and clients take a denial as final.
-pub(crate) async fn catch_up(access: &Access) -> Result<(), Refusal> {
+pub(crate) async fn catch_up(access: &Access, entry: &Entry) -> Result<(), Refusal> {
+    access.admission.charge_keyless(entry).wait().await?;
     // Boxed, so that this rare case does not enlarge the future of every request.
     Box::pin(access.checker.catch_up()).await.map_err(|why| {
         Refusal::soon(format_args!(

@@ -285,7 +285,7 @@ impl Frontend {
             .fallback(protocols::no_such_path)
             .merge(http::bundle::routes().with_state(signed))
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))
-            .layer(admission.http_layer())
+            .layer(axum::middleware::from_fn_with_state(admission.clone(), http::routes::admit))
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
             .merge(http::health::public_routes().with_state(self.health.clone()));
         let service = http::routes::Service::new(configs, others, Cors::new(&config.http.allowed_origins));

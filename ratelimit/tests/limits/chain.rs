@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use meridian_ratelimit::limiter::Options;
-use meridian_ratelimit::{Counts, Limit, LimitError, Limiter, Peer, Quota, RetryAfter};
+use meridian_ratelimit::limiter::{MAX_WAIT, Options};
+use meridian_ratelimit::request::{Load, Purpose, Request, Sender};
+use meridian_ratelimit::{Counts, Limit, LimitError, Limiter, Peer, Quota, RetryAfter, Turn};
 use proptest::prelude::*;
 use tokio::time::advance;
 
@@ -30,9 +31,16 @@ fn peer(n: u32) -> Peer {
     IpAddr::V4(Ipv4Addr::from_bits(n)).into()
 }
 
-fn ask(chain: &Chain, from: u32, project: &'static str, key: u32) -> Result<(), LimitError> {
-    chain.enter(peer(from))?;
-    chain.admit(&project, &key)
+/// The wait of an admitted request.
+fn ask(chain: &Chain, from: u32, project: &'static str, key: u32) -> Result<Duration, LimitError> {
+    let sender = Sender::Key { project: &project, environment: &"live", key, is_public: false };
+    let request = Request { peer: peer(from), sender, purpose: Purpose::Read, load: Load::Pressure(0.0) };
+    chain.admit(&request).map(|turn| turn.wait)
+}
+
+fn ask_without_key(chain: &Chain, from: u32) -> Result<Turn, LimitError> {
+    let (purpose, load) = (Purpose::Read, Load::Pressure(0.0));
+    chain.admit(&Request { peer: peer(from), sender: Sender::Keyless, purpose, load })
 }
 
 fn served(chain: &Chain, times: usize, from: u32, project: &'static str, key: u32) -> usize {
@@ -41,30 +49,6 @@ fn served(chain: &Chain, times: usize, from: u32, project: &'static str, key: u3
 
 fn counts(chain: &Chain, limit: Limit) -> Counts {
     chain.counts().into_iter().find(|(of, _)| *of == limit).unwrap().1
-}
-
-#[tokio::test(start_paused = true)]
-async fn yielding_requests_get_only_what_others_leave() {
-    let hundred = quota(100.0, 100);
-    for options in
-        [Options { total: hundred, ..Options::default() }, Options { project: hundred, ..Options::default() }]
-    {
-        let chain = chain(options);
-        let flood = || {
-            (0..1_000)
-                .filter(|_| chain.enter(peer(2)).and_then(|()| chain.admit_yielding(&"shop", &2)).is_ok())
-                .count()
-        };
-        let at_once = flood();
-        assert!((49..=52).contains(&at_once), "{at_once}");
-        let mut yielding = 0;
-        for _ in 0..100 {
-            assert_eq!(served(&chain, 8, 1, "shop", 1), 8);
-            advance(Duration::from_millis(100)).await;
-            yielding += flood();
-        }
-        assert_eq!(yielding, 200);
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,10 +102,10 @@ async fn hot_key_does_not_drain_project_or_total() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn peer_is_charged_for_rejected_requests() {
+async fn hot_key_does_not_drain_its_address() {
     let chain = chain(Options { peer: quota(1.0, 100), key: quota(1.0, 10), ..Options::default() });
-    assert_eq!(served(&chain, 100, 1, "shop", 1), 10);
-    assert_eq!(ask(&chain, 1, "shop", 2).unwrap_err().limit, Limit::Peer);
+    assert_eq!(served(&chain, 1_000, 1, "shop", 1), 10);
+    assert_eq!(ask(&chain, 1, "shop", 2), Ok(Duration::ZERO));
 }
 
 #[tokio::test(start_paused = true)]
@@ -153,18 +137,18 @@ async fn flood_of_new_peers_stays_within_table() {
     const STRANGERS: u32 = 100_000;
     let room = 10_048; // rounded up to fill all shards
     // A known peer spends its burst.
-    assert_eq!((0..5).filter(|_| chain.enter(peer(u32::MAX)).is_ok()).count(), 2);
+    assert_eq!((0..5).filter(|_| ask_without_key(&chain, u32::MAX).is_ok()).count(), 2);
     for stranger in 0..STRANGERS {
-        let _ = chain.enter(peer(stranger));
+        let _ = ask_without_key(&chain, stranger);
     }
     let flooded = counts(&chain, Limit::Peer);
     assert_eq!(flooded.keys, room);
     assert_eq!(flooded.overflowed, u64::from(STRANGERS) - (room as u64 - 1));
     assert_eq!(flooded.admitted, 2 + (room as u64 - 1) + 2, "those without a place shared one quota");
-    assert!(chain.enter(peer(u32::MAX)).is_err(), "a bucket in debt is not evicted");
+    assert!(ask_without_key(&chain, u32::MAX).is_err(), "a bucket in debt is not evicted");
 
     advance(Duration::from_secs(200)).await;
-    assert!((2_000_000..2_005_000).filter(|n| chain.enter(peer(*n)).is_ok()).count() > 4_900);
+    assert!((2_000_000..2_005_000).filter(|n| ask_without_key(&chain, *n).is_ok()).count() > 4_900);
 }
 
 #[derive(Clone, Debug)]
@@ -212,10 +196,15 @@ proptest! {
                     }
                     Step::Ask { from, project, key } => (from, project, key),
                 };
-                if let Err(refused) = ask(&chain, from, PROJECTS[name], sdk_key) {
-                    prop_assert!(refused.retry_after <= Duration::from_secs(3 + 60));
-                    continue;
-                }
+                let wait = match ask(&chain, from, PROJECTS[name], sdk_key) {
+                    Ok(wait) => wait,
+                    Err(refused) => {
+                        prop_assert!(refused.retry_after <= MAX_WAIT + Duration::from_secs(3 + 60));
+                        continue;
+                    }
+                };
+                prop_assert!(wait <= MAX_WAIT);
+                let served_s = now_s + wait.as_secs_f64();
                 let of = [
                     (Limit::Total, 0, total),
                     (Limit::Peer, from, per_peer),
@@ -226,7 +215,7 @@ proptest! {
                     let times = admitted.entry((limit, of)).or_default();
                     times.push(now_s);
                     for (index, since) in times.iter().enumerate() {
-                        let most = quota.rate_per_s() * (now_s - since) + f64::from(quota.burst());
+                        let most = quota.rate_per_s() * (served_s - since) + f64::from(quota.burst());
                         prop_assert!((times.len() - index) as f64 <= most + 1e-6, "{limit:?} {of}: more than {quota}");
                     }
                 }
@@ -243,7 +232,7 @@ proptest! {
             let chain = chain(Options { total, key, keys: 64, ..Options::default() });
             for flood in floods {
                 served(&chain, flood, 1, "shop", 1);
-                prop_assert_eq!(ask(&chain, 2, "shop", 2), Ok(()));
+                prop_assert_eq!(ask(&chain, 2, "shop", 2), Ok(Duration::ZERO));
                 advance(Duration::from_millis(50)).await;
             }
             Ok(())

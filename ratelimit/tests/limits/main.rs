@@ -1,6 +1,6 @@
-//! Limits and their layers, through the public API.
+//! The limits, through the public API.
 
 #![allow(clippy::unwrap_used)]
 
 mod chain;
-mod layers;
+mod fairness;

@@ -93,7 +93,7 @@ mod tests {
     use prometheus_client::encoding::text;
 
     use super::*;
-    use crate::admission::Class;
+    use crate::admission::{Class, Entry};
     use crate::config::Limits;
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
         let mut registry = Registry::default();
         admission.register(&mut registry);
         for class in [Class::Fetch, Class::Stream, Class::Operators] {
-            admission.enter(IpAddr::from([192, 0, 2, 1]), class).unwrap();
+            admission.finish(&Entry::new(IpAddr::from([192, 0, 2, 1]), class), 0).result.unwrap();
         }
         let mut shown = String::new();
         text::encode(&mut shown, &registry).unwrap();

@@ -2,7 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use meridian_model::KeyHash;
 use meridian_ratelimit::Quota;
+use meridian_ratelimit::request::Purpose;
 
 use super::*;
 
@@ -21,12 +23,16 @@ fn grpc_path_determines_class() {
     }
 }
 
+fn local(class: Class) -> Entry {
+    Entry::new(Ipv4Addr::LOCALHOST.into(), class)
+}
+
 #[test]
 fn total_limit_exempts_operators_health_and_edges() {
     let limits =
-        Limits { total: Quota::new(1.0, 2).ok(), peer: Quota::new(1.0, 6).ok(), ..Limits::default() };
+        Limits { total: Quota::new(0.01, 2).ok(), peer: Quota::new(0.01, 6).ok(), ..Limits::default() };
     let admission = Admission::new(&limits);
-    let enter = |class| admission.enter(IpAddr::V4(Ipv4Addr::LOCALHOST), class).map_err(|why| why.limit);
+    let enter = |class| admission.charge_keyless(&local(class)).result.map_err(|why| why.limit);
     for (class, expected) in [
         (Class::Fetch, Ok(())),
         (Class::Stream, Ok(())),
@@ -44,17 +50,30 @@ fn total_limit_exempts_operators_health_and_edges() {
 }
 
 #[test]
+fn address_over_its_rate_delays_guesses_and_serves_tokens() {
+    let admission = Admission::new(&Limits { peer: Quota::new(0.01, 1).ok(), ..Limits::default() });
+    assert!(admission.finish(&local(Class::Operators), 0).result.is_ok());
+    let guess = admission.finish(&local(Class::Operators), 0);
+    assert!(guess.result.is_err() && guess.delay == Duration::from_secs(1), "{guess:?}");
+
+    let entry = local(Class::Operators);
+    let token = Sender::Token(KeyHash::of("token").id());
+    assert!(admission.charge(&entry, token, Purpose::Other).result.is_ok());
+    assert!(admission.finish(&entry, 0).result.is_ok());
+}
+
+#[test]
 fn tracked_keys_stay_bounded_under_flood() {
     let limits = Limits { tracked_keys: 1_024, total: None, ..Limits::default() };
     let admission = Admission::new(&limits);
     let project: Name = "shop".parse().unwrap();
     for client in 0..100_000 {
-        let peer = IpAddr::V4(Ipv4Addr::from_bits(client));
-        if admission.enter(peer, Class::Fetch).is_ok() {
-            let mut hash = KeyHash([0; 32]);
-            hash.0[..4].copy_from_slice(&client.to_be_bytes());
-            _ = admission.admit(&project, &hash);
-        }
+        let entry = Entry::new(IpAddr::V4(Ipv4Addr::from_bits(client)), Class::Fetch);
+        let mut hash = KeyHash([0; 32]);
+        hash.0[..4].copy_from_slice(&client.to_be_bytes());
+        let sender =
+            Sender::Key { project: &project, environment: &project, key: hash.id(), is_public: false };
+        _ = admission.charge(&entry, sender, Purpose::Read);
     }
     for (limit, counts) in admission.0.limits.counts() {
         assert!(counts.keys <= 1_024, "{limit:?}: {counts:?}");
@@ -63,7 +82,7 @@ fn tracked_keys_stay_bounded_under_flood() {
 
 fn refused(shedder: &LoadShedder) -> [bool; 4] {
     [Class::Operators, Class::Health, Class::Stream, Class::Fetch]
-        .map(|class| shedder.check(class, &RetryAfter::default()).is_err())
+        .map(|class| matches!(shedder.load(class), Load::Pressure(1.0..)))
 }
 
 #[test]
@@ -85,8 +104,6 @@ fn shedding_grows_with_lag_and_spares_operators() {
     // One stall of a minute.
     check(1, 60_000, [false, false, false, false]);
     check(2, 60_000, [false, false, false, true]);
-    let shed = [&shedder.streams, &shedder.fetches].map(Shed::refused);
-    assert_eq!(shed, [2, 6]);
 }
 
 #[test]

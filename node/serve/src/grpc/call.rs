@@ -17,6 +17,7 @@ use futures::future::{BoxFuture, Either};
 use http_body_util::Either as EitherBody;
 use meridian_model::EnvironmentRef;
 use meridian_ratelimit::LimitError;
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::Readiness;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +29,7 @@ use super::methods::{Method, Methods, Metrics, code_name};
 use super::response::{BodySource, CallRecorder, ResponseBody};
 use super::unauthenticated_streams::{UnauthenticatedStreams, WATCH, refused_watch};
 use super::{lookup, status, web};
-use crate::admission::Class;
+use crate::admission::{Class, Entry, Sender, Verdict};
 use crate::auth::{self, Credential, DeniedError, Holder, Reason};
 use crate::listener::{self, Origin, RequestBody};
 use crate::observability::slo::Requester;
@@ -76,65 +77,78 @@ impl Calls {
     pub(super) fn call<B: RequestBody>(&self, from: Origin, request: Request<B>) -> ResponseFuture {
         let (head, body) = request.into_parts();
         let (method, class) = self.0.methods.at(head.uri.path());
-        match self.0.enter(from, &head, &method, class) {
-            Ok(reader) => {
-                let call = AdmittedCall { calls: self.0.clone(), method, class, from, reader };
-                Either::Right(call.respond(head, body).boxed())
-            }
-            Err(_) if head.uri.path() == WATCH => Either::Left(ready(refused_watch().into_http())),
-            Err(refused) => Either::Left(ready(meridian_ratelimit::grpc::response(&refused))),
+        let entry = Entry::new(from.address.ip(), class);
+        let (verdict, reader) = self.0.enter(from, &entry, &head, &method);
+        if let (Err(refused), Duration::ZERO) = (&verdict.result, verdict.delay) {
+            return Either::Left(ready(refusal(&head, refused)));
         }
+        let call = AdmittedCall { calls: self.0.clone(), method, entry, from, reader };
+        if verdict.delay.is_zero() {
+            return Either::Right(call.respond(head, body).boxed());
+        }
+        Either::Right(Box::pin(async move {
+            match verdict.wait().await {
+                Ok(()) => call.respond(head, body).await,
+                Err(refused) => refusal(&head, &refused),
+            }
+        }))
+    }
+}
+
+fn refusal(head: &Parts, refused: &LimitError) -> Response<ResponseBody> {
+    match head.uri.path() {
+        WATCH => refused_watch().into_http(),
+        _ => meridian_ratelimit::grpc::response(refused),
     }
 }
 
 impl CallContext {
-    /// Admits a call by its headers. Also charges an SDK key found there, so that a flood from one tenant is
-    /// cheap to refuse. [`Caller::admit`] charges other credentials.
-    fn enter(
-        &self,
-        from: Origin,
-        head: &Parts,
-        method: &Method,
-        class: Class,
-    ) -> Result<Option<Reader>, LimitError> {
+    /// Charges a call by the credential in its headers, so that a flood is cheap to refuse. The check is local.
+    /// [`Caller::admit`] charges the other credentials of SDKs. Returns the reader that is charged.
+    fn enter(&self, from: Origin, entry: &Entry, head: &Parts, method: &Method) -> (Verdict, Option<Reader>) {
         let Access { admission, auth, .. } = &*self.access;
-        admission.enter(from.address.ip(), class)?;
-        match class {
-            // A refusal would refund the total, in which these do not count.
-            Class::Operators | Class::Health | Class::Edge => return Ok(None),
-            // A client of an unavailable node gets that error, not a quota error.
-            Class::Stream | Class::Fetch if self.access.serves(CallKind::Stream).is_err() => return Ok(None),
-            Class::Stream | Class::Fetch => {}
+        let is_read = matches!(entry.class, Class::Stream | Class::Fetch);
+        if entry.class == Class::Health {
+            return (admission.charge(entry, Sender::Probe, Purpose::Other), None);
+        }
+        // A client of an unavailable node gets that error, not a quota error.
+        if is_read && self.access.serves(CallKind::Stream).is_err() {
+            return (Verdict::ADMITTED, None);
         }
         let credential =
             auth::bearer(&head.headers).or_else(|| head.headers.get(method.key_header?)?.to_str().ok());
-        let Some(Credential::Key(key, environment)) =
-            credential.and_then(|credential| auth.authenticate(credential))
-        else {
-            return Ok(None);
-        };
-        self.access.charge(&environment, &key, Some(from.address))?;
-        Ok(Some(Reader { environment, holder: Holder::Key(key) }))
+        match credential.and_then(|credential| auth.authenticate(credential)) {
+            Some(Credential::Key(key, environment)) => {
+                let reader = Reader { environment, holder: Holder::Key(key) };
+                let purpose = if is_read { Purpose::Read } else { Purpose::Other };
+                (self.access.charge(entry, &reader, purpose, Some(from.address)), is_read.then_some(reader))
+            }
+            _ if is_read => (Verdict::ADMITTED, None),
+            Some(Credential::Operator(operator)) => {
+                (admission.charge(entry, Sender::Token(operator.id()), Purpose::Other), None)
+            }
+            None => (admission.charge_keyless(entry), None),
+        }
     }
 }
 
 struct AdmittedCall {
     calls: Arc<CallContext>,
     method: Arc<Method>,
-    class: Class,
+    entry: Entry,
     from: Origin,
     reader: Option<Reader>,
 }
 
 impl AdmittedCall {
     async fn respond<B: RequestBody>(self, mut head: Parts, body: B) -> Response<ResponseBody> {
-        let Self { calls, method, class, from, reader } = self;
+        let Self { calls, method, entry, from, reader } = self;
         let (began, requester) = (Instant::now(), Requester::default());
         let client_timeout = client_timeout(&head.headers);
         let answering = calls.access.requests.begin(&method.name, &head.headers, Some(from.address), began);
         let mut recorder = CallRecorder::new(calls, method);
         let (calls, method) = (&*recorder.calls, &*recorder.method);
-        let response = {
+        let mut response = {
             let mut work = pin!(async {
                 let Some(handler) = method.handler else {
                     let permit = calls.unauthenticated.permit(head.uri.path(), from.address.ip().into())?;
@@ -153,6 +167,7 @@ impl AdmittedCall {
                     access: &calls.access,
                     headers,
                     from,
+                    entry: &entry,
                     reader: reader.as_ref(),
                     requester: &requester,
                     answering: &answering,
@@ -163,13 +178,17 @@ impl AdmittedCall {
             let result = timeout(client_timeout, answering.work(work.as_mut())).await;
             result.unwrap_or_else(|_| Err(late())).unwrap_or_else(Status::into_http)
         };
+        if let Err(refused) = calls.access.admission.finish(&entry, response.body().size_bytes()).wait().await
+        {
+            response = meridian_ratelimit::grpc::response(&refused);
+        }
         if requester.is_prober() {
             recorder.method = recorder.calls.methods.canary.clone();
         }
         // A response without a body has its status in the headers.
         recorder.read(response.headers());
         let code = recorder.code.unwrap_or(Code::Ok);
-        recorder.calls.metrics.answered(class, &recorder.method, &requester, code, began.elapsed());
+        recorder.calls.metrics.answered(entry.class, &recorder.method, &requester, code, began.elapsed());
         let (mut head, body) = response.into_parts();
         answering.end_grpc(code, code_name(code), &mut head.headers);
         Response::from_parts(head, ResponseBody::new(body, recorder))
@@ -195,6 +214,7 @@ pub struct Caller<'a> {
     pub(crate) access: &'a Arc<Access>,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) from: SocketAddr,
+    pub(super) entry: &'a Entry,
     /// Set if the headers have an SDK key, which is then already charged.
     pub(super) reader: Option<&'a Reader>,
     pub(crate) requester: &'a Requester,
@@ -287,6 +307,8 @@ impl Caller<'_> {
                     || (unknown.status.code() == Code::NotFound
                         && *consistency != Consistency::default()) =>
             {
+                let charged = self.access.admission.charge_keyless(self.entry).wait().await;
+                charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
                 // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
                 match Box::pin(self.access.checker.catch_up()).await {
                     Ok(()) => look_up(),
@@ -299,7 +321,8 @@ impl Caller<'_> {
         self.requester.reads(&reader.environment.project);
         // The message may have another key than the headers.
         if self.reader.is_none_or(|charged| charged.holder != reader.holder) {
-            let charged = self.access.charge(&reader.environment, reader.holder.hash(), Some(self.from));
+            let charged =
+                self.access.charge(self.entry, &reader, Purpose::Read, Some(self.from)).wait().await;
             charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
         }
         self.answering.set_project(&reader.environment.project).await;

@@ -11,6 +11,7 @@ use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
     WatchConfigRequest, WatchConfigUpdate, config_service_server, watch_service_server,
 };
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::Served;
 use prost::Message as _;
@@ -20,7 +21,7 @@ use super::{
     CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, encoding, status,
     watch, wire,
 };
-use crate::admission::BytePermit;
+use crate::admission::{BytePermit, Sender};
 use crate::auth;
 use crate::reads::access::Access;
 use crate::reads::consistency::{Consistency, Stamp};
@@ -59,6 +60,8 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     if caller.reader.is_none()
         && auth::bearer(caller.headers).is_some_and(|key| access.auth.probe_keys().contains(key))
     {
+        let charged = access.admission.charge(caller.entry, Sender::Probe, Purpose::Other).wait().await;
+        charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
         return canary(caller);
     }
     let consistency = Consistency::from_message(request.demand.as_ref(), caller.headers)?;

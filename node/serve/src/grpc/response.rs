@@ -253,6 +253,16 @@ pub(super) enum BodySource {
     Other(tonic::body::Body),
 }
 
+impl BodySource {
+    /// The size of the only message. A stream has 0.
+    pub(super) fn size_bytes(&self) -> u64 {
+        match self {
+            Self::Sdk(SdkBody { reply, .. }) => (reply.message.len() + reply.tail.len()) as u64,
+            Self::Other(_) => 0,
+        }
+    }
+}
+
 /// The empty body of a refusal, whose status is in the headers.
 impl Default for BodySource {
     fn default() -> Self {

@@ -24,7 +24,7 @@ use meridian_proto::config::Freshness;
 
 use super::routes::Routes;
 use super::{Refusal, only_get};
-use crate::admission::MeteredBody;
+use crate::admission::{Entry, MeteredBody};
 use crate::grpc::wire;
 use crate::listener::Origin;
 use crate::reads::access::Access;
@@ -48,25 +48,32 @@ async fn answer(
     State(source): State<Source>,
     path: Result<Path<(String, String)>, PathRejection>,
     Extension(from): Extension<Origin>,
+    Extension(entry): Extension<Arc<Entry>>,
     head: Parts,
 ) -> Response {
     let named =
         path.ok().and_then(|Path((project, environment))| EnvironmentRef::parse(&project, &environment).ok());
     let answer = match named {
-        Some(at) => source.answer(&at, from, head).await,
+        Some(at) => source.answer(&at, from, &entry, head).await,
         None => Err(no_environment()),
     };
     answer.unwrap_or_else(IntoResponse::into_response)
 }
 
 impl Source {
-    async fn answer(&self, at: &EnvironmentRef, from: Origin, mut head: Parts) -> Result<Response, Refusal> {
-        let signer = signing::signer(self.key_file.clone().ok_or_else(no_key)?).await?;
+    async fn answer(
+        &self,
+        at: &EnvironmentRef,
+        from: Origin,
+        entry: &Entry,
+        mut head: Parts,
+    ) -> Result<Response, Refusal> {
+        let key_file = self.key_file.clone().ok_or_else(no_key)?;
         head.method = Method::GET;
         // A bundle needs the whole, uncompressed document.
         head.headers.remove(IF_NONE_MATCH);
         head.headers.remove(ACCEPT_ENCODING);
-        let mut config = self.forward(from, &mut head, at, "config").await?;
+        let mut config = self.forward(from, entry, &mut head, at, "config").await?;
         let stamp = config.headers().clone();
         let number = |name| number(&stamp, name);
         let catalog = self.access.replica.catalog();
@@ -78,11 +85,12 @@ impl Source {
             // The first response holds a part of the byte budget, for which the second might wait.
             drop(config);
             view.directory.release(at, version).ok_or_else(only_untested)?;
-            config = self.forward(from, &mut head, at, &format!("versions/{version}")).await?;
+            config = self.forward(from, entry, &mut head, at, &format!("versions/{version}")).await?;
         }
         if config.status() != StatusCode::OK {
             return Ok(config);
         }
+        let signer = signing::signer(key_file).await?;
         let (head, body) = config.into_parts();
         let document = body.collect().await.map_err(|_| broke_off())?.to_bytes();
         let of_payload = head.extensions.get::<Arc<Release>>();
@@ -114,13 +122,14 @@ impl Source {
     async fn forward(
         &self,
         from: Origin,
+        entry: &Entry,
         head: &mut Parts,
         at: &EnvironmentRef,
         resource: &str,
     ) -> Result<Response, Refusal> {
         let path = format!("/v1/projects/{}/environments/{}/{resource}", at.project, at.environment);
         head.uri = Uri::try_from(path).map_err(|_| no_environment())?;
-        Ok(self.configs.forward(from, head).await)
+        Ok(self.configs.forward(from, entry, head).await)
     }
 }
 

@@ -12,7 +12,6 @@
 
 use std::error::Error;
 use std::fmt;
-use std::net::SocketAddr;
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, VARY};
@@ -20,6 +19,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use meridian_model::{EnvironmentRef, Release, Version};
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
 
 use super::caching::Lifetime;
@@ -169,8 +169,8 @@ async fn admit(call: &Call<'_>) -> Result<(Reader, Consistency), Refusal> {
     let environment = EnvironmentRef::parse(&call.segment("project"), &call.segment("environment"))
         .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
     let consistency = Consistency::from_headers(headers).map_err(invalid_header)?;
-    let reader = call.context.authorize(credential, environment, call.from).await?;
-    call.charge(&reader).await?;
+    let reader = call.context.authorize(credential, environment, call).await?;
+    call.charge(&reader, Purpose::Read).await?;
     Ok((reader, consistency))
 }
 
@@ -179,18 +179,18 @@ impl Context {
         &self,
         credential: &str,
         environment: EnvironmentRef,
-        from: Option<SocketAddr>,
+        call: &Call<'_>,
     ) -> Result<Reader, Refusal> {
         let Access { auth, events, .. } = &*self.access;
         let holder = match auth.may_read(credential, &environment) {
             Err(denied) if denied.may_be_new() => {
-                catch_up(&self.access).await?;
+                catch_up(&self.access, call.entry).await?;
                 auth.may_read(credential, &environment)?
             }
             Err(denied @ DeniedError::OtherEnvironment) => {
                 // Reported to the project that owns the key, not to the requested one.
                 if let Some(Credential::Key(_, own)) = auth.authenticate(credential) {
-                    events.rejected(&own, from, &denied);
+                    events.rejected(&own, call.from, &denied);
                 }
                 return Err(denied.into());
             }
@@ -206,7 +206,7 @@ impl Context {
             let view = self.access.replica.catalog().view();
             view.directory.environment(at).map_or(0, |environment| environment.next_version() - 1)
         };
-        if since <= newest() || catch_up(&self.access).await.is_err() {
+        if since <= newest() || Box::pin(self.access.checker.catch_up()).await.is_err() {
             return Ok(());
         }
         match newest() {

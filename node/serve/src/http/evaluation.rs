@@ -14,6 +14,7 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_evaluation::Budget;
+use meridian_ratelimit::request::Purpose;
 
 use super::negotiation::Accepted;
 use super::{Call, Refusal, authenticate};
@@ -67,7 +68,7 @@ pub(crate) async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {
         Some(known) => known,
         None => {
             // Waits for a key that may be new. Boxed, so that this rare case does not enlarge every request.
-            let other = Box::pin(authenticate(access, key)).await;
+            let other = Box::pin(authenticate(access, call.entry, key)).await;
             access.auth.evaluator(key).ok_or_else(|| {
                 other.err().unwrap_or_else(|| {
                     let text = "this is an operator's token, which names no environment";
@@ -77,19 +78,8 @@ pub(crate) async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {
         }
     };
     let reader = Reader { environment, holder };
-    charge(call, &reader).await?;
+    call.charge(&reader, Purpose::Read).await?;
     Ok(reader)
-}
-
-/// Like [`Call::charge`], but yields to reads.
-pub(crate) async fn charge(call: &Call<'_>, reader: &Reader) -> Result<(), Refusal> {
-    let access = &*call.context.access;
-    let project = &reader.environment.project;
-    call.requester.reads(project);
-    let admitted = access.admission.admit_evaluation(project, reader.holder.hash());
-    admitted.inspect_err(|refused| access.events.rejected(&reader.environment, call.from, refused))?;
-    call.answering.set_project(project).await;
-    Ok(())
 }
 
 pub(crate) async fn read(body: Body, max_bytes: usize) -> Result<Bytes, ContextError> {

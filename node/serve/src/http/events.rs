@@ -13,19 +13,21 @@ use axum::http::header::{ACCEPT_ENCODING, ALLOW};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::EnvironmentRef;
+use meridian_ratelimit::request::Purpose;
 use serde_json::json;
 
 use super::refusal::Refusal;
 use super::{KEY_PARAMETER, authenticate, parameter};
-use crate::auth::{self, Credential, Reason};
+use crate::admission::Entry;
+use crate::auth::{self, Credential, Holder, Reason};
 use crate::events::Metrics;
 use crate::events::batch::{self, BATCH_BYTES};
 use crate::intake::{IntakeError, Upload};
-use crate::reads::access::Access;
+use crate::reads::access::{Access, Reader};
 use crate::render::coding::Coding;
 
 const API_KEY: &str = "statsig-api-key";
@@ -56,9 +58,13 @@ async fn only_post() -> Refusal {
     Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "events can only be sent here", hint).with(ALLOW, "POST")
 }
 
-async fn answer(State(receiver): State<Receiver>, request: Request) -> Response {
+async fn answer(
+    State(receiver): State<Receiver>,
+    Extension(entry): Extension<Arc<Entry>>,
+    request: Request,
+) -> Response {
     let from = auth::origin(request.extensions());
-    let taken = receiver.take(request).await;
+    let taken = receiver.take(&entry, request).await;
     let Receiver { access, metrics } = &receiver;
     let response = match taken {
         // Without this body, SDKs resend the batch.
@@ -70,9 +76,9 @@ async fn answer(State(receiver): State<Receiver>, request: Request) -> Response 
 }
 
 impl Receiver {
-    async fn take(&self, request: Request) -> Result<(), Refusal> {
+    async fn take(&self, entry: &Entry, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
-        let at = self.sender(&head).await?;
+        let at = self.sender(entry, &head).await?;
         // Client SDKs name their coding in the query too.
         let is_gzip = parameter(&head, "gz").is_some_and(|value| value == "1");
         let coding = if is_gzip { Coding::Gzip } else { Coding::of(&head.headers)? };
@@ -89,16 +95,23 @@ impl Receiver {
         Ok(intake.take(at, Upload { body, coding, session_id, room }).await?)
     }
 
-    /// The environment whose key is in the request.
-    async fn sender(&self, head: &Parts) -> Result<EnvironmentRef, Refusal> {
+    /// Charges the request, and returns the environment of its key.
+    async fn sender(&self, entry: &Entry, head: &Parts) -> Result<EnvironmentRef, Refusal> {
         let named = head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
         let key = named
             .or_else(|| auth::bearer(&head.headers))
             .map(Cow::Borrowed)
             .or_else(|| parameter(head, KEY_PARAMETER))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
-        match authenticate(&self.access, &key).await? {
-            Credential::Key(_, environment) => Ok(environment),
+        match authenticate(&self.access, entry, &key).await? {
+            Credential::Key(hash, environment) => {
+                let reader = Reader { environment, holder: Holder::Key(hash) };
+                self.access
+                    .charge(entry, &reader, Purpose::Other, auth::origin(&head.extensions))
+                    .wait()
+                    .await?;
+                Ok(reader.environment)
+            }
             Credential::Operator(_) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,
                 "this is an operator's token: events belong to the environment of an sdk key",

@@ -5,12 +5,14 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
+use axum::extract::State;
 use axum::http::header::{ALLOW, CONTENT_LENGTH};
 use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode, Uri};
+use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use http_body::Body as _;
 use matchit::Match;
@@ -19,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cors::Cors;
 use super::{Call, Context, Refusal, event_stream, no_such_path};
-use crate::admission::Class;
+use crate::admission::{Admission, Class, Entry};
 use crate::listener::{self, Handler, Options, Origin, RequestBody, Serving};
 
 pub struct Route {
@@ -69,10 +71,10 @@ struct ServiceInner {
 #[derive(Clone)]
 pub struct Routes {
     context: Arc<Context>,
-    table: Arc<matchit::Router<Entry>>,
+    table: Arc<matchit::Router<NamedRoute>>,
 }
 
-struct Entry {
+struct NamedRoute {
     route: &'static Route,
     name: Arc<str>,
 }
@@ -113,11 +115,9 @@ impl Handler for Service {
             let mut response = match routes.table.at(head.uri.path()) {
                 Ok(found) => {
                     let waits = found.value.route.waits;
-                    let admission = &routes.context.access.admission;
-                    let response = match admission.enter(from.address.ip(), waits.class(&head.uri)) {
-                        Ok(()) => routes.call(found, from, &head, body).await,
-                        Err(refused) => meridian_ratelimit::http::response(&refused),
-                    };
+                    let entry = Entry::new(from.address.ip(), waits.class(&head.uri));
+                    let response = routes.call(found, from, &entry, &head, body).await;
+                    let response = finish(&routes.context.access.admission, &entry, response).await;
                     match waits {
                         Waits::AsEventSource => event_stream::for_event_source(response),
                         Waits::Never | Waits::IfAsked | Waits::Always => response,
@@ -142,7 +142,7 @@ impl Routes {
     pub fn new(context: Context, routes: impl IntoIterator<Item = &'static Route>) -> anyhow::Result<Self> {
         let mut table = matchit::Router::new();
         for route in routes {
-            table.insert(route.path, Entry { route, name: route.name.into() })?;
+            table.insert(route.path, NamedRoute { route, name: route.name.into() })?;
         }
         Ok(Self { context: Arc::new(context), table: Arc::new(table) })
     }
@@ -163,24 +163,47 @@ impl Routes {
         Uri::from_parts(parts).ok()
     }
 
-    /// Answers a request that another route has admitted and rewritten.
-    pub(super) async fn forward(&self, from: Origin, head: &Parts) -> Response {
+    /// Answers a request that another route has rewritten.
+    pub(super) async fn forward(&self, from: Origin, entry: &Entry, head: &Parts) -> Response {
         match self.table.at(head.uri.path()) {
-            Ok(found) => self.call(found, from, head, Body::empty()).await,
+            Ok(found) => self.call(found, from, entry, head, Body::empty()).await,
             Err(_) => no_such_path().into_response(),
         }
     }
 
-    async fn call(&self, found: Match<'_, '_, &Entry>, from: Origin, head: &Parts, body: Body) -> Response {
-        let Entry { route, name } = found.value;
+    async fn call(
+        &self,
+        found: Match<'_, '_, &NamedRoute>,
+        from: Origin,
+        entry: &Entry,
+        head: &Parts,
+        body: Body,
+    ) -> Response {
+        let NamedRoute { route, name } = found.value;
         if let Err(refusal) = route.methods.check(&head.method) {
             return refusal.into_response();
         }
-        let class = route.waits.class(&head.uri);
-        let call = Call::begin(&self.context, name, class, from.address, head, found.params);
+        let call = Call::begin(&self.context, name, entry, from.address, head, found.params);
         let result = call.answering.work((route.answer)(&call, body)).await;
         call.end(result)
     }
+}
+
+/// The outermost layer of the routes that axum serves. They find the request's entry in its extensions.
+pub async fn admit(
+    State(admission): State<Admission>,
+    Extension(from): Extension<Origin>,
+    mut request: Request<Body>,
+    next: Next,
+) -> Response {
+    let entry = Arc::new(Entry::new(from.address.ip(), Class::Fetch));
+    request.extensions_mut().insert(entry.clone());
+    finish(&admission, &entry, next.run(request).await).await
+}
+
+async fn finish(admission: &Admission, entry: &Entry, response: Response) -> Response {
+    let verdict = admission.finish(entry, response.body().size_hint().lower());
+    verdict.wait().await.map_or_else(|refused| meridian_ratelimit::http::response(&refused), |()| response)
 }
 
 impl Methods {

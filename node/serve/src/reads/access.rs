@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey, Version};
+use meridian_model::{EnvironmentRef, KeyKind, SdkKey, Version};
 use meridian_ratelimit::LimitError;
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::Replica;
 
-use crate::admission::Admission;
+use crate::admission::{Admission, Entry, Verdict, sender};
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
 use crate::intake::Intake;
@@ -140,15 +141,19 @@ impl Access {
         open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
     }
 
-    /// Charges a request to the quotas of its project and credential.
+    /// Admits or refuses a request with a valid credential, for all limits.
     pub(crate) fn charge(
         &self,
-        environment: &EnvironmentRef,
-        credential: &KeyHash,
+        entry: &Entry,
+        reader: &Reader,
+        purpose: Purpose,
         from: Option<SocketAddr>,
-    ) -> Result<(), LimitError> {
-        let admitted = self.admission.admit(&environment.project, credential);
-        admitted.inspect_err(|refused| self.events.rejected(environment, from, refused))
+    ) -> Verdict {
+        let verdict = self.admission.charge(entry, sender(&reader.environment, &reader.holder), purpose);
+        if let Err(refused) = &verdict.result {
+            self.events.rejected(&reader.environment, from, refused);
+        }
+        verdict
     }
 
     /// Checks the credential again, and returns it if it is a key.

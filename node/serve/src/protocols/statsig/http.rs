@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::TryFutureExt as _;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Format;
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
 
@@ -82,23 +83,24 @@ pub(super) fn unserved(path: &str) -> Option<Refusal> {
 }
 
 async fn specs(call: &Call<'_>, body: Body, version: SpecVersion) -> Result<Response, Refusal> {
-    let reader = admit(call).await?;
+    let reader = admit(call, Purpose::Read).await?;
     let request = SpecsRequest { head: call.head, version, since_ms: since_ms(call.head, body).await? };
     polling::respond(call, &reader, &Consistency::default(), &request).await
 }
 
-pub(super) async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {
+pub(super) async fn admit(call: &Call<'_>, purpose: Purpose) -> Result<Reader, Refusal> {
     let file = call.segment("file");
     let in_path = (!file.is_empty()).then(|| file.strip_suffix(".json").unwrap_or(&file));
     let in_header = call.head.headers.get(&API_KEY).and_then(|key| key.to_str().ok());
     let key = in_header.or(in_path).or_else(|| auth::bearer(&call.head.headers));
     let key = key.map(Cow::Borrowed).or_else(|| parameter(call.head, KEY_PARAMETER));
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
-    let Credential::Key(hash, environment) = authenticate(&call.context.access, &key).await? else {
+    let Credential::Key(hash, environment) = authenticate(&call.context.access, call.entry, &key).await?
+    else {
         return Err(unknown_key());
     };
     let reader = Reader { environment, holder: Holder::Key(hash) };
-    call.charge(&reader).await?;
+    call.charge(&reader, purpose).await?;
     Ok(reader)
 }
 

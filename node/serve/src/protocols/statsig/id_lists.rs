@@ -22,6 +22,7 @@ use futures::TryFutureExt as _;
 use meridian_model::id_list::{ENTRY_BYTES, IdList, IdListRef};
 use meridian_model::state::Directory;
 use meridian_model::{KeyHash, KeyKind};
+use meridian_ratelimit::request::Purpose;
 use serde_json::{Map, json};
 
 use super::http::admit;
@@ -63,7 +64,7 @@ pub(super) const DOWNLOAD: Route = Route {
 };
 
 async fn index(call: &Call<'_>) -> Result<Response, Refusal> {
-    let reader = admit(call).await?;
+    let reader = admit(call, Purpose::IdList).await?;
     let (key, (visible, _)) = (reader.holder.hash(), call.context.access.look_now(&reader, 0).await?);
     let mut index = Map::new();
     let lists = visible.directory().id_lists_of(&reader.environment);
@@ -115,7 +116,7 @@ async fn download(call: &Call<'_>) -> Result<Response, Refusal> {
     access.health.answers_reads()?;
     let file_id = call.segment("file_id").parse().map_err(|_| invalid_url())?;
     let (reader, at) = verify(call, &access.replica.catalog().view().directory).ok_or_else(invalid_url)?;
-    call.charge(&reader).await?;
+    call.charge(&reader, Purpose::IdList).await?;
 
     let range = range_start(call.head);
     let start = range.unwrap_or(0);

@@ -4,6 +4,7 @@ use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
 
 use super::position::{Position, Scope};
@@ -42,7 +43,7 @@ pub(super) async fn one(call: &Call<'_>) -> Result<Response, Refusal> {
 
 async fn answer(call: &Call<'_>, shape: Shape) -> Result<Response, Refusal> {
     let reader = identify(call).await?;
-    call.charge(&reader).await?;
+    call.charge(&reader, Purpose::Read).await?;
     let headers = &call.head.headers;
     let scope = Scope::new(&reader, &shape);
     let held = Position::read(scope, headers.get(IF_NONE_MATCH));

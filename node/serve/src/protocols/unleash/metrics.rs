@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_flags::objects::Type;
 use meridian_model::EnvironmentRef;
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::platform::offload;
 use serde::Deserialize;
 use serde_json::json;
@@ -87,10 +88,16 @@ enum ForRelay {
     Bulk(Vec<u8>),
 }
 
+async fn admit(call: &Call<'_>) -> Result<EnvironmentRef, Refusal> {
+    let reader = identify(call).await?;
+    call.charge(&reader, Purpose::Other).await?;
+    Ok(reader.environment)
+}
+
 /// Keeps nothing, because an SDK counts from its first poll on. The Python SDK waits for this answer before it asks
 /// for features, so an agent must not wait for its upstream.
 pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
-    let at = identify(call).await?.environment;
+    let at = admit(call).await?;
     // An unread body would cost the client its connection.
     if let Ok(body) = Limited::new(body, MAX_REGISTRATION_BYTES).collect().await
         && let Some(relays) = call.context.access.intake.relays.get()
@@ -101,7 +108,7 @@ pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Response, Re
 }
 
 pub(super) async fn report(call: &Call<'_>, sender: Sender, body: Body) -> Result<Response, Refusal> {
-    take(call, identify(call).await?.environment, sender, body).await
+    take(call, admit(call).await?, sender, body).await
 }
 
 pub(super) async fn take(

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
 
 use super::position::{Position, Scope};
@@ -32,7 +33,7 @@ const COMMENT: &str = ":\n\n";
 
 pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let reader = identify(call).await?;
-    call.charge(&reader).await?;
+    call.charge(&reader, Purpose::Read).await?;
     let access = &call.context.access;
     access.health.service().ready().map_err(AccessError::NotServing)?;
     let open = access.open_stream(&reader, call.from)?;

@@ -8,10 +8,11 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use meridian_model::{KeyHash, KeyKind, SdkKey};
+use meridian_ratelimit::request::Purpose;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::admission::Class;
+use crate::admission::Sender;
 use crate::auth::Reason;
 use crate::http::evaluation::{self, ContextError};
 use crate::http::{Call, Refusal, catch_up};
@@ -31,12 +32,12 @@ pub(super) async fn validate(call: &Call<'_>, body: Body) -> Result<Response, Re
     let tokens = read(body).await?;
     let find = |token: &str| access.replica.catalog().view().directory.key(&KeyHash::of(token)).cloned();
     let unknown = tokens.iter().filter(|token| find(token).is_none()).count();
-    if let Some(from) = call.from {
-        // Each further unknown token counts as a request, so that guessing is no cheaper here than at other routes.
-        (1..unknown).try_for_each(|_| access.admission.enter(from.ip(), Class::Fetch))?;
+    // Each unknown token counts as a request, so that guessing is no cheaper here than at other routes.
+    for _ in 0..unknown {
+        access.admission.charge(call.entry, Sender::Keyless, Purpose::Other).wait().await?;
     }
     if unknown > 0 {
-        catch_up(access).await?;
+        catch_up(access, call.entry).await?;
     }
     let mut valid = Vec::new();
     for token in &tokens {

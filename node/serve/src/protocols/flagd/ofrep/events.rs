@@ -12,9 +12,10 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
 use meridian_model::{Digest, KeyHash};
+use meridian_ratelimit::request::Purpose;
 
 use crate::auth::{DeniedError, Holder};
-use crate::http::{Call, Refusal, evaluation, event_stream};
+use crate::http::{Call, Refusal, event_stream};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
@@ -50,7 +51,7 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let access = call.context.access.clone();
     access.health.service().ready().map_err(AccessError::NotServing)?;
     let reader = identify(call).ok_or(DeniedError::Unknown)?;
-    evaluation::charge(call, &reader).await?;
+    call.charge(&reader, Purpose::Read).await?;
     let holder = reader.holder;
     let open = access.open_stream(&reader, call.from)?;
     let streams = access.streams.clone();

@@ -108,32 +108,44 @@ async fn hot_key_is_rejected_without_affecting_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn light_key_waits_for_the_quota_that_another_has_used_up() {
+    let limits = Limits { project: meridian_ratelimit::Quota::new(1.0, 10).ok(), ..limits() };
+    let node = two_tenants(&limits).await;
+    let mut client = node.config();
+    while client.get_config(fetch(KEY)).await.is_ok() {}
+    client.get_config(fetch(OTHER_KEY)).await.unwrap();
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unknown_keys_charge_peer_and_are_not_tracked() {
     let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..limits() };
     let node = Node::limited(&limits).await;
     let tracked_keys =
         |limit: &str| scraped(&node, &format!("meridian_admission_remembered{{limit=\"{limit}\"}}"));
     let mut client = node.config();
-    let (mut unknown, mut refused) = (0, None);
-    for stranger in 0..400 {
-        let status = client.get_config(fetch(&format!("bogus-key-of-nobody-{stranger}"))).await.unwrap_err();
+    let mut unknown = 0;
+    let (refused, took) = loop {
+        let began = Instant::now();
+        let status = client.get_config(fetch(&format!("bogus-key-number-{unknown}"))).await.unwrap_err();
         match status.code() {
             Code::PermissionDenied => unknown += 1,
-            _ => refused = Some(status),
+            _ => break (status, began.elapsed()),
         }
-    }
-    assert!((250..300).contains(&unknown), "{unknown}");
-    assert_eq!(limit(&refused.unwrap()).0, "LIMIT_PEER");
-    let operator = node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap_err();
-    assert_eq!(limit(&operator).0, "LIMIT_PEER", "operators skip the total, not this");
-    assert_eq!(["peer", "project", "key"].map(tracked_keys), [1.0, 0.0, 0.0]);
+    };
+    assert!((290..=305).contains(&unknown), "{unknown}");
+    assert_eq!(limit(&refused).0, "LIMIT_PEER");
+    assert!(took >= Duration::from_secs(1), "guessing stays slow: {took:?}");
+    let guess = node.admin().list_projects(bearing(ListProjectsRequest {}, "a-guess")).await.unwrap_err();
+    assert_eq!(limit(&guess).0, "LIMIT_PEER");
+    node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap();
+    assert_eq!(["peer", "project", "key"].map(tracked_keys), [2.0, 0.0, 0.0], "the address, and its token");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overloaded_node_serves_operators_and_health_checks() {
-    let node = Node::limited(&Limits::default()).await;
-    node.publish(Format::Json, "{}").await;
+    let node = two_tenants(&Limits::default()).await;
     let mut client = node.config();
     // Reported repeatedly, because the node also reports its real lateness.
     let (lateness, admission) = (Arc::new(AtomicU64::new(0)), node.access.admission.clone());
@@ -151,15 +163,24 @@ async fn overloaded_node_serves_operators_and_health_checks() {
     }));
 
     late(150);
-    let refused = client.get_config(fetch(KEY)).await.unwrap_err();
+    let refused = loop {
+        if let Err(refused) = client.get_config(fetch(KEY)).await {
+            break refused;
+        }
+    };
     let (reason, retry_after) = limit(&refused);
     assert_eq!(reason, "LIMIT_PRESSURE");
+    client.get_config(fetch(OTHER_KEY)).await.expect("a light client is served");
     assert!((500..=2_000).contains(&retry_after.as_millis()), "{retry_after:?}");
     let mut stream = client.watch_config(watch(KEY, 0)).await.unwrap().into_inner();
     assert_eq!(next(&mut stream).await.unwrap().document, "{}", "streams go on for longer");
 
     late(300);
-    let refused = client.watch_config(watch(KEY, 0)).await.unwrap_err();
+    let refused = loop {
+        if let Err(refused) = client.watch_config(watch(KEY, 0)).await {
+            break refused;
+        }
+    };
     assert_eq!(limit(&refused).0, "LIMIT_PRESSURE");
     node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap();
     HealthClient::new(node.channel()).check(HealthCheckRequest::default()).await.unwrap();

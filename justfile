@@ -332,6 +332,11 @@ chaos-outage *ARGS: (build profile)
 chaos-outage-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     chaos/sdks.sh {{BINARY}} {{CHAOS}} outage-short
 
+# Loops, visitors and a fleet's start at small limits, beside light clients. Three minutes. Needs PyPI.
+[group("chaos"), private]
+chaos-spikes *ARGS: (build profile)
+    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos spikes {{ARGS}}
+
 # Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 [group("chaos"), private]
 chaos-rollouts *ARGS: (scenario "rollouts" ARGS)
@@ -424,7 +429,7 @@ bench-failover REPORT="target/failover" *ARGS: (build profile)
         {{run_scenario}} "failover-$timing" --duration 5m --report {{REPORT}}/$timing {{ARGS}}; \
     done
 
-# Measure how a flood, a thundering herd and unknown keys affect other clients. Table, JSON and SVG.
+# Measure how spikes, a thundering herd and unknown keys affect other clients. Table, JSON and SVG. Needs root and PyPI.
 [group("measure"), private]
 bench-overload REPORT="target/overload" *ARGS: (measure "overload" "--report" REPORT ARGS)
     cargo bench -p meridian-ratelimit --bench decision

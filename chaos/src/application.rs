@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Child;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::clients::Served;
 use crate::cluster::Cluster;
@@ -28,6 +28,7 @@ mod log;
 mod looks;
 mod observer;
 mod output;
+mod tallies;
 mod variables;
 
 pub(crate) use launch::Launch;
@@ -35,6 +36,7 @@ use log::Log;
 use looks::Looks;
 use observer::Observer;
 use output::Output;
+use tallies::Tallies;
 
 /// From the end file to SIGTERM, and from there to SIGKILL.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,6 +45,8 @@ const TERM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds the wait for the first value, before the faults. An interpreter on a busy machine takes seconds.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 pub(crate) struct Applications {
     running: Vec<Running>,
     end_file: PathBuf,
@@ -50,6 +54,7 @@ pub(crate) struct Applications {
 }
 
 struct Running {
+    judges: bool,
     /// `None` if the application does not observe.
     max_wait: Option<Duration>,
     /// The highest counter that it has reported. The sender ends with the application.
@@ -94,6 +99,7 @@ impl Applications {
                 variables.extend(seat.variables);
                 looks = Some(Looks::new(id, recorder.clone(), seat.flags));
             }
+            variables.push(("CHAOS_ADDRESSES", cluster.network.host(host).crowd().into()));
             let child = launch
                 .command(cluster.network.host(host).launcher(), &application.command)
                 .envs(variables)
@@ -113,21 +119,35 @@ impl Applications {
             note(&format!("the application {name} runs in {}", application.region));
             let (highest, seen) = watch::channel(0);
             let observer = application.observes.then(|| Observer::new(id, recorder.clone(), highest));
+            let tallies = application.judges.then(|| Tallies::new(id, recorder.clone()));
             let supervisor = Supervisor {
                 id,
                 name: name.clone(),
+                may_end_early: application.judges,
                 recorder: recorder.clone(),
                 is_over: is_over.subscribe(),
             };
             running.push(Running {
+                judges: application.judges,
                 max_wait: application.max_wait_ms().map(Duration::from_millis),
                 seen,
                 newest: served.newest.clone(),
-                task: tokio::spawn(supervisor.run(child, Output { log, observer, looks })),
+                task: tokio::spawn(supervisor.run(child, Output { log, observer, looks, tallies })),
             });
         }
         join_all(running.iter_mut().map(|running| running.until_seen(1, START_TIMEOUT))).await;
         Ok(Self { running, end_file, is_over })
+    }
+
+    /// Returns when all applications that judge have exited. Never returns if there is none.
+    pub(crate) async fn until_judged(&self) {
+        let judges = || self.running.iter().filter(|running| running.judges);
+        if judges().next().is_none() {
+            return std::future::pending().await;
+        }
+        while !judges().all(|running| running.task.is_finished()) {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Gives the applications their time to see the last change. Call it after the publishes have stopped.
@@ -165,6 +185,7 @@ impl Running {
 struct Supervisor {
     id: u16,
     name: String,
+    may_end_early: bool,
     recorder: Recorder,
     is_over: watch::Receiver<bool>,
 }
@@ -177,6 +198,9 @@ impl Supervisor {
         output.read(stdout, stderr, ended).await;
         let (is_early, ending) = ending.context("reading outlasts the application")??;
         let dropped = output.observer.map_or(0, Observer::finish) + output.looks.map_or(0, Looks::finish);
+        if let Some(tallies) = output.tallies {
+            tallies.finish(&self.name);
+        }
         let (at_us, kept) = (self.recorder.now_us(), output.log.finish());
         if is_early {
             note(&format!("{:>5} s  the application {} ENDED EARLY", at_us / 1_000_000, self.name));
@@ -197,7 +221,7 @@ impl Supervisor {
             _ = child.wait() => {}
             _ = self.is_over.changed() => {}
         }
-        let is_early = !*self.is_over.borrow();
+        let is_early = !self.may_end_early && !*self.is_over.borrow();
         if timeout(END_TIMEOUT, child.wait()).await.is_err() {
             signal(Signal::TERM);
         }

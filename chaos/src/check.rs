@@ -23,6 +23,7 @@ mod monotonic_reads;
 mod provenance;
 mod recovery;
 pub(crate) mod stops;
+pub(crate) mod tallies;
 mod visibility;
 pub(crate) mod watch_gaps;
 mod watches;
@@ -66,6 +67,7 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
         recovery::check(recording),
     ]);
     findings.extend(applications::check(recording));
+    findings.extend(tallies::check(recording));
     findings.extend(stops::check(recording));
     findings.extend(elections::check(recording));
     findings

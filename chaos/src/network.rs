@@ -120,6 +120,11 @@ impl Host {
         (self.address, port).into()
     }
 
+    /// Returns the network of its further addresses.
+    pub(crate) fn crowd(&self) -> String {
+        device::crowd(self.address)
+    }
+
     /// Returns the command prefix that runs a program on this host.
     pub(crate) fn launcher(&self) -> Vec<std::ffi::OsString> {
         let Some(namespace) = &self.namespace else { return Vec::new() };

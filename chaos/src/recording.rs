@@ -20,7 +20,7 @@ mod load;
 mod recorder;
 mod stops;
 
-pub use application::{Application, ApplicationExit, Ending, Observation, Seen, StopWait};
+pub use application::{Application, ApplicationExit, Ending, Observation, Seen, StopWait, Tally};
 pub use event::{
     Attempts, Bounds, Breakdown, Change, Delivery, Demand, Elections, End, Event, Fault, FaultOutcome, Held,
     HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,

@@ -13,7 +13,7 @@ use crate::check::stops::Stops;
 use crate::check::{self, Finding, Status, watch_gaps};
 use crate::output::Output;
 use crate::percentiles::Percentiles;
-use crate::recording::{Elections, Fault, PlaneRequirements, Recording};
+use crate::recording::{Elections, Fault, PlaneRequirements, Recording, Tally};
 use crate::verdict::{Check, Verdict};
 
 mod coverage;
@@ -61,6 +61,7 @@ pub(crate) struct Report {
     pub(crate) attempts: Option<Attempts>,
     pub(crate) watch_gaps: Percentiles,
     pub(crate) applications: Vec<Experience>,
+    pub(crate) tallies: Vec<Tally>,
     /// `None` if the scenario stops no flags.
     pub(crate) stops: Option<Stops>,
     pub(crate) elections: Vec<Elections>,
@@ -177,6 +178,7 @@ impl Report {
             attempts,
             watch_gaps: watch_gaps::figures(recording),
             applications: applications::experiences(recording),
+            tallies: recording.tallies.clone(),
             stops: Stops::of(recording),
             elections: recording.elections.clone(),
             findings,

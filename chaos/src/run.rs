@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::application::{Applications, Launch};
 use crate::clients::Clients;
@@ -224,7 +224,7 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
     };
     let mut result = inject_plan(&plan, began, &mut injector).await;
     if result.is_ok() {
-        sleep_until(began + duration).await;
+        let _ = timeout_at(began + duration, applications.until_judged()).await;
         result = cluster.check_alive().and_then(|()| cluster.nodes.iter().try_for_each(Node::check_no_panic));
     }
     if let Some(drill) = &mut drill {

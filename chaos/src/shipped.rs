@@ -65,6 +65,26 @@ const ALL: &[Shipped] = &[
         "sdks/requirements.txt"
     ),
     shipped!("smoke"),
+    shipped!(
+        "spikes",
+        "sdks/precheck.sh",
+        "sdks/requirements.txt",
+        "sdks/spike_clients.py",
+        "sdks/spike_sources.py",
+        "sdks/spikes.py",
+        "sdks/stop.py",
+        "sdks/stop_client.py"
+    ),
+    shipped!(
+        "spikes-defaults",
+        "sdks/precheck.sh",
+        "sdks/requirements.txt",
+        "sdks/spike_clients.py",
+        "sdks/spike_sources.py",
+        "sdks/spikes.py",
+        "sdks/stop.py",
+        "sdks/stop_client.py"
+    ),
     shipped!("stop", "sdks/precheck.sh", "sdks/requirements.txt", "sdks/stop.py", "sdks/stop_client.py"),
     shipped!("upgrade"),
     shipped!("watches"),

@@ -40,22 +40,22 @@ def meridian(*words: str, stdin: str | None = None) -> str:
         time.sleep(1)
 
 
-def old_file(vendor: str, build: int) -> str:
+def old_file(vendor: str, build: int, flags: list[str] = FLAGS) -> str:
     """Each flag is on for all users, by what a plain switch would leave on."""
     document: dict[str, object]
     if vendor == "statsig":
         spec = {"salt": "s", "enabled": True, "rules": [], "idType": "userID"}
         gate = spec | {"type": "feature_gate", "entity": "feature_gate", "defaultValue": True}
         config = spec | {"type": "dynamic_config", "entity": "dynamic_config", "defaultValue": {BUILD: build}}
-        document = {"feature_gates": dict.fromkeys(FLAGS, gate), "dynamic_configs": {BUILD: config}}
+        document = {"feature_gates": dict.fromkeys(flags, gate), "dynamic_configs": {BUILD: config}}
         document |= {name: {} for name in ("layer_configs", "condition_map", "experiment_to_layer")}
     elif vendor == "flagd":
         flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-        document = {"flags": dict.fromkeys(FLAGS, flag) | {BUILD: flag | {"variants": {"on": build}}}}
+        document = {"flags": dict.fromkeys(flags, flag) | {BUILD: flag | {"variants": {"on": build}}}}
     else:
         feature = {"enabled": True, "strategies": [{"name": "default"}]}
         counter = feature | {"name": BUILD, "variants": [{"name": str(build), "weight": 1000}]}
-        document = {"version": 2, "features": [*(feature | {"name": name} for name in FLAGS), counter]}
+        document = {"version": 2, "features": [*(feature | {"name": name} for name in flags), counter]}
     return json.dumps(document)
 
 
@@ -147,14 +147,14 @@ def await_ready(base_port: int) -> None:
     until(lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0)
 
 
-def start_edge(stack: ExitStack, directory: Path) -> None:
+def start_edge(stack: ExitStack, directory: Path, **variables: str) -> None:
     cluster_id = json.loads(meridian("status", "--output", "json"))["cluster_id"]
     settings = [f"cluster_id={cluster_id}", f"region={os.environ['CHAOS_REGION']}", f"data_dir={directory}/edge"]
     settings += ["insecure=true"]
     settings += [f"listen.{name}=127.0.0.1:{EDGE_PORT + offset}" for name, offset in [("grpc", 0), ("http", 2), ("admin", 3)]]
     words = ["edge", "--upstream", os.environ["MERIDIAN_ENDPOINTS"], *(f"--set={setting}" for setting in settings)]
     token = meridian("operator", "create", "edge-of-stops", "--role", "edge")
-    start(stack, MERIDIAN, *words, log=directory / "edge.log", MERIDIAN_UPSTREAM__TOKEN=token)
+    start(stack, MERIDIAN, *words, log=directory / "edge.log", MERIDIAN_UPSTREAM__TOKEN=token, **variables)
 
 
 def run(stack: ExitStack, directory: Path, clients: list[Client]) -> None:

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use super::{Log, Looks, Observer};
+use super::{Log, Looks, Observer, Tallies};
 
 /// A longer line is read in pieces.
 const MAX_LINE_BYTES: u64 = 64 << 10;
@@ -20,6 +20,7 @@ pub(super) struct Output {
     pub(super) log: Log,
     pub(super) observer: Option<Observer>,
     pub(super) looks: Option<Looks>,
+    pub(super) tallies: Option<Tallies>,
 }
 
 impl Output {
@@ -31,11 +32,12 @@ impl Output {
         ended: impl Future<Output = ()>,
     ) {
         let (log, observer) = (Mutex::new(&mut self.log), &mut self.observer);
-        let looks = &mut self.looks;
+        let (looks, tallies) = (&mut self.looks, &mut self.tallies);
         let stdout = each_line(stdout, |line| {
             let is_observation = observer.as_mut().is_some_and(|observer| observer.take(line));
             let is_look = looks.as_mut().is_some_and(|looks| looks.take(line));
-            if !is_observation && !is_look {
+            let is_tally = tallies.as_mut().is_some_and(|tallies| tallies.take(line));
+            if !is_observation && !is_look && !is_tally {
                 log.lock().write(line);
             }
         });

@@ -49,6 +49,20 @@ pub struct StopWait {
     pub took_ms: u64,
 }
 
+/// How often an application has tried a promise of its own, and how often that failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tally {
+    pub application: u16,
+    pub promise: String,
+    pub tried: usize,
+    pub failed: usize,
+    /// Descriptions of some failures.
+    pub examples: Vec<String>,
+    /// The reason why the tries prove nothing.
+    pub not_tested: Option<String>,
+}
+
 /// An application is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

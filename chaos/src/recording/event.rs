@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Application, ApplicationExit, Background, Comeback, Connections, Look, Observation, Sdk, Stop, StopWait,
+    Tally,
 };
 use crate::document::{self, Digest};
 
@@ -29,6 +30,7 @@ pub enum Event {
     Application(Application),
     Observation(Observation),
     StopWait(StopWait),
+    Tally(Tally),
     ApplicationExit(ApplicationExit),
     Sdk(Sdk),
     Look(Look),
@@ -388,5 +390,5 @@ macro_rules! into_event {
     };
 }
 into_event!(Read, Publish, Delivery, WatchLink, Attempts, Fault, Held, Breakdown);
-into_event!(Application, Observation, StopWait, ApplicationExit);
+into_event!(Application, Observation, StopWait, Tally, ApplicationExit);
 into_event!(Sdk, Look, Stop, Comeback, Connections, Background, Elections);

@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use super::{
     Application, ApplicationExit, Attempts, Background, Breakdown, Comeback, Connections, Delivery,
     Elections, End, Event, FILE, Fault, Held, Look, Observation, Publish, Read, Run, Sdk, Stop, StopWait,
-    WatchLink,
+    Tally, WatchLink,
 };
 
 /// The events of a run by kind, each kind in recorded order.
@@ -27,6 +27,7 @@ pub struct Recording {
     pub applications: Vec<Application>,
     pub observations: Vec<Observation>,
     pub stop_waits: Vec<StopWait>,
+    pub tallies: Vec<Tally>,
     pub application_exits: Vec<ApplicationExit>,
     pub sdks: Vec<Sdk>,
     pub looks: Vec<Look>,
@@ -76,6 +77,7 @@ impl Recording {
             Event::Application(application) => self.applications.push(application),
             Event::Observation(observation) => self.observations.push(observation),
             Event::StopWait(wait) => self.stop_waits.push(wait),
+            Event::Tally(tally) => self.tallies.push(tally),
             Event::ApplicationExit(exit) => self.application_exits.push(exit),
             Event::Sdk(sdk) => self.sdks.push(sdk),
             Event::Look(look) => self.looks.push(look),

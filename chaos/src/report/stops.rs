@@ -1,11 +1,12 @@
-//! The tables about stops and elections, which all forms of the report share.
+//! The tables about stops, elections and tallies, which all forms of the report share.
 
 use std::fmt::Write as _;
 
 use super::Report;
 use super::html::{count, escape, time};
+use crate::availability::{CONFIDENCE, confidence, percent};
 use crate::check::stops::{Arrival, Comeback, Command, Endurance, Relapse, Stops, Wait};
-use crate::recording::{Background, Elections, Way};
+use crate::recording::{Background, Elections, Tally, Way};
 
 const NOT_TESTED: &str = "not tested";
 
@@ -28,6 +29,7 @@ pub(super) fn tables(report: &Report) -> Vec<Table> {
         ]);
     }
     tables.push(elections(&report.elections));
+    tables.push(tallies(&report.tallies));
     tables.retain(|table| !table.rows.is_empty());
     tables
 }
@@ -146,6 +148,20 @@ fn elections(elections: &[Elections]) -> Table {
     let rows =
         elections.iter().map(|it| vec![it.class.clone(), time_us(it.until_us - it.from_us), count(it.count)]);
     Table { title: "Elections", head: &["fault", "for", "elections"], rows: rows.collect() }
+}
+
+fn tallies(tallies: &[Tally]) -> Table {
+    let rows = tallies.iter().map(|tally| {
+        let (tried, failed) = (tally.tried as u64, tally.failed as u64);
+        let proved = if tally.not_tested.is_some() || tried == 0 {
+            NOT_TESTED.to_owned()
+        } else {
+            percent(1.0 - confidence::highest_rate(failed, tried, CONFIDENCE))
+        };
+        vec![tally.promise.clone(), count(tried), count(failed), proved]
+    });
+    let head = &["promise", "tried", "failed", "share that this proves"];
+    Table { title: "What applications counted", head, rows: rows.collect() }
 }
 
 fn how_long(for_ms: Option<u64>) -> String {

@@ -25,6 +25,9 @@ pub(crate) struct Application {
     #[serde(default)]
     pub(crate) observes: bool,
     pub(super) max_wait_ms: Option<u64>,
+    /// The application prints tallies of its own promises. The run ends when it has exited.
+    #[serde(default)]
+    pub(crate) judges: bool,
     /// The application prints the flags that the operator of `stops` stops.
     pub(crate) sdk: Option<Sdk>,
 }

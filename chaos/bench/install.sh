@@ -27,4 +27,6 @@ case ${1:?name a benchmark} in
     evaluation) from_debian wrk && unleash_edge ;;
     streams | publish) etcd ;;
     instructions) from_debian valgrind ;;
+    # With `true` in the place of meridian-chaos, the script only installs the SDKs.
+    overload) chaos/sdks.sh target/dist/meridian true ;;
 esac || echo "$0: cannot install all that $1 needs" >&2

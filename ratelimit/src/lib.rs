@@ -6,6 +6,7 @@
 //! [`ByteBudget`] bounds the document
 //! bytes in flight, and [`lease`] lends them to responses that share a document.
 //! [`min_throughput`] disconnects slow readers, and [`age`] bounds the life of streams.
+//! [`slots`] shares streams and connections.
 //!
 //! - A rate decision stays within bounded memory. Without a spike it costs one hash lookup for each limit.
 //! - A limit never admits more than its rate times the elapsed time, plus its burst. Only ID lists may borrow.
@@ -29,6 +30,7 @@ mod rates;
 mod rejection;
 pub mod request;
 mod retry_after;
+pub mod slots;
 
 pub use budget::ByteBudget;
 pub use limiter::{Limiter, Turn};

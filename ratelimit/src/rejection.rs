@@ -17,12 +17,14 @@ pub enum Limit {
     Streams,
     /// Open streams of one SDK key.
     KeyStreams,
+    /// A stream whose connection has no slot.
+    Connections,
     /// Load shedding: the node falls behind on admitted requests.
     Pressure,
 }
 
 impl Limit {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Total,
         Self::Peer,
         Self::Project,
@@ -30,6 +32,7 @@ impl Limit {
         Self::Deliveries,
         Self::Streams,
         Self::KeyStreams,
+        Self::Connections,
         Self::Pressure,
     ];
 
@@ -43,6 +46,7 @@ impl Limit {
             Self::Deliveries => "deliveries",
             Self::Streams => "streams",
             Self::KeyStreams => "key_streams",
+            Self::Connections => "connections",
             Self::Pressure => "pressure",
         }
     }
@@ -55,7 +59,7 @@ impl Limit {
             Self::Project => "LIMIT_PROJECT",
             Self::Key => "LIMIT_KEY",
             Self::Deliveries => "LIMIT_DELIVERIES",
-            Self::Streams | Self::KeyStreams => "LIMIT_STREAMS",
+            Self::Streams | Self::KeyStreams | Self::Connections => "LIMIT_STREAMS",
             Self::Pressure => "LIMIT_PRESSURE",
         }
     }
@@ -70,6 +74,9 @@ impl Limit {
             Self::Streams => "too many config streams are open on this node: another one may have room",
             Self::KeyStreams => {
                 "too many config streams are open with this sdk key: use fewer, or a key per service"
+            }
+            Self::Connections => {
+                "too many connections are open on this node, or from this address: another node may have room"
             }
             Self::Pressure => "this node falls behind: another one may have time",
         }

@@ -1,0 +1,169 @@
+//! Shares what clients hold, such as streams or connections, by max-min fairness.
+//!
+//! A slot belongs to each party of its path, for example project, environment, key and address. When the slots are
+//! used up, a newcomer displaces a slot of the heaviest party, at the first level where that party would still hold no
+//! less than the newcomer's. Equal parties thus never displace each other, and the levels below a party gain it nothing.
+//! Of two equally heavy parties, one that has only public keys yields.
+//!
+//! The caller knows the bound. Each call takes a few look-ups for each level, and the memory is that of the slots.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
+
+use foldhash::HashMap;
+
+/// `K` names a party within its parent, and `T` is what the caller needs to end a displaced holder.
+#[derive(Debug)]
+pub struct Slots<K, T> {
+    /// By parent and name. A party without slots has no entry.
+    ids: HashMap<(Id, K), Id>,
+    parties: HashMap<Id, Party<K>>,
+    /// By parent. The last party of a parent is its heaviest, and the oldest of those.
+    ranking: BTreeSet<(Id, Weight, Reverse<Id>)>,
+    slots: BTreeMap<Slot, T>,
+    last_id: Id,
+}
+
+/// Ordered by client, and then by age.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Slot {
+    client: Id,
+    id: Id,
+    is_public: bool,
+}
+
+type Id = u64;
+
+const ROOT: Id = 0;
+
+#[derive(Debug)]
+struct Party<K> {
+    parent: Id,
+    name: K,
+    weight: Weight,
+}
+
+/// Of two parties that hold as much, the one with more public slots is heavier.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Weight {
+    held: usize,
+    public: usize,
+}
+
+impl<K, T> Default for Slots<K, T> {
+    fn default() -> Self {
+        let (ids, parties) = Default::default();
+        Self { ids, parties, ranking: BTreeSet::new(), slots: BTreeMap::new(), last_id: ROOT }
+    }
+}
+
+impl<K: Hash + Eq + Clone, T> Slots<K, T> {
+    /// The slot that a newcomer may take when the party `path[..full]` is at its bound. With `None` it must be refused.
+    pub fn rival(&self, path: &[K], is_public: bool, full: usize) -> Option<Slot> {
+        let mut parent = self.find(&path[..full])?;
+        for name in &path[full..] {
+            let own = self.ids.get(&(parent, name.clone()));
+            let weight = own.map_or_else(Weight::default, |own| self.parties[own].weight);
+            let (heaviest, rival_weight) = self.heaviest_in(parent)?;
+            if rival_weight.yields_to(weight.plus(is_public)) {
+                return self.first_to_go(heaviest);
+            }
+            parent = *own?;
+        }
+        None
+    }
+
+    /// The oldest slot of the heaviest client within a party. The empty path stands for all parties.
+    pub fn heaviest(&self, party: &[K]) -> Option<Slot> {
+        self.first_to_go(self.find(party)?)
+    }
+
+    /// The slots of a party. The empty path stands for all parties.
+    pub fn held(&self, party: &[K]) -> usize {
+        match self.find(party) {
+            Some(ROOT) => self.slots.len(),
+            Some(id) => self.parties[&id].weight.held,
+            None => 0,
+        }
+    }
+
+    /// No path may be the beginning of another one.
+    pub fn insert(&mut self, path: &[K], is_public: bool, holder: T) -> Slot {
+        let mut client = ROOT;
+        for name in path {
+            let parent = client;
+            client = *self.ids.entry((parent, name.clone())).or_insert_with(|| {
+                self.last_id += 1;
+                let party = Party { parent, name: name.clone(), weight: Weight::default() };
+                self.parties.insert(self.last_id, party);
+                self.last_id
+            });
+        }
+        self.reweigh(client, |weight| weight.plus(is_public));
+        self.last_id += 1;
+        let slot = Slot { client, id: self.last_id, is_public };
+        self.slots.insert(slot, holder);
+        slot
+    }
+
+    pub fn get(&self, slot: Slot) -> Option<&T> {
+        self.slots.get(&slot)
+    }
+
+    /// `None` if the slot is removed already.
+    pub fn remove(&mut self, slot: Slot) -> Option<T> {
+        let holder = self.slots.remove(&slot)?;
+        self.reweigh(slot.client, |weight| weight.minus(slot.is_public));
+        Some(holder)
+    }
+
+    fn find(&self, party: &[K]) -> Option<Id> {
+        party.iter().try_fold(ROOT, |parent, name| self.ids.get(&(parent, name.clone())).copied())
+    }
+
+    fn heaviest_in(&self, parent: Id) -> Option<(Id, Weight)> {
+        let start = |parent| (parent, Weight::default(), Reverse(Id::MAX));
+        let (_, weight, Reverse(id)) = self.ranking.range(start(parent)..start(parent + 1)).next_back()?;
+        Some((*id, *weight))
+    }
+
+    fn first_to_go(&self, mut client: Id) -> Option<Slot> {
+        while let Some((heaviest, _)) = self.heaviest_in(client) {
+            client = heaviest;
+        }
+        let (oldest, _) = self.slots.range(Slot { client, id: 0, is_public: false }..).next()?;
+        Some(*oldest)
+    }
+
+    /// Changes a party and all above it.
+    fn reweigh(&mut self, mut id: Id, change: impl Fn(Weight) -> Weight) {
+        while let Some(party) = self.parties.get_mut(&id) {
+            let parent = party.parent;
+            self.ranking.remove(&(parent, party.weight, Reverse(id)));
+            party.weight = change(party.weight);
+            if party.weight.held > 0 {
+                self.ranking.insert((parent, party.weight, Reverse(id)));
+            } else if let Some(party) = self.parties.remove(&id) {
+                self.ids.remove(&(parent, party.name));
+            }
+            id = parent;
+        }
+    }
+}
+
+impl Weight {
+    fn plus(self, is_public: bool) -> Self {
+        Self { held: self.held + 1, public: self.public + usize::from(is_public) }
+    }
+
+    fn minus(self, is_public: bool) -> Self {
+        Self { held: self.held - 1, public: self.public - usize::from(is_public) }
+    }
+
+    /// `newcomer` includes the slot that it asks for.
+    fn yields_to(self, newcomer: Self) -> bool {
+        let rank = |weight: Self| (weight.held, weight.held == weight.public);
+        rank(self) > rank(newcomer)
+    }
+}

@@ -11,6 +11,7 @@ mod error;
 pub mod explain;
 mod joining;
 mod limits;
+mod memory;
 mod network;
 mod parse;
 mod reader;

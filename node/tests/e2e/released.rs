@@ -23,6 +23,9 @@ use super::support::{
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/interface.txt");
 
+/// The end of a released line, and of the line that has replaced it. A higher limit refuses no client of the lower one.
+const RAISED_DEFAULTS: [(&str, &str); 1] = [("limits.connections = 20000", "limits.connections = 50000")];
+
 const JUSTFILE: &str = include_str!("../../../justfile");
 
 const CONFIGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
@@ -175,6 +178,7 @@ impl Interface {
         };
         let is_empty = |place: &&String| !self.lines.iter().any(|line| is_in(line, place));
         self.lines.contains(released)
+            || RAISED_DEFAULTS.iter().any(|(old, new)| self.lines.contains(&released.replace(old, new)))
             || self.lines.iter().any(is_same)
             || self.places.iter().filter(|place| is_in(released, place)).any(|place| is_empty(&place))
     }

@@ -9,6 +9,7 @@ use meridian_ratelimit::Quota;
 use meridian_ratelimit::min_throughput::MinThroughput;
 use meridian_ratelimit::quota;
 
+use super::memory;
 use super::reader::{self, Table};
 
 /// A quota of `None` is unlimited.
@@ -55,6 +56,15 @@ const DELIVERY_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 40;
 
 const COUNT: RangeInclusive<u64> = 1..=1_000_000;
 
+/// The default of both streams and connections, because most SDKs have one stream on a connection of their own.
+const CLIENTS: u64 = 50_000;
+
+/// The peak of a TLS connection with a stream.
+const CONNECTION_BYTES: u64 = 45_000;
+
+/// The default of connections up to 0.3.0, so that an upgrade takes none away.
+const MIN_DEFAULT_CONNECTIONS: u64 = 20_000;
+
 /// With less, clients would reconnect constantly.
 const STREAM_AGE_MS: RangeInclusive<u64> = 1_000..=604_800_000;
 
@@ -82,10 +92,10 @@ impl Limits {
             tracked_keys: limits.count("tracked_keys", 114_688, TRACKED_KEYS, "of each kind"),
             delivery_bytes: limits.number("delivery_bytes", 128 << 20, DELIVERY_BYTES, "bytes"),
             delivery_queue: limits.count("delivery_queue", 50_000, COUNT, "responses"),
-            streams: limits.count("streams", 50_000, COUNT, "streams"),
+            streams: limits.count("streams", CLIENTS, COUNT, "streams"),
             streams_per_key: limits.count("streams_per_key", 10_000, COUNT, "streams"),
             stream_age: limits.ms("stream_age_ms", 2 * 3_600_000, STREAM_AGE_MS),
-            connections: limits.count("connections", 20_000, COUNT, "connections"),
+            connections: connections(limits),
             connections_per_peer: limits.count("connections_per_peer", 10_000, COUNT, "connections"),
             floor: MinThroughput {
                 bytes_per_s: limits.number("min_bytes_per_s", 16 << 10, MIN_BYTES_PER_S, "bytes per second"),
@@ -108,6 +118,18 @@ impl Limits {
         }
         read
     }
+}
+
+fn connections(limits: &mut Table<'_>) -> usize {
+    let is_set = limits.is_set("connections");
+    let connections = limits.count("connections", CLIENTS, COUNT, "connections");
+    if is_set { connections } else { default_connections(memory::allowed_bytes()) }
+}
+
+/// Gives connections half of the memory at most, so that a spike does not get the node killed.
+fn default_connections(memory_bytes: Option<u64>) -> usize {
+    let fitting = memory_bytes.unwrap_or(0) / 2 / CONNECTION_BYTES;
+    fitting.clamp(MIN_DEFAULT_CONNECTIONS, CLIENTS) as usize
 }
 
 /// A rate of 0 means unlimited.
@@ -135,4 +157,15 @@ fn shed(limits: &mut Table<'_>, key: &'static str, default_ms: u64) -> Option<Du
     }
     limits.bound(key, 0, *SHED_MS.end());
     (given_ms > 0).then(|| Duration::from_millis(given_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_connections_match_streams_if_memory_allows() {
+        assert_eq!(default_connections(Some(8 << 30)), Limits::default().streams);
+        assert_eq!([Some(2 << 30), Some(1 << 20), None].map(default_connections), [23_860, 20_000, 20_000]);
+    }
 }

@@ -200,6 +200,11 @@ impl Table<'_> {
         }
     }
 
+    /// Only until the setting is read.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        self.fields.contains_key(key)
+    }
+
     /// An optional setting without a default.
     pub(super) fn find<T: Parse>(&mut self, key: &'static str) -> Option<T> {
         let path = self.path_of(key);

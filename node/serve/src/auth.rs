@@ -16,8 +16,9 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey};
 use meridian_replication::Catalog;
 
-use crate::now_ms;
+use crate::claimant::Claimant;
 use crate::observability::slo::ProbeKeys;
+use crate::{listener, now_ms};
 
 pub mod denials;
 mod last_use;
@@ -147,7 +148,10 @@ impl Auth {
             Some(operator) => Credential::Operator(operator),
             None => Credential::Key(hash, environment_of(&view.directory, &hash)?),
         };
-        self.last_use.record(hash.id(), now_ms());
+        self.record_use(match &known {
+            Credential::Operator(_) => Claimant::Token(hash.id()),
+            Credential::Key(_, environment) => Claimant::Server(environment, hash.id()),
+        });
         Some(known)
     }
 
@@ -155,8 +159,15 @@ impl Auth {
     pub(crate) fn evaluator(&self, secret: &str) -> Option<(Holder, EnvironmentRef)> {
         let view = self.catalog.view();
         let key = view.directory.key(&KeyHash::of(secret))?;
-        self.last_use.record(key.hash.id(), now_ms());
-        Some((Holder::of(key), key.environment.clone()))
+        let holder = Holder::of(key);
+        self.record_use(holder.claimant(&key.environment));
+        Some((holder, key.environment.clone()))
+    }
+
+    /// Also gives the client's connection a slot.
+    fn record_use(&self, claimant: Claimant<'_>) {
+        self.last_use.record(claimant.id(), now_ms());
+        listener::show(claimant);
     }
 
     /// Why a credential is not valid. Edges do not keep expired credentials, and call them unknown.
@@ -175,7 +186,7 @@ impl Auth {
 
     /// Looks up an operator token that a client presents, and records its use.
     pub fn identify(&self, token: &str) -> Option<Operator> {
-        self.operator(&KeyHash::of(token)).inspect(|operator| self.last_use.record(operator.id(), now_ms()))
+        self.operator(&KeyHash::of(token)).inspect(|operator| self.record_use(Claimant::Token(operator.id())))
     }
 
     /// The operator whose token has this hash.
@@ -252,6 +263,14 @@ impl Holder {
     pub fn hash(&self) -> &KeyHash {
         match self {
             Self::Key(hash) | Self::PublicKey(hash) | Self::Operator(hash) | Self::Configured(hash) => hash,
+        }
+    }
+
+    pub(crate) fn claimant<'a>(&self, at: &'a EnvironmentRef) -> Claimant<'a> {
+        match self {
+            Self::Key(hash) => Claimant::Server(at, hash.id()),
+            Self::PublicKey(hash) => Claimant::Visitor(at, hash.id()),
+            Self::Operator(hash) | Self::Configured(hash) => Claimant::Token(hash.id()),
         }
     }
 

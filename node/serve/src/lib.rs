@@ -9,6 +9,7 @@
 //! | [`protocols`] | the protocols of foreign SDKs |
 //! | [`http`] | HTTP routes for configs, events and health |
 //! | [`grpc`] | the native API, and the services for edges and agents |
+//! | [`fullness`] | one metric for the nearest limit |
 //! | [`reads`] | access, consistency and streams, for all protocols |
 //! | `intake` | batches of SDK events, from their arrival to their counts |
 //! | `uptake` | what the clients of this node do with each version |
@@ -20,6 +21,7 @@
 //! | [`auth`] | SDK keys and operator tokens |
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
+//! | `claimant` | the parties that share streams and connections |
 //! | [`lifecycle`] | serving state and health |
 //! | [`objects`] | indexes of documents, and kept answers about their objects |
 //! | [`render`] | content codings, patches and their cache |
@@ -32,9 +34,11 @@
 
 pub mod admission;
 pub mod auth;
+mod claimant;
 pub mod config;
 pub mod counters;
 pub mod events;
+pub mod fullness;
 pub mod grpc;
 pub mod http;
 pub mod intake;

@@ -5,11 +5,11 @@
 //! | check | limit | on failure |
 //! |---|---|---|
 //! | PROXY header | required from named proxies, refused from others | closed |
-//! | network filter | allowed and denied networks | closed; 403 behind an HTTP proxy |
-//! | connections of its address | `limits.connections_per_peer` | closed |
-//! | all connections | `limits.connections`, file descriptors | waits in the kernel's queue |
+//! | network filter | allowed and denied networks, also after a reload | closed; 403 behind an HTTP proxy |
+//! | lobby | `limits.connections`, `limits.connections_per_peer`, file descriptors | an older connection without a slot is closed |
 //! | TLS handshake | timeout, concurrent handshakes | closed |
 //! | first request | timeout, header size | closed |
+//! | slot, for a valid credential | the same limits, less the lobby | no stream; closed after the response |
 //! | further requests | concurrent streams, resets, control frames, header size | closed |
 //! | responses | minimum throughput | stream reset; closed if it was the last stream |
 //! | next request | node in service and not letting go, connection age, idle timeout | client is told to reconnect |
@@ -41,7 +41,9 @@ pub mod bind;
 mod connection;
 mod connection_limits;
 mod connection_state;
+mod door;
 mod forwarded;
+mod handshakes;
 mod metrics;
 mod proxy_protocol;
 mod request;
@@ -51,9 +53,10 @@ mod turns;
 
 pub use bind::bind;
 pub use connection_limits::ConnectionLimits;
+pub(crate) use connection_limits::{hold, show};
 pub use metrics::{Counts, Metrics, Reason};
 
-use connection_limits::PeerPermit;
+use door::Source;
 use metrics::Summary;
 
 #[derive(Clone)]
@@ -205,39 +208,29 @@ async fn accept<S: Handler>(
                 continue;
             }
         };
-        // These checks precede any wait, so that rejected clients do not delay others.
         let has_header = ip_filter.sends_proxy_header(address.ip());
-        let admitted = match has_header {
-            true => places.admit_proxy(address.ip()).ok_or(Reason::Peer),
+        let source = match has_header {
+            true => Some(places.proxy(address.ip())),
             false => admit(&context.options, address.ip()),
         };
-        let peer_permit = match admitted {
-            Ok(peer_permit) => peer_permit,
-            Err(reason) => {
-                counts.rejected_from(reason, address.ip());
-                continue;
+        match source.map(|source| places.enter(source)) {
+            None => counts.rejected_from(Reason::Denied, address.ip()),
+            Some(Err(shortage)) => counts.lacked_room(shortage, address.ip()),
+            Some(Ok(ticket)) => {
+                connections.spawn(context.clone().serve(socket, address, has_header, Arc::new(ticket)));
+                places.keep_pace().await;
             }
-        };
-        let slot = match peer_permit.try_slot() {
-            Ok(slot) => slot,
-            Err(peer_permit) => {
-                counts.full();
-                // Further clients wait in the kernel's queue meanwhile.
-                peer_permit.slot().await
-            }
-        };
-        connections.spawn(context.clone().serve(socket, address, has_header, slot));
+        }
     }
 }
 
-/// Checks the other end of a connection. An HTTP proxy passes, because each of its requests is checked.
-fn admit(options: &Options, address: IpAddr) -> Result<PeerPermit, Reason> {
+/// `None` if the address lists refuse the other end of a connection. An HTTP proxy passes, because each of its
+/// requests is checked.
+fn admit(options: &Options, address: IpAddr) -> Option<Source> {
     if options.ip_filter.forwards(address) {
-        options.places.admit_proxy(address).ok_or(Reason::Peer)
-    } else if options.ip_filter.admits(address) {
-        options.places.admit_peer(address).ok_or(Reason::Peer)
+        Some(options.places.proxy(address))
     } else {
-        Err(Reason::Denied)
+        options.ip_filter.admits(address).then(|| options.places.client(address))
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use meridian_replication::platform;
+use meridian_serve::fullness::Fullness;
 use meridian_serve::intake::Intake;
 use meridian_serve::reviews::Reviews;
 use meridian_serve::uptake::Uptake;
@@ -78,12 +79,19 @@ impl Frontend {
         let requests = Requests::new(&config.telemetry, telemetry_metrics.clone());
         let collector = config.telemetry.collector.as_ref();
         let limits = &config.limits;
+        let streams = Streams::register(admission.clone(), registry);
+        let places = ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer);
+        registry.register_collector(Box::new(Fullness::new(
+            places.clone(),
+            streams.clone(),
+            admission.clone(),
+        )));
         let frontend = Self {
             health,
-            streams: Streams::register(admission.clone(), registry),
+            streams,
             admission,
             requests,
-            places: ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer),
+            places,
             tls_metrics: tls::Metrics::register(registry, tls.peers()),
             tls,
             grpc_metrics: grpc::Metrics::register(registry, config.counts_requests),

@@ -416,20 +416,22 @@ async fn connections_over_per_address_limit_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_listener_serves_after_idle_connections_time_out() {
+async fn full_listener_evicts_silent_connections() {
     const PLACES: usize = 20;
-    let places = PLACES.to_string();
-    let target = Target::start(&[("MERIDIAN_LIMITS__CONNECTIONS", &places)], DOCUMENT);
+    // The long header timeout keeps the silent connections from freeing their places.
+    let settings = [
+        ("MERIDIAN_LIMITS__CONNECTIONS", &*PLACES.to_string()),
+        ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "600000"),
+    ];
+    let target = Target::start(&settings, DOCUMENT);
     let mut held = Vec::new();
     for _ in 0..3 * PLACES {
         held.push(TcpStream::connect(target.grpc()).await.unwrap());
     }
-    // The bystander gets a slot when the idle connections time out.
-    let bystander =
-        tokio::time::timeout(stretched(SOON), target.bystander()).await.expect("a place becomes free");
+    let bystander = tokio::time::timeout(stretched(SOON), target.bystander()).await.expect("a place");
     bystander.was_served().await;
-    assert!(target.metric("meridian_listener_full_total{listener=\"grpc\"}") > 0);
-    assert!(target.refused("grpc", "RequestLate") >= PLACES as u64);
+    let evicted = || target.metric("meridian_listener_full_total{listener=\"grpc\"}");
+    until("the others are closed", || evicted() > 2 * PLACES as u64);
 }
 
 #[tokio::test(flavor = "multi_thread")]

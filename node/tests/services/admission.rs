@@ -204,7 +204,7 @@ async fn stream_past_cap_gets_retry_delay() {
     let _second = open(KEY).await.unwrap();
     let by_key = open(KEY).await.unwrap_err();
     let _third = open(BLOG_KEY).await.unwrap();
-    let by_node = open(OTHER_KEY).await.unwrap_err();
+    let by_node = open(BLOG_KEY).await.unwrap_err();
     for (refused, text) in [(by_key, "with this sdk key"), (by_node, "on this node")] {
         let (reason, retry_after) = limit(&refused);
         assert_eq!(reason, "LIMIT_STREAMS");

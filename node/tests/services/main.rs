@@ -24,6 +24,7 @@ mod fleet;
 mod forward_proxy;
 mod forwarding;
 mod freshness;
+mod full_node;
 mod history;
 mod http;
 mod let_go;

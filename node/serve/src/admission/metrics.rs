@@ -1,6 +1,7 @@
 //! Admission metrics. They are collected at scrape time, so that they add no cost to a request.
 
 use std::fmt;
+use std::time::Duration;
 
 use meridian_ratelimit::{Counts, Limit};
 use prometheus_client::collector::Collector;
@@ -17,6 +18,20 @@ impl Admission {
         let total = inner.limits.counts().into_iter().find(|(limit, _)| *limit == Limit::Total);
         let shed = inner.shedder.fetches.refused() + inner.shedder.streams.refused();
         total.map_or(0, |(_, counts)| counts.refused) + shed + inner.deliveries.usage().refused
+    }
+
+    /// The requests that have counted against `limits.total_per_s`.
+    pub(crate) fn admitted(&self) -> u64 {
+        let total = self.0.limits.counts().into_iter().find(|(limit, _)| *limit == Limit::Total);
+        total.map_or(0, |(_, counts)| counts.admitted.saturating_sub(counts.given_back))
+    }
+
+    pub(crate) fn bytes_in_flight(&self) -> u64 {
+        self.0.deliveries.usage().held_bytes
+    }
+
+    pub(crate) fn lag(&self) -> Duration {
+        self.0.shedder.late()
     }
 
     pub fn register(&self, registry: &mut Registry) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ipnet::{IpNet, Ipv4Net};
+use tokio::sync::Notify;
 
 use super::parse::{ListItem, Word};
 use super::reader::Table;
@@ -45,7 +46,10 @@ impl Word for ForwardedHeader {
 /// The clients that a listener serves, and the proxies that may name them. The default allows all clients and
 /// believes no proxy. Clones share their lists, so that a reload reaches the listener.
 #[derive(Clone, Debug, Default)]
-pub struct IpFilter(Arc<ArcSwap<Lists>>);
+pub struct IpFilter {
+    lists: Arc<ArcSwap<Lists>>,
+    reloaded: Arc<Notify>,
+}
 
 #[derive(Clone, Debug, Default)]
 struct Lists {
@@ -58,31 +62,42 @@ struct Lists {
 impl IpFilter {
     /// An empty `allow` allows all addresses. `deny` overrides it.
     pub fn new(allow: Vec<IpNet>, deny: Vec<IpNet>) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(Lists { allow, deny, ..Lists::default() })))
+        let lists = Lists { allow, deny, ..Lists::default() };
+        Self { lists: Arc::new(ArcSwap::from_pointee(lists)), reloaded: Arc::default() }
     }
 
     /// The lists are separate, because a proxy of one kind passes on what a client forges for the other.
     #[must_use]
     pub fn with_proxies(self, proxy_protocol_from: Vec<IpNet>, forwarded_from: Vec<IpNet>) -> Self {
-        let lists = Lists { proxy_protocol_from, forwarded_from, ..Lists::clone(&self.0.load()) };
-        self.0.store(Arc::new(lists));
+        let lists = Lists { proxy_protocol_from, forwarded_from, ..Lists::clone(&self.lists.load()) };
+        self.lists.store(Arc::new(lists));
         self
     }
 
     /// Treats an IPv4-mapped IPv6 address as IPv4.
     pub fn admits(&self, address: IpAddr) -> bool {
-        let lists = self.0.load();
+        let lists = self.lists.load();
         !holds(&lists.deny, address) && (lists.allow.is_empty() || holds(&lists.allow, address))
     }
 
     /// Whether connections from this address begin with a PROXY header.
     pub fn sends_proxy_header(&self, address: IpAddr) -> bool {
-        holds(&self.0.load().proxy_protocol_from, address)
+        holds(&self.lists.load().proxy_protocol_from, address)
     }
 
     /// Whether requests from this address name their client in the [`ForwardedHeader`].
     pub fn forwards(&self, address: IpAddr) -> bool {
-        holds(&self.0.load().forwarded_from, address)
+        holds(&self.lists.load().forwarded_from, address)
+    }
+
+    /// Resolves at the first reload after this call.
+    pub(crate) fn reloaded(&self) -> impl Future<Output = ()> {
+        self.reloaded.notified()
+    }
+
+    pub(crate) fn reload(&self, new: &Self) {
+        self.lists.store(new.lists.load_full());
+        self.reloaded.notify_waiters();
     }
 
     fn read(table: &mut Table<'_>) -> Self {
@@ -115,7 +130,7 @@ const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 const IDLE_TIMEOUT_MS: u64 = 620_000;
 
 impl Network {
-    /// Applies the lists of a new configuration. Open connections stay.
+    /// Applies the lists of a new configuration. A denied address loses its connections, except on the peer port.
     pub fn reload(&self, new: &Self) {
         let Self { grpc, peer, http, admin, sdk_grpc, console, .. } = new;
         for (own, new) in [
@@ -126,7 +141,7 @@ impl Network {
             (&self.sdk_grpc, sdk_grpc),
             (&self.console, console),
         ] {
-            own.0.store(new.0.load_full());
+            own.reload(new);
         }
     }
 

@@ -76,7 +76,7 @@ async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream
         access: access.clone(),
         agent,
         reader,
-        _open: open,
+        open,
     };
     let frames = futures::stream::try_unfold(stream, |mut stream| async {
         let frame = stream.next().await.inspect_err(|_| stream.agent.cut())?;
@@ -164,7 +164,7 @@ struct AgentStream {
     proofs: watch::Receiver<()>,
     stream_deadline: StreamDeadline,
     ends: Instant,
-    _open: StreamPermit,
+    open: StreamPermit,
 }
 
 impl AgentStream {
@@ -191,6 +191,7 @@ impl AgentStream {
                     biased;
                     end = self.stream_deadline.due() => return Err(end.into()),
                     () = sleep_until(self.ends) => return Err(AccessError::Aged),
+                    () = self.open.displaced() => return Err(AccessError::Displaced),
                     _ = self.releases.changed() => {}
                     _ = self.proofs.changed() => {}
                 }

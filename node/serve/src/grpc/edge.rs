@@ -24,6 +24,7 @@ use tonic::{Code, Extensions, Request, Response, Status};
 
 use super::{Backend, CallKind, lookup, status};
 use crate::auth::{self, Operator, Reason};
+use crate::claimant::Claimant;
 use crate::lifecycle::StreamDeadline;
 use crate::millis;
 use crate::observability::telemetry;
@@ -54,7 +55,7 @@ impl RelayService for EdgeService {
                 catalog.region()
             )));
         }
-        let open = self.access.streams.open(operator.holder())?;
+        let open = self.access.streams.open(Claimant::Token(operator.id()), auth::origin(&extensions))?;
         telemetry::set_project(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
         let replica = &self.access.replica;
@@ -66,7 +67,7 @@ impl RelayService for EdgeService {
             token: *operator.hash(),
             stream_deadline: self.access.health.service().stream_deadline(),
             ends: Instant::now() + self.access.admission.stream_age(),
-            _open: open,
+            open,
         };
         let messages = futures::stream::try_unfold(stream, |mut stream| async {
             let message = stream.next().await?;
@@ -131,7 +132,7 @@ struct EdgeStream {
     token: KeyHash,
     stream_deadline: StreamDeadline,
     ends: Instant,
-    _open: StreamPermit,
+    open: StreamPermit,
 }
 
 impl EdgeStream {
@@ -140,6 +141,7 @@ impl EdgeStream {
             message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
             end = self.stream_deadline.due() => return Err(AccessError::from(end).into()),
             () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
+            () = self.open.displaced() => return Err(AccessError::Displaced.into()),
         };
         // A check per message suffices: a leader ticks each second, and a revocation needs a leader.
         if self.access.auth.operator(&self.token).is_none() {

@@ -58,7 +58,7 @@ impl From<AccessError> for Status {
             AccessError::Revoked => Self::permission_denied(ended.to_string()),
             AccessError::NotServing(not_serving) => self::not_serving(not_serving),
             // The reason tells the client not to count this as a failure of the node.
-            AccessError::Aged | AccessError::LetGo => {
+            AccessError::Aged | AccessError::LetGo | AccessError::Displaced => {
                 let why =
                     ErrorDetails::with_error_info(reason::STREAM_AGE, meridian_ratelimit::grpc::DOMAIN, []);
                 Self::with_error_details(Code::Unavailable, ended.to_string(), why)

@@ -175,6 +175,7 @@ impl From<AccessError> for Refusal {
             AccessError::NotServing(_)
             | AccessError::Aged
             | AccessError::LetGo
+            | AccessError::Displaced
             | AccessError::NoPayload(_) => Self::soon(ended),
             AccessError::Inconsistent(inconsistent) => stale(&inconsistent),
             AccessError::Limited(refused) => refused.into(),

@@ -2,13 +2,14 @@
 
 use std::error::Error;
 use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{io, mem};
 
+use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::rt::Executor;
@@ -19,11 +20,12 @@ use meridian_ratelimit::min_throughput::TooSlowError;
 use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::coop::{cooperative, has_budget_remaining};
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use super::connection_limits::Slot;
+use super::connection_limits::{TICKET, Ticket};
 use super::connection_state::ConnectionState;
 use super::metrics::Reason;
 use super::proxy_protocol::{self, HeaderError};
@@ -60,23 +62,51 @@ impl<S: Handler> ConnectionContext<S> {
         mut socket: TcpStream,
         address: SocketAddr,
         has_proxy_header: bool,
-        mut slot: Slot,
+        ticket: Arc<Ticket>,
     ) {
         let _open = self.options.counts.opened();
         let mut origin = Origin { address, is_local: address.ip().is_loopback(), certified: false };
         let served = async {
-            if has_proxy_header && !self.find_client(&mut socket, &mut origin.address, &mut slot).await? {
+            if has_proxy_header && !self.find_client(&mut socket, &mut origin.address, &ticket).await? {
                 return Ok(());
             }
             // Fails only on a broken socket, whose connection ends anyway.
             let _ = socket.set_nodelay(true);
             let (socket, guard) = GuardedSocket::new(socket);
-            let served = self.handshake(socket, origin, guard.clone(), &slot).await;
+            let served = pin!(self.handshake(socket, origin, guard.clone(), &ticket));
+            let served = pin!(TICKET.scope(ticket.clone(), served));
+            let evicted = pin!(self.evicted(origin.address.ip(), &ticket));
+            // The connection comes first, so that its streams see that the node ends them.
+            let (Either::Left((served, _)) | Either::Right((served, _))) =
+                select(served, WhenWoken::new(evicted)).await;
             if guard.has_seen_proxy_header() { Err(Reason::ProxyUnknown) } else { served }
         };
-        if let Err(reason) = served.await {
-            self.options.counts.rejected_from(reason, origin.address.ip());
+        let served = served.await;
+        match (ticket.shortage(), served) {
+            (Some(shortage), _) => self.options.counts.lacked_room(shortage, origin.address.ip()),
+            (None, Err(reason)) => self.options.counts.rejected_from(reason, origin.address.ip()),
+            (None, Ok(())) => {}
         }
+    }
+
+    /// Resolves when the door evicts the connection, or a reload denies its address.
+    async fn evicted(&self, address: IpAddr, ticket: &Ticket) -> Result<(), Reason> {
+        let denied = async {
+            loop {
+                let reloaded = self.options.ip_filter.reloaded();
+                if admit(&self.options, address).is_none() {
+                    return;
+                }
+                reloaded.await;
+            }
+        };
+        if ticket.signals.evicted.run_until_cancelled(denied).await.is_none() {
+            return Ok(());
+        }
+        // Gives the streams a turn to end, because a rollout would otherwise count their clients as crashed.
+        ticket.signals.displaced.cancel();
+        yield_now().await;
+        Err(Reason::Denied)
     }
 
     /// Reads the PROXY header, and checks its client as if that had connected. Returns whether the connection
@@ -85,31 +115,34 @@ impl<S: Handler> ConnectionContext<S> {
         &self,
         socket: &mut TcpStream,
         address: &mut SocketAddr,
-        slot: &mut Slot,
+        ticket: &Ticket,
     ) -> Result<bool, Reason> {
         let header = timeout(self.options.handshake_timeout, proxy_protocol::read(socket));
-        match self.stopping.run_until_cancelled(header).await {
+        let header = ticket.signals.evicted.run_until_cancelled(header);
+        match self.stopping.run_until_cancelled(header).await.flatten() {
             None | Some(Ok(Err(HeaderError::Closed))) => return Ok(false),
             Some(Err(_) | Ok(Err(HeaderError::Invalid))) => return Err(Reason::ProxyHeader),
             Some(Ok(Ok(client))) => *address = client.map_or(*address, canonical),
         }
-        slot.reassign(admit(&self.options, address.ip())?);
+        let client = admit(&self.options, address.ip()).ok_or(Reason::Denied)?;
+        ticket.reassign(client).map_err(|_| Reason::Peer)?;
         Ok(true)
     }
 
     async fn handshake(
         &self,
-        socket: GuardedSocket<TcpStream>,
+        mut socket: GuardedSocket<TcpStream>,
         origin: Origin,
         guard: SocketGuard,
-        slot: &Slot,
+        ticket: &Ticket,
     ) -> Result<(), Reason> {
         let Some(tls) = &self.options.tls else {
-            return self.serve_http(socket, origin, guard, slot).await;
+            return self.serve_http(socket, origin, guard, ticket).await;
         };
         let handshake = timeout(self.options.handshake_timeout, async {
-            let _permit = slot.handshake().await;
-            TlsAcceptor::from(tls.current()).accept(socket).await
+            // A silent connection takes no permit, because an operator at its address would wait for that.
+            socket.get_mut().peek(&mut [0]).await?;
+            ticket.handshake(|| TlsAcceptor::from(tls.current()).accept(socket)).await
         });
         // A shutdown does not wait for handshakes.
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
@@ -119,7 +152,7 @@ impl<S: Handler> ConnectionContext<S> {
         })?;
         self.options.counts.handshake_completed();
         let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-        self.serve_http(stream, Origin { certified, ..origin }, guard, slot).await
+        self.serve_http(stream, Origin { certified, ..origin }, guard, ticket).await
     }
 
     async fn serve_http<T>(
@@ -127,21 +160,21 @@ impl<S: Handler> ConnectionContext<S> {
         stream: T,
         origin: Origin,
         guard: SocketGuard,
-        slot: &Slot,
+        ticket: &Ticket,
     ) -> Result<(), Reason>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let Options { protocol, floor, .. } = &self.options;
         let began = Instant::now();
-        let state = Arc::new(ConnectionState::new(&self.options, origin, guard));
+        let state = Arc::new(ConnectionState::new(&self.options, origin, guard, ticket.signals.clone()));
         let answering = state.clone();
         let service = service_fn(|request| handle(answering.clone(), &self.service, request));
         let builder = builder(protocol, InlineExecutor(state.clone()));
         let stream = CoalescingWriter::new(stream);
         let connection = builder.serve_connection(TokioIo::new(stream.clone()), service);
         let mut connection = pin!(floor.watch(connection));
-        let supervision = pin!(supervise(self, &state, slot));
+        let supervision = pin!(supervise(self, &state, ticket));
         let mut supervision = WhenWoken::new(supervision);
         let turns = Turns::new().await;
         let mut waiting = PendingStreams::new(state.clone());

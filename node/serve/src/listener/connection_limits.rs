@@ -1,31 +1,31 @@
-//! Limits on connections and concurrent TLS handshakes, in total and per address.
+//! Limits on connections, in total and per address, and the ticket by which a connection meets them.
+//!
+//! A connection and all its requests run in one task. The code that knows a credential therefore finds the ticket as a
+//! task-local value, and no handler passes it on. Outside of a connection, [`show`] and [`hold`] limit nothing.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use meridian_ratelimit::Peer;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
-/// One slot in this many is reserved for addresses with few connections, so that a handful of hostile clients
-/// cannot lock operators out.
-const RESERVED_SHARE: usize = 32;
-
-/// An address with this many connections gets no reserved slot.
-const MAX_CONNECTIONS_WHEN_CROWDED: usize = 8;
-
-/// Each handshake may buffer some tens of kilobytes from an unauthenticated client.
-const MAX_HANDSHAKES: usize = 1_024;
-
-/// Leaves permits for other addresses when one never finishes its handshakes.
-const MAX_HANDSHAKES_PER_PEER: usize = 256;
+use super::door::{Door, Id, Shortage, Signals, Source, Standing, slots_of};
+use super::handshakes::Handshakes;
+use crate::claimant::Claimant;
 
 /// File descriptors kept for the Raft log, peers and the admin listener, because a log write must never fail
 /// when many clients connect.
 const RESERVED_DESCRIPTORS: u64 = 1_024;
 
-/// Connection slots, shared by listeners. Cheap to clone.
+/// Evicted connections that are still open take some of the reserved descriptors.
+const MAX_LEAVING: usize = 64;
+
+tokio::task_local! {
+    pub(super) static TICKET: Arc<Ticket>;
+}
+
+/// The room for connections, shared by listeners. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimits {
     shared: Arc<Shared>,
@@ -33,53 +33,46 @@ pub struct ConnectionLimits {
 
 #[derive(Debug)]
 struct Shared {
-    all: Arc<Semaphore>,
+    door: Mutex<Door>,
     count: usize,
-    reserved: usize,
     per_peer: usize,
-    handshakes: Semaphore,
-    /// Holds only connected addresses, so it is bounded by the slots plus one per waiting listener.
-    peers: Mutex<HashMap<Peer, Entry>>,
+    left: Notify,
+    handshakes: Handshakes,
 }
 
+/// Counts a connection against the limits until dropped.
 #[derive(Debug)]
-struct Entry {
-    connections: usize,
-    handshakes: Arc<Semaphore>,
-}
-
-/// Counts a connection against the limit of its address until dropped.
-#[derive(Debug)]
-pub(super) struct PeerPermit {
-    peer: Peer,
-    limit: usize,
-    handshakes: Arc<Semaphore>,
+pub(super) struct Ticket {
+    id: Id,
+    pub(super) signals: Arc<Signals>,
     shared: Arc<Shared>,
 }
 
-/// Counts a connection against both limits until dropped.
-#[derive(Debug)]
-pub(super) struct Slot {
-    peer_permit: PeerPermit,
-    _of_all: OwnedSemaphorePermit,
+/// Tells the listener that the running request has a valid credential.
+pub(crate) fn show(claimant: Claimant<'_>) {
+    let _ = TICKET.try_with(|ticket| ticket.claim(claimant, Standing::IdleVisitor));
 }
 
-pub(super) struct HandshakePermit<'a> {
-    _of_peer: SemaphorePermit<'a>,
-    _of_all: SemaphorePermit<'a>,
+/// Like [`show`], for a request that opens a stream. The token is cancelled when the connection loses its slot, and
+/// `None` means that it has none.
+pub(crate) fn hold(claimant: Claimant<'_>) -> Option<CancellationToken> {
+    let held = TICKET.try_with(|ticket| {
+        ticket.claim(claimant, Standing::StreamingVisitor);
+        (!ticket.signals.lacks_slot()).then(|| ticket.signals.displaced.child_token())
+    });
+    held.unwrap_or_else(|_| Some(CancellationToken::new()))
 }
 
 impl ConnectionLimits {
     /// Both limits are raised to at least 1.
     pub fn new(all: usize, per_peer: usize) -> Self {
-        let all = all.clamp(1, Semaphore::MAX_PERMITS);
+        let all = all.max(1);
         let shared = Shared {
-            all: Arc::new(Semaphore::new(all)),
+            door: Mutex::new(Door::new(all)),
             count: all,
-            reserved: all / RESERVED_SHARE,
             per_peer: per_peer.max(1),
-            handshakes: Semaphore::new(MAX_HANDSHAKES),
-            peers: Mutex::default(),
+            left: Notify::new(),
+            handshakes: Handshakes::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -97,150 +90,101 @@ impl ConnectionLimits {
     }
 
     pub fn taken(&self) -> usize {
-        self.shared.count.saturating_sub(self.shared.all.available_permits())
+        self.shared.door.lock().open()
     }
 
-    /// `None` if the address has reached its limit, which is lower while only reserved slots are left.
-    pub(super) fn admit_peer(&self, address: IpAddr) -> Option<PeerPermit> {
-        self.admit(address, self.shared.per_peer)
+    /// Reaches 1 when only the room of the lobby is left.
+    pub(crate) fn fullness(&self) -> f64 {
+        self.taken() as f64 / slots_of(self.shared.count) as f64
     }
 
-    /// A named proxy may take all but the reserved slots, because it stands for many clients.
-    pub(super) fn admit_proxy(&self, address: IpAddr) -> Option<PeerPermit> {
-        self.admit(address, usize::MAX)
+    pub(super) fn client(&self, address: IpAddr) -> Source {
+        Source { peer: address.into(), limit: self.shared.per_peer }
     }
 
-    fn admit(&self, address: IpAddr, limit: usize) -> Option<PeerPermit> {
-        let peer = Peer::from(address);
-        let mut peers = self.shared.peers.lock();
-        let entry = peers.entry(peer).or_insert_with(|| Entry {
-            connections: 0,
-            handshakes: Arc::new(Semaphore::new(MAX_HANDSHAKES_PER_PEER)),
-        });
-        let is_crowded = self.shared.all.available_permits() < self.shared.reserved;
-        let most = if is_crowded { MAX_CONNECTIONS_WHEN_CROWDED.min(limit) } else { limit };
-        if entry.connections >= most {
-            return None;
-        }
-        entry.connections += 1;
-        let handshakes = entry.handshakes.clone();
-        drop(peers);
-        Some(PeerPermit { peer, limit, handshakes, shared: self.shared.clone() })
-    }
-}
-
-impl PeerPermit {
-    pub(super) fn try_slot(self) -> Result<Slot, Self> {
-        match self.shared.all.clone().try_acquire_owned() {
-            Ok(permit) => Ok(Slot { peer_permit: self, _of_all: permit }),
-            Err(_) => Err(self),
-        }
+    /// A named proxy has no limit of its own, because it stands for many clients.
+    pub(super) fn proxy(&self, address: IpAddr) -> Source {
+        Source { peer: address.into(), limit: usize::MAX }
     }
 
-    pub(super) async fn slot(self) -> Slot {
-        let permit = self.shared.all.clone().acquire_owned().await;
-        Slot { peer_permit: self, _of_all: permit.expect("the semaphore is never closed") }
+    pub(super) fn enter(&self, source: Source) -> Result<Ticket, Shortage> {
+        let signals = Signals::new();
+        let id = self.shared.door.lock().enter(source, signals.clone())?;
+        Ok(Ticket { id, signals, shared: self.shared.clone() })
     }
-}
 
-impl Drop for PeerPermit {
-    fn drop(&mut self) {
-        let mut peers = self.shared.peers.lock();
-        if let Some(entry) = peers.get_mut(&self.peer) {
-            entry.connections -= 1;
-            if entry.connections == 0 {
-                peers.remove(&self.peer);
+    /// Waits while many evicted connections are still open. A burst of newcomers would otherwise pass through the
+    /// whole lobby before the task of any of them has run.
+    pub(super) async fn keep_pace(&self) {
+        let Shared { door, count, per_peer, left, .. } = &*self.shared;
+        let limit = *count.min(per_peer);
+        let most = ((limit - slots_of(limit)) / 4).min(MAX_LEAVING);
+        loop {
+            let has_left = left.notified();
+            if door.lock().leaving() <= most {
+                return;
             }
+            has_left.await;
         }
     }
 }
 
-impl Slot {
-    /// Counts the connection for the client that its PROXY header names, instead of for the proxy.
-    pub(super) fn reassign(&mut self, client: PeerPermit) {
-        self.peer_permit = client;
+impl Ticket {
+    fn claim(&self, claimant: Claimant<'_>, as_visitor: Standing) {
+        let standing = match claimant {
+            Claimant::Token(_) => Standing::Token,
+            Claimant::Server(..) => Standing::Server,
+            Claimant::Visitor(..) => as_visitor,
+        };
+        if !self.signals.has_shown(standing) {
+            self.shared.door.lock().claim(self.id, claimant, standing);
+        }
     }
 
-    /// Whether more than three quarters of all slots, or of those of this address, are taken.
+    pub(super) fn reassign(&self, client: Source) -> Result<(), Shortage> {
+        self.shared.door.lock().reassign(self.id, client)
+    }
+
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        self.shared.door.lock().shortage(self.id)
+    }
+
+    /// Whether more than three quarters of all connections, or of those of this address, are open.
     pub(super) fn is_scarce(&self) -> bool {
-        let PeerPermit { peer, limit, shared, .. } = &self.peer_permit;
-        let of_peer = shared.peers.lock().get(peer).map_or(0, |entry| entry.connections);
-        shared.all.available_permits() < shared.count.div_ceil(4)
-            || limit - of_peer.min(*limit) < limit.div_ceil(4)
+        let mut door = self.shared.door.lock();
+        let Source { peer, limit } = door.source(self.id);
+        let is_low = |open: usize, limit: usize| limit.saturating_sub(open) < limit.div_ceil(4);
+        is_low(door.open(), self.shared.count) || is_low(door.open_from(peer), limit)
     }
 
-    /// Waits for the permit of the address first, so that one address cannot block the queue of all.
-    pub(super) async fn handshake(&self) -> HandshakePermit<'_> {
-        const OPEN: &str = "the semaphore is never closed";
-        let of_peer = self.peer_permit.handshakes.acquire().await.expect(OPEN);
-        let of_all = self.peer_permit.shared.handshakes.acquire().await.expect(OPEN);
-        HandshakePermit { _of_peer: of_peer, _of_all: of_all }
+    pub(super) async fn handshake<F: Future>(&self, handshake: impl FnOnce() -> F) -> F::Output {
+        let peer = self.shared.door.lock().source(self.id).peer;
+        self.shared.handshakes.run(peer, handshake).await
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.shared.door.lock().leave(self.id);
+        self.shared.left.notify_waiters();
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use futures::FutureExt as _;
-
     use super::*;
-
-    fn address(text: &str) -> IpAddr {
-        text.parse().unwrap()
-    }
 
     #[test]
     fn peer_limit_is_enforced_and_released() {
         let places = ConnectionLimits::new(10, 2);
-        let (one, other) = (address("192.0.2.1"), address("192.0.2.2"));
-        let first = places.admit_peer(one).unwrap().try_slot().unwrap();
-        let second = places.admit_peer(one).unwrap().try_slot().unwrap();
-        assert!(places.admit_peer(one).is_none());
+        let enter = |address: &str| places.enter(places.client(address.parse().unwrap())).unwrap();
         // An IPv4-mapped address is the same peer.
-        assert!(places.admit_peer(address("::ffff:192.0.2.1")).is_none());
-        assert!(places.admit_peer(other).is_some());
-        drop(second);
-        assert!(places.admit_peer(one).is_some());
-        drop(first);
-        assert!(places.shared.peers.lock().is_empty());
-    }
-
-    #[test]
-    fn reserved_slots_stay_free_for_small_peers() {
-        let places = ConnectionLimits::new(640, 320);
-        let slot =
-            |from| places.admit_peer(address(from)).and_then(|peer_permit| peer_permit.try_slot().ok());
-        let fill = |from| std::iter::from_fn(|| slot(from)).collect::<Vec<_>>();
-        let first = fill("192.0.2.1");
-        let second = fill("192.0.2.2");
-        assert_eq!((first.len(), second.len()), (320, 301));
-        let few = fill("192.0.2.3");
-        assert_eq!(few.len(), MAX_CONNECTIONS_WHEN_CROWDED);
-        assert!(slot("192.0.2.4").is_some());
-        drop(first);
-        assert_eq!(fill("192.0.2.3").len(), 312);
-    }
-
-    #[tokio::test]
-    async fn connection_waits_when_all_slots_are_taken() {
-        let places = ConnectionLimits::new(1, 2);
-        let slot = places.admit_peer(address("192.0.2.1")).unwrap().try_slot().unwrap();
-        let peer_permit = places.admit_peer(address("192.0.2.2")).unwrap().try_slot().unwrap_err();
-        let mut waiting = Box::pin(peer_permit.slot());
-        assert!(waiting.as_mut().now_or_never().is_none());
-        drop(slot);
-        assert!(waiting.now_or_never().is_some());
-        assert!(places.shared.peers.lock().is_empty());
-    }
-
-    #[test]
-    fn stalled_handshakes_do_not_block_other_peers() {
-        let places = ConnectionLimits::new(1_000, 1_000);
-        let slot = |text| places.admit_peer(address(text)).unwrap().try_slot().unwrap();
-        let hostile: Vec<Slot> = (0..=MAX_HANDSHAKES_PER_PEER).map(|_| slot("192.0.2.1")).collect();
-        let turns: Vec<_> = hostile.iter().map(|slot| slot.handshake().now_or_never()).collect();
-        assert_eq!(turns.iter().filter(|turn| turn.is_none()).count(), 1);
-        assert!(slot("192.0.2.2").handshake().now_or_never().is_some());
+        let tickets = ["192.0.2.1", "192.0.2.1", "192.0.2.2", "::ffff:192.0.2.1"].map(enter);
+        assert_eq!(tickets.each_ref().map(Ticket::shortage), [Some(Shortage::Address), None, None, None]);
+        assert_eq!(places.taken(), 3);
+        drop(tickets);
+        assert_eq!(places.taken(), 0);
     }
 
     #[test]

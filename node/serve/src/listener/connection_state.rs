@@ -1,6 +1,7 @@
 //! What a connection and its requests share, and when the connection closes between requests.
 
 use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::connection::StreamTask;
+use super::door::Signals;
 use super::forwarded::Forwarding;
 use super::metrics::{Counts, Reason};
 use super::socket::SocketGuard;
@@ -31,6 +33,7 @@ pub(super) struct ConnectionState {
     pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
     pub(super) counts: Counts,
+    door: Arc<Signals>,
     service: ServingState,
     arrival: Arrival,
     expires_at: Instant,
@@ -50,7 +53,7 @@ pub(super) struct ConnectionState {
 }
 
 impl ConnectionState {
-    pub(super) fn new(options: &Options, origin: Origin, guard: SocketGuard) -> Self {
+    pub(super) fn new(options: &Options, origin: Origin, guard: SocketGuard, door: Arc<Signals>) -> Self {
         Self {
             origin,
             forwarding: Forwarding::of(options, origin),
@@ -58,6 +61,7 @@ impl ConnectionState {
             floor: options.floor,
             header_timeout: options.header_timeout,
             counts: options.counts.clone(),
+            door,
             service: options.service.clone(),
             arrival: options.service.now().arrival(),
             expires_at: Instant::now() + meridian_ratelimit::age::draw(options.age),
@@ -98,11 +102,12 @@ impl ConnectionState {
         self.requests.load(Relaxed) > 0
     }
 
-    /// Whether the client should reconnect, because the node is leaving or lets it go, or the connection is old.
+    /// Whether the client should reconnect, because the node is leaving or lets it go, or the connection is old or
+    /// has no slot.
     pub(super) fn is_expired(&self) -> bool {
         let service = self.service.now();
         let is_due = service.lets_go_by(self.arrival).is_some() || self.expires_at <= Instant::now();
-        service.phase != Phase::Serving || (is_due && self.can_reconnect())
+        service.phase != Phase::Serving || self.door.lacks_slot() || (is_due && self.can_reconnect())
     }
 
     /// While the certificate is expired, the client could not open another connection.

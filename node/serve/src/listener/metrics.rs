@@ -11,6 +11,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use super::door::Shortage;
+
 /// Why a connection or stream was closed early. The variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub enum Reason {
@@ -83,7 +85,7 @@ impl Metrics {
         );
         registry.register(
             "full",
-            "Connections that waited because the connection limit was reached",
+            "Connections closed early because the connection limit was reached",
             metrics.full.clone(),
         );
         registry.register(
@@ -140,8 +142,13 @@ impl Counts {
         self.rejected(reason);
     }
 
-    pub(super) fn full(&self) {
-        self.0.full.inc();
+    pub(super) fn lacked_room(&self, shortage: Shortage, address: IpAddr) {
+        match shortage {
+            Shortage::Address => self.rejected_from(Reason::Peer, address),
+            Shortage::Node => {
+                self.0.full.inc();
+            }
+        }
     }
 
     pub(super) fn accept_failed(&self) {
@@ -215,7 +222,7 @@ impl Summary {
             "too slow readers",
             "with a PROXY header from an address that proxy_protocol_from lacks: add it if it is your proxy",
             "without a PROXY header from an address in proxy_protocol_from: let it send one, or remove it",
-            "waited for a connection slot",
+            "closed early because limits.connections is reached",
             "failed accepts",
         ];
         let now = Self::read(&self.counts);

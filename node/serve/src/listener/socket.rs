@@ -84,6 +84,10 @@ impl<S> GuardedSocket<S> {
         let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
         (Self { socket, guard: guard.clone(), is_first_read: true, must_pause: false }, guard)
     }
+
+    pub(super) fn get_mut(&mut self) -> &mut S {
+        &mut self.socket
+    }
 }
 
 impl SocketGuard {

@@ -1,4 +1,4 @@
-//! Ends a connection that is silent, idle, stalled, let go, or still open when its listener stops.
+//! Ends a connection that is silent, idle, stalled, displaced, let go, or still open when its listener stops.
 //!
 //! A request sets no timer and does not poll this code. One timer for the connection samples its counters.
 
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Options;
 use super::connection::ConnectionContext;
-use super::connection_limits::Slot;
+use super::connection_limits::Ticket;
 use super::connection_state::ConnectionState;
 use super::metrics::Reason;
 
@@ -21,7 +21,7 @@ const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn supervise<S>(
     context: &ConnectionContext<S>,
     state: &ConnectionState,
-    slot: &Slot,
+    ticket: &Ticket,
 ) -> Option<Reason> {
     let silent = async {
         sleep(first_request_timeout(&context.options, state)).await;
@@ -30,7 +30,7 @@ pub(super) async fn supervise<S>(
             sleep(GOAWAY_TIMEOUT).await;
         }
         if state.has_requests() {
-            close_idle_http1(&context.options, state, slot).await;
+            close_idle_http1(&context.options, state, ticket).await;
             pending().await
         }
     };
@@ -39,7 +39,13 @@ pub(super) async fn supervise<S>(
         state.close();
         context.abort.cancelled().await;
     };
+    let displaced = async {
+        ticket.signals.displaced.cancelled().await;
+        state.close();
+        pending().await
+    };
     tokio::select! {
+        () = displaced => None,
         () = silent => Some(Reason::RequestLate),
         () = stopped => None,
         () = state.stalled() => Some(Reason::TooSlow),
@@ -61,7 +67,7 @@ pub(super) fn first_request_timeout(options: &Options, state: &ConnectionState) 
 /// timeout while slots are scarce. Returns at once for HTTP/2, whose pings find a vanished client.
 ///
 /// A header that trickles in counts as idle time, because it holds no more than an idle connection does.
-async fn close_idle_http1(options: &Options, state: &ConnectionState, slot: &Slot) {
+async fn close_idle_http1(options: &Options, state: &ConnectionState, ticket: &Ticket) {
     let interval = options.header_timeout.min(options.idle_timeout) / 2;
     // Adds up intervals instead of reading the clock, so that a stall of the node does not count.
     let mut idle = Duration::ZERO;
@@ -70,7 +76,7 @@ async fn close_idle_http1(options: &Options, state: &ConnectionState, slot: &Slo
         sleep(interval).await;
         let has_rested = before.is_some() && before == state.idle_after();
         idle = if has_rested { idle + interval } else { Duration::ZERO };
-        if idle >= options.idle_timeout || (idle >= options.header_timeout && slot.is_scarce()) {
+        if idle >= options.idle_timeout || (idle >= options.header_timeout && ticket.is_scarce()) {
             return state.close();
         }
     }

@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::routing::get;
 use futures::StreamExt as _;
+use meridian_model::{EnvironmentRef, KeyId};
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,7 +16,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::claimant::Claimant;
 
+mod full;
 mod let_go;
 mod proxies;
 
@@ -65,7 +68,10 @@ async fn start(change: impl FnOnce(&mut Options)) -> Served {
     let (gate, opened) = (doors.clone(), doors);
     let count = counted.clone();
     let service = options.service.clone();
+    let shop = || EnvironmentRef::parse("shop", "live").unwrap();
     let router = Router::new()
+        .route("/as/server", get(async move || show(Claimant::Server(&shop(), KeyId([1; 8])))))
+        .route("/as/visitor", get(async move || show(Claimant::Visitor(&shop(), KeyId([2; 8])))))
         .route("/", get(|| async { "here" }))
         .route("/who", get(|Extension(origin): Extension<Origin>| async move { format!("{origin:?}") }))
         .route("/count", get(async move || count.fetch_add(1, Ordering::Relaxed).to_string()))
@@ -284,36 +290,6 @@ async fn denied_network_is_closed() {
             .await;
     assert_eq!(served.exchange(GET).await, b"");
     assert_eq!(served.refused("Denied"), 1);
-}
-
-#[tokio::test]
-async fn peer_over_limit_is_closed_and_others_served() {
-    let served = start(|options| options.places = ConnectionLimits::new(8, 2)).await;
-    let held = [
-        TcpStream::connect(served.address).await.unwrap(),
-        TcpStream::connect(served.address).await.unwrap(),
-    ];
-    assert_eq!(served.exchange(GET).await, b"");
-    assert_eq!(served.refused("Peer"), 1);
-    assert!(served.serves_other_address().await);
-    drop(held);
-}
-
-#[tokio::test]
-async fn listeners_share_slots_and_queue_when_full() {
-    let places = ConnectionLimits::new(1, 1);
-    let one = start(|options| options.places = places.clone()).await;
-    let other = start(|options| options.places = places.clone()).await;
-    let held = TcpStream::connect(one.address).await.unwrap();
-    // Uses another address, so that only the total limit applies.
-    let served = other.serves_other_address();
-    let freed = async {
-        while other.counter(r#"full_total{listener="test"}"#) == 0 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        drop(held);
-    };
-    assert!(tokio::time::timeout(HEADER_TIMEOUT, async { tokio::join!(served, freed).0 }).await.unwrap());
 }
 
 #[tokio::test]

@@ -173,7 +173,7 @@ fn limits(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
             "connections",
             connections,
             connections_max,
-            "raise limits.connections, or add nodes for readers; at the limit the next clients wait outside",
+            "raise limits.connections, or add nodes for readers; at the limit the node refuses new streams",
         );
         for (what, taken, all, advice) in [descriptors, places] {
             let Some(percent) = taken.saturating_mul(100).checked_div(all) else { continue };

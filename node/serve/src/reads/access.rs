@@ -11,6 +11,7 @@ use meridian_replication::Replica;
 
 use crate::admission::{Admission, Entry, Verdict, sender};
 use crate::auth::{Auth, Holder, Reason};
+use crate::claimant::Claimant;
 use crate::events::Events;
 use crate::intake::Intake;
 use crate::lifecycle::{Health, NotServingError, StreamEnd};
@@ -54,6 +55,12 @@ pub struct Reader {
     pub(crate) holder: Holder,
 }
 
+impl Reader {
+    pub(crate) fn claimant(&self) -> Claimant<'_> {
+        self.holder.claimant(&self.environment)
+    }
+}
+
 /// Why an authorized reader is not served further. Except after a revocation, another node may serve it.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
@@ -65,6 +72,8 @@ pub enum AccessError {
     Aged,
     #[error("this node is stale: connect again, because another one may be current")]
     LetGo,
+    #[error("this node is full, and gives this stream's place to a client that holds fewer: open it again")]
+    Displaced,
     #[error(transparent)]
     Inconsistent(Box<ConsistencyError>),
     #[error(transparent)]
@@ -137,7 +146,7 @@ impl Access {
     }
 
     pub fn open_stream(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, LimitError> {
-        let open = self.streams.open(reader.holder);
+        let open = self.streams.open(reader.claimant(), from);
         open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
     }
 

@@ -143,12 +143,19 @@ impl Agent {
                 mirrored.tracked.ended_ms_ago = ago(local.ended_ms);
             }
         }
+        clients.open.retain(|_, mirrored| {
+            let is_displaced = mirrored.permit.as_ref().is_some_and(StreamPermit::is_displaced);
+            mirrored.tracked.is_ended_by_node |= is_displaced;
+            !is_displaced
+        });
         clients.open.retain(|serial, _| open.iter().any(|local| local.serial == *serial));
         for local in open.iter().filter(|local| ended.iter().all(|it| it.serial != local.serial)) {
             if !clients.open.contains_key(&local.serial) {
                 let needs_permit = clients.open.values().any(|mirrored| mirrored.permit.is_none());
-                let permit = needs_permit.then(|| access.streams.open(reader.holder));
-                let Ok(permit) = permit.transpose() else { continue };
+                let permit = needs_permit.then(|| access.streams.count(reader.claimant())).flatten();
+                if needs_permit && permit.is_none() {
+                    continue;
+                }
                 clients.open.insert(local.serial, track(local, permit));
             }
             clients.open.entry(local.serial).and_modify(|mirrored| mirrored.update(local, visible));

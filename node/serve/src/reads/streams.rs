@@ -1,28 +1,39 @@
 //! Limits and metrics of open config streams, for gRPC and HTTP together.
+//!
+//! At `limits.streams` or `limits.streams_per_key`, a new stream displaces one of a heavier party, or is refused.
 
-use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_ratelimit::{Limit, LimitError};
+use meridian_ratelimit::slots::{Slot, Slots};
+use meridian_ratelimit::{Demand, Limit, LimitError, Peer};
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelValue;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
+use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
-use crate::auth::Holder;
+use crate::claimant::{Claimant, Party};
+use crate::listener;
 use crate::observability::metrics::CounterBy;
 use crate::observability::metrics::show;
+
+/// Each slot has the token that ends its stream.
+type StreamSlots = Slots<Party, CancellationToken>;
 
 /// Counts open streams. Checks and counts under one lock, so that a burst cannot exceed a limit.
 #[derive(Debug)]
 pub struct Streams {
-    counts: Mutex<Counts>,
+    slots: Mutex<StreamSlots>,
     admission: Admission,
+    /// Includes displaced streams until they have ended.
     open: Gauge,
     refused: CounterBy<StreamBound>,
+    displaced: Counter,
     push_seconds: Histogram,
 }
 
@@ -35,13 +46,6 @@ pub(crate) enum StreamBound {
     Strangers,
 }
 
-/// Holds only credentials with a stream, so the map is bounded by the number of streams.
-#[derive(Debug, Default)]
-struct Counts {
-    open: usize,
-    by_holder: HashMap<Holder, usize>,
-}
-
 impl Streams {
     pub fn register(admission: Admission, registry: &mut Registry) -> Arc<Self> {
         /// From the same rack to a node that was disconnected.
@@ -49,21 +53,25 @@ impl Streams {
         let (open, refused, push_seconds) = (Gauge::default(), CounterBy::default(), Histogram::new(BUCKETS));
         let bounds = [StreamBound::Node, StreamBound::Credential, StreamBound::Strangers];
         show(&refused, bounds.map(|bound| [("bound", bound)]));
+        let displaced = Counter::default();
+        let help = "Config streams ended to make room for a client that holds fewer";
+        registry.register("meridian_config_streams_displaced", help, displaced.clone());
         let registry = registry.sub_registry_with_prefix("meridian_grpc");
         let help = "Time from a publish to its push on an open stream";
         registry.register_with_unit("push", help, Unit::Seconds, push_seconds.clone());
         registry.register("streams", "Open config streams", open.clone());
         let help = "Config streams refused because too many are open, by bound";
         registry.register("streams_refused", help, refused.clone());
-        Arc::new(Self { counts: Mutex::default(), admission, open, refused, push_seconds })
+        Arc::new(Self { slots: Mutex::default(), admission, open, refused, displaced, push_seconds })
     }
 
     pub fn open_streams(&self) -> u64 {
-        self.counts.lock().open as u64
+        self.open.get().unsigned_abs()
     }
 
-    pub fn held_by(&self, holder: &Holder) -> usize {
-        self.counts.lock().by_holder.get(holder).copied().unwrap_or(0)
+    /// The streams of a credential, from all addresses.
+    pub(crate) fn held_by(&self, claimant: Claimant<'_>) -> usize {
+        self.slots.lock().held(credential(&claimant.path(Peer::Unknown)))
     }
 
     /// Streams that were refused because the node had reached its limit.
@@ -71,24 +79,51 @@ impl Streams {
         self.refused.get_or_create(&[("bound", StreamBound::Node)]).get()
     }
 
-    pub fn open(self: &Arc<Self>, holder: Holder) -> Result<StreamPermit, LimitError> {
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        claimant: Claimant<'_>,
+        from: Option<SocketAddr>,
+    ) -> Result<StreamPermit, LimitError> {
+        let path = claimant.path(from.map_or(Peer::Unknown, |from| from.ip().into()));
+        let end = listener::hold(claimant);
+        let mut slots = self.slots.lock();
+        let refuse = |slots: &StreamSlots, bound, limit| {
+            // One stream is the least that a client can ask for.
+            let demand = if slots.held(&path) == 0 { Demand::Light } else { Demand::Heavy };
+            self.refuse(bound, limit).of(demand)
+        };
+        let end = end.ok_or_else(|| refuse(&slots, StreamBound::Node, Limit::Connections))?;
+        if let Some(full) = self.full_party(&slots, &path) {
+            let rival = slots.rival(&path, claimant.is_public(), full.len());
+            let rival = rival.and_then(|rival| slots.remove(rival)).ok_or_else(|| match full {
+                [] => refuse(&slots, StreamBound::Node, Limit::Streams),
+                _ => refuse(&slots, StreamBound::Credential, Limit::KeyStreams),
+            })?;
+            rival.cancel();
+            self.displaced.inc();
+        }
+        Ok(self.permit(slots.insert(&path, claimant.is_public(), end.clone()), end))
+    }
+
+    /// A free slot for a client of an agent, which this node only counts. All those of a key are one party, so that the
+    /// agents' own streams are not displaced for them.
+    pub(crate) fn count(self: &Arc<Self>, claimant: Claimant<'_>) -> Option<StreamPermit> {
+        let (path, end) = (claimant.path(Peer::Unknown), CancellationToken::new());
+        let mut slots = self.slots.lock();
+        let has_room = self.full_party(&slots, &path).is_none();
+        has_room.then(|| self.permit(slots.insert(&path, claimant.is_public(), end.clone()), end))
+    }
+
+    /// The path of the credential or of the node, if that is at its limit.
+    fn full_party<'p>(&self, slots: &StreamSlots, path: &'p [Party]) -> Option<&'p [Party]> {
         let most = self.admission.config();
-        let mut counts = self.counts.lock();
-        let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
-        // Any visitor can open streams with a public key, so the other half is kept for servers.
-        if matches!(holder, Holder::PublicKey(_)) && counts.open >= most.streams.div_ceil(2) {
-            return Err(self.refuse(StreamBound::Credential, Limit::Streams));
-        }
-        if counts.open >= most.streams {
-            return Err(self.refuse(StreamBound::Node, Limit::Streams));
-        }
-        if held >= most.streams_per_key {
-            return Err(self.refuse(StreamBound::Credential, Limit::KeyStreams));
-        }
-        counts.open += 1;
-        counts.by_holder.insert(holder, held + 1);
+        let limits = [(credential(path), most.streams_per_key), (&[], most.streams)];
+        limits.into_iter().find(|(party, limit)| slots.held(party) >= *limit).map(|(party, _)| party)
+    }
+
+    fn permit(self: &Arc<Self>, slot: Slot, end: CancellationToken) -> StreamPermit {
         self.open.inc();
-        Ok(StreamPermit { streams: self.clone(), holder })
+        StreamPermit { streams: self.clone(), slot, end }
     }
 
     pub(crate) fn refuse(&self, bound: StreamBound, limit: Limit) -> LimitError {
@@ -97,14 +132,29 @@ impl Streams {
     }
 }
 
-/// Counts a stream as open until dropped.
+/// A client's path without its address.
+fn credential(path: &[Party]) -> &[Party] {
+    &path[..path.len() - 1]
+}
+
+/// Counts a stream as open until dropped. The stream must end when it is displaced.
 #[derive(Debug)]
 pub struct StreamPermit {
     streams: Arc<Streams>,
-    holder: Holder,
+    slot: Slot,
+    end: CancellationToken,
 }
 
 impl StreamPermit {
+    /// Resolves when the stream or its connection has lost its slot.
+    pub(crate) fn displaced(&self) -> impl Future<Output = ()> + use<> {
+        self.end.clone().cancelled_owned()
+    }
+
+    pub(crate) fn is_displaced(&self) -> bool {
+        self.end.is_cancelled()
+    }
+
     /// Records the time from a publish to its push.
     pub(crate) fn pushed(&self, after: Duration) {
         self.streams.push_seconds.observe(after.as_secs_f64());
@@ -113,14 +163,7 @@ impl StreamPermit {
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        let mut counts = self.streams.counts.lock();
-        counts.open -= 1;
-        if let Some(held) = counts.by_holder.get_mut(&self.holder) {
-            *held -= 1;
-            if *held == 0 {
-                counts.by_holder.remove(&self.holder);
-            }
-        }
+        self.streams.slots.lock().remove(self.slot);
         self.streams.open.dec();
     }
 }
@@ -128,7 +171,7 @@ impl Drop for StreamPermit {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_model::KeyHash;
+    use meridian_model::{EnvironmentRef, KeyId};
 
     use super::*;
     use crate::config::Limits;
@@ -138,46 +181,61 @@ mod tests {
         Streams::register(Admission::new(&limits), &mut Registry::default())
     }
 
-    fn holder(secret: &str) -> Holder {
-        Holder::Key(KeyHash::of(secret))
+    fn open(streams: &Arc<Streams>, key: u8, host: u8) -> Result<StreamPermit, LimitError> {
+        let at = EnvironmentRef::parse("shop", "live").unwrap();
+        streams.open(Claimant::Server(&at, KeyId([key; 8])), Some(([192, 0, 2, host], 1).into()))
     }
 
-    fn refused(streams: &Arc<Streams>, secret: &str) -> Limit {
-        let refused = streams.open(holder(secret)).unwrap_err();
+    fn refused(streams: &Arc<Streams>, key: u8, host: u8) -> (Limit, Demand) {
+        let refused = open(streams, key, host).unwrap_err();
         assert!((5..=20).contains(&refused.retry_after.as_secs()), "{refused:?}");
-        refused.limit
+        (refused.limit, refused.demand)
     }
 
     #[test]
     fn stream_limits_are_enforced_and_released() {
         let streams = streams(3, 2);
-        let first = streams.open(holder("a")).unwrap();
-        let second = streams.open(holder("a")).unwrap();
-        assert_eq!(refused(&streams, "a"), Limit::KeyStreams);
-        let third = streams.open(holder("b")).unwrap();
-        assert_eq!(refused(&streams, "c"), Limit::Streams);
-        assert_eq!(streams.open.get(), 3);
+        let [first, second] = [1, 2].map(|host| open(&streams, 1, host).unwrap());
+        assert_eq!(refused(&streams, 1, 1), (Limit::KeyStreams, Demand::Heavy));
+        assert_eq!(refused(&streams, 1, 3), (Limit::KeyStreams, Demand::Light));
+        let third = open(&streams, 2, 1).unwrap();
+        assert_eq!(refused(&streams, 2, 1), (Limit::Streams, Demand::Heavy));
+        assert_eq!(streams.open_streams(), 3);
         drop(first);
-        let fourth = streams.open(holder("a")).unwrap();
+        let fourth = open(&streams, 1, 1).unwrap();
         drop((second, third, fourth));
-        let counts = streams.counts.lock();
-        assert_eq!((counts.open, counts.by_holder.len()), (0, 0));
-        assert_eq!(streams.open.get(), 0);
+        assert_eq!((streams.slots.lock().held(&[]), streams.open_streams()), (0, 0));
     }
 
     #[test]
-    fn public_keys_leave_half_of_the_streams() {
-        let streams = streams(4, 4);
-        let open = |holder| Vec::from_iter((0..4).filter_map(|_| streams.open(holder).ok()));
-        let of_browsers = open(Holder::PublicKey(KeyHash::of("a")));
-        assert_eq!((of_browsers.len(), open(holder("b")).len()), (2, 2));
+    fn leaked_stream_is_displaced_at_either_limit() {
+        for (streams, key) in [(streams(100, 3), 1), (streams(3, 100), 2)] {
+            let leaked = [(); 3].map(|()| open(&streams, 1, 1).unwrap());
+            let newcomer = open(&streams, key, 2).unwrap();
+            assert_eq!(leaked.each_ref().map(StreamPermit::is_displaced), [true, false, false]);
+            assert_eq!(refused(&streams, 1, 1).1, Demand::Heavy);
+            drop(leaked);
+            assert_eq!((newcomer.is_displaced(), streams.slots.lock().held(&[])), (false, 1));
+        }
+    }
+
+    #[test]
+    fn clients_of_agents_yield_to_streams() {
+        let streams = streams(100, 3);
+        let at = EnvironmentRef::parse("shop", "live").unwrap();
+        let agent = open(&streams, 1, 1).unwrap();
+        let counted =
+            Vec::from_iter(std::iter::from_fn(|| streams.count(Claimant::Server(&at, KeyId([1; 8])))));
+        let _other_agent = open(&streams, 1, 2).unwrap();
+        assert_eq!(Vec::from_iter(counted.iter().map(StreamPermit::is_displaced)), [true, false]);
+        assert!(!agent.is_displaced());
     }
 
     #[test]
     fn concurrent_opens_stay_within_limit() {
         let streams = streams(1_000, 10);
         let opened: Vec<StreamPermit> = std::thread::scope(|scope| {
-            let burst = || (0..100).filter_map(|_| streams.open(holder("a")).ok()).collect::<Vec<_>>();
+            let burst = || (0..100).filter_map(|_| open(&streams, 1, 1).ok()).collect::<Vec<_>>();
             let bursts: Vec<_> = (0..8).map(|_| scope.spawn(burst)).collect();
             bursts.into_iter().flat_map(|burst| burst.join().unwrap()).collect()
         });

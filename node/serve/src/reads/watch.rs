@@ -5,7 +5,7 @@
 //! subscribes before its first read, so that no change is lost.
 //!
 //! A stream ends when its key is revoked, its node leaves service or lets its clients go, its staleness limit is
-//! exceeded or it reaches its maximum age. An idle stream waits only on a timer and two shared notifications.
+//! exceeded, it is displaced or it reaches its maximum age. An idle stream waits only on a timer and three notifications.
 
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -21,7 +21,6 @@ use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
-use crate::lifecycle::StreamEnd;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::delivery;
@@ -111,7 +110,8 @@ pub(crate) struct Update<F: Feed> {
 pub(crate) struct Watch<F> {
     access: Arc<Access>,
     changes: Subscription,
-    stream_deadline: WhenWoken<Fuse<BoxFuture<'static, StreamEnd>>>,
+    /// Resolves when the node ends the stream.
+    end: WhenWoken<Fuse<BoxFuture<'static, AccessError>>>,
     reader: Reader,
     feed: F,
     staleness: Option<StalenessCheck>,
@@ -169,9 +169,17 @@ impl<F: Feed> Watch<F> {
         let last_sent = Instant::now();
         let expires_at = last_sent + access.admission.stream_age();
         let mut stream_deadline = access.health.service().stream_deadline();
+        let displaced = open.displaced();
+        let end = async move {
+            tokio::select! {
+                biased;
+                end = stream_deadline.due() => end.into(),
+                () = displaced => AccessError::Displaced,
+            }
+        };
         Self {
             changes: access.replica.catalog().subscribe(&reader.environment, from),
-            stream_deadline: WhenWoken::new(async move { stream_deadline.due().await }.boxed().fuse()),
+            end: WhenWoken::new(end.boxed().fuse()),
             staleness: consistency
                 .max_staleness
                 .map(|max_staleness| StalenessCheck { max_staleness, until: last_sent }),
@@ -216,10 +224,10 @@ impl<F: Feed> Watch<F> {
 
     async fn newest(&mut self) -> Result<Update<F>, F::Error> {
         // A stream that never waits must end too.
-        if self.access.health.service().ready().is_err()
-            && let Some(end) = (&mut self.stream_deadline).now_or_never()
+        if (self.access.health.service().ready().is_err() || self.open.is_displaced())
+            && let Some(end) = (&mut self.end).now_or_never()
         {
-            return Err(AccessError::from(end).into());
+            return Err(end.into());
         }
         if self.expires_at <= Instant::now() {
             return Err(AccessError::Aged.into());
@@ -346,7 +354,7 @@ impl<F: Feed> Watch<F> {
                 // A push then skips the timer.
                 biased;
                 cause = self.changes.changed() => return Ok(Event::Changed(cause)),
-                end = &mut self.stream_deadline => return Err(end.into()),
+                end = &mut self.end => return Err(end),
                 () = &mut self.timer => {}
             }
         }

@@ -24,7 +24,7 @@ struct Encrypted {
 }
 
 impl Encrypted {
-    fn start() -> Self {
+    fn start(more: &[(&str, &str)]) -> Self {
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let files = tempfile::tempdir().unwrap();
         let path = |name: &str| files.path().join(name).to_str().unwrap().to_owned();
@@ -41,7 +41,7 @@ impl Encrypted {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let connector = TlsConnector::from(Arc::new(config));
-        Self { target: Target::start_bare(&settings), connector, _files: files }
+        Self { target: Target::start_bare(&[&settings, more].concat()), connector, _files: files }
     }
 
     async fn is_serving(&self) -> bool {
@@ -93,7 +93,7 @@ async fn client_hello(connector: &TlsConnector) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_handshakes_are_refused() {
-    let node = Encrypted::start();
+    let node = Encrypted::start(&[]);
     assert!(node.is_serving().await);
     let hello = client_hello(&node.connector).await;
     for garbage in [
@@ -110,10 +110,24 @@ async fn garbage_handshakes_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unfinished_handshakes_time_out() {
-    let node = Encrypted::start();
+    let node = Encrypted::start(&[]);
     let hello = client_hello(&node.connector).await;
     for beginning in [Vec::new(), hello[..40].to_vec(), hello] {
         let attack = async |address| drop(send(address, std::iter::once(beginning.clone())).await);
         node.check("HandshakeLate", attack).await;
     }
+}
+
+/// The node has room for more silent connections than one address may have handshakes.
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_connections_keep_no_handshake_of_their_address_waiting() {
+    let node = Encrypted::start(&[
+        ("MERIDIAN_LIMITS__CONNECTIONS", "300"),
+        ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "600000"),
+    ]);
+    let mut silent = Vec::new();
+    for _ in 0..350 {
+        silent.push(TcpStream::connect(node.target.http()).await.unwrap());
+    }
+    assert!(node.is_serving().await);
 }

@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use tokio::time::Instant;
 
 use super::*;
+use crate::listener::door::Signals;
 use crate::listener::socket::GuardedSocket;
 use crate::listener::tests::{ORIGIN, options};
 
@@ -23,7 +24,7 @@ async fn received(frames: Vec<(u64, usize)>) -> Result<usize, BodyTimeoutError> 
     options.header_timeout = Duration::from_secs(10);
     options.floor.bytes_per_s = 1_000;
     let (_, guard) = GuardedSocket::new(tokio::io::empty());
-    let state = Arc::new(ConnectionState::new(&options, ORIGIN, guard));
+    let state = Arc::new(ConnectionState::new(&options, ORIGIN, guard, Signals::new()));
     let body = TimedBody::new(StreamBody::new(Box::pin(frames)), state);
     match body.collect().await {
         Ok(body) => Ok(body.to_bytes().len()),

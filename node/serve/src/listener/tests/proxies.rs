@@ -6,6 +6,8 @@ use super::*;
 
 const WHO: &str = "GET /who HTTP/1.1\r\nhost: a\r\n";
 
+pub(super) const AS_SERVER: &str = "GET /as/server HTTP/1.1\r\nhost: a\r\n";
+
 async fn behind(proxy_protocol_from: &str, forwarded_from: &str, places: ConnectionLimits) -> Served {
     start(|options| {
         options.places = places;
@@ -15,12 +17,12 @@ async fn behind(proxy_protocol_from: &str, forwarded_from: &str, places: Connect
     .await
 }
 
-fn proxy_header(client: &str) -> String {
+pub(super) fn proxy_header(client: &str) -> String {
     format!("PROXY TCP4 {client} 10.0.0.1 8080 443\r\n")
 }
 
 /// Sends a request and reads its short response, which is empty if the node closes the connection.
-async fn ask(socket: &mut TcpStream, request: &str) -> String {
+pub(super) async fn ask(socket: &mut TcpStream, request: &str) -> String {
     let _ = socket.write_all(format!("{request}\r\n").as_bytes()).await;
     let mut answer = Vec::with_capacity(1_000);
     let _ = socket.read_buf(&mut answer).await;
@@ -28,7 +30,7 @@ async fn ask(socket: &mut TcpStream, request: &str) -> String {
 }
 
 impl Served {
-    async fn connect(&self) -> TcpStream {
+    pub(super) async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.unwrap()
     }
 }
@@ -84,7 +86,7 @@ async fn connection_limit_counts_clients_of_tcp_balancer() {
     let mut held = Vec::new();
     for (client, is_served) in [("192.0.2.7", true), ("192.0.2.8", true), ("192.0.2.7", false)] {
         let mut socket = served.connect().await;
-        assert_eq!(ask(&mut socket, &(proxy_header(client) + WHO)).await.contains("200 OK"), is_served);
+        assert_eq!(ask(&mut socket, &(proxy_header(client) + AS_SERVER)).await.contains("200 OK"), is_served);
         held.push(socket);
     }
     assert_eq!(served.refused("Peer"), 1);

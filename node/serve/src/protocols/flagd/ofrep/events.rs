@@ -52,19 +52,20 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     access.health.service().ready().map_err(AccessError::NotServing)?;
     let reader = identify(call).ok_or(DeniedError::Unknown)?;
     call.charge(&reader, Purpose::Read).await?;
-    let holder = reader.holder;
     let open = access.open_stream(&reader, call.from)?;
     let streams = access.streams.clone();
+    let own = reader.clone();
+    let streams_of_key = move || streams.held_by(own.claimant());
     let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::NotBegun);
-    let state = (watch, streams, Reminder::default());
-    let events = stream::unfold(state, move |(mut watch, streams, mut reminder)| async move {
+    let state = (watch, streams_of_key, Reminder::default());
+    let events = stream::unfold(state, |(mut watch, streams_of_key, mut reminder)| async move {
         let is_first = reminder.event.is_none();
         let event = reminder.pass(watch.next().await.ok()?.message);
         if !is_first && event != COMMENT {
-            let spread = SPREAD_PER_STREAM.mul_f64(streams.held_by(&holder) as f64 * fastrand::f64());
+            let spread = SPREAD_PER_STREAM.mul_f64(streams_of_key() as f64 * fastrand::f64());
             tokio::time::sleep(spread).await;
         }
-        Some((Ok::<_, Infallible>(event), (watch, streams, reminder)))
+        Some((Ok::<_, Infallible>(event), (watch, streams_of_key, reminder)))
     });
     Ok(event_stream::response(Body::from_stream(events)))
 }

@@ -1,0 +1,51 @@
+//! The parties that share a node's streams and connections, by the rule of [`meridian_ratelimit::slots`].
+
+use meridian_model::{EnvironmentRef, KeyId, Name};
+use meridian_ratelimit::Peer;
+
+/// The valid credential for which a client asks for a slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Claimant<'a> {
+    /// The token of an operator or an edge. A member that forwards a command shows the operator's.
+    Token(KeyId),
+    Server(&'a EnvironmentRef, KeyId),
+    /// A public key.
+    Visitor(&'a EnvironmentRef, KeyId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Party {
+    /// All tokens together count like one project, so that a team gains no slots by creating tokens.
+    Tokens,
+    Project(Name),
+    Environment(Name),
+    Credential(KeyId),
+    Address(Peer),
+}
+
+impl Claimant<'_> {
+    /// Ends with the credential and the address.
+    pub(crate) fn path(self, from: Peer) -> Vec<Party> {
+        let (credential, address) = (Party::Credential(self.id()), Party::Address(from));
+        match self {
+            Self::Token(_) => vec![Party::Tokens, credential, address],
+            Self::Server(at, _) | Self::Visitor(at, _) => {
+                vec![
+                    Party::Project(at.project.clone()),
+                    Party::Environment(at.environment.clone()),
+                    credential,
+                    address,
+                ]
+            }
+        }
+    }
+
+    pub(crate) fn id(self) -> KeyId {
+        let (Self::Token(id) | Self::Server(_, id) | Self::Visitor(_, id)) = self;
+        id
+    }
+
+    pub(crate) fn is_public(self) -> bool {
+        matches!(self, Self::Visitor(..))
+    }
+}

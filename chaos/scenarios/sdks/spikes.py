@@ -8,7 +8,6 @@ import itertools
 import json
 import logging
 import os
-import resource
 import subprocess
 import tempfile
 import threading
@@ -43,8 +42,6 @@ ONSET_S = 1
 MIN_SPIKE_S = 8
 
 # A node's default, and what it keeps of its file descriptors.
-DEFAULT_CONNECTIONS = 20_000
-RESERVED_DESCRIPTORS = 1_024
 
 # Has `None` for each success, and a description for each failure.
 Outcomes = dict[str, list[str | None]]
@@ -98,6 +95,12 @@ def has_stop_by(deadline: float, sdk: Sdk | stop_client.Sdk, flag: str) -> bool:
     while sdk.is_on(flag) is not False and time.monotonic() < deadline:
         time.sleep(0.02)
     return time.monotonic() < deadline
+
+
+def default_connections() -> int:
+    """Asks the nodes, because the default depends on their memory and their open files."""
+    nodes = json.loads(meridian("status", "--output", "json"))["nodes"]
+    return max(int(node["vitals"]["connections_max"]) for node in nodes if node.get("vitals"))
 
 
 def create_environment(name: str, family: str, flags: list[str] = FLAGS) -> str:
@@ -289,8 +292,7 @@ class Run:
         # It has a stream. So has flagd's provider, but that is slow to check a document with this many flags.
         backend = stop_client.statsig(stop_client.Address(node.host, str(node.grpc_port), str(node.http_port), key))
         assert all(map(backend.is_on, flags)), "the backend has no flags, although there is no spike"
-        _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
-        limit = self.limits.get("connections", min(DEFAULT_CONNECTIONS, descriptors - RESERVED_DESCRIPTORS))
+        limit = self.limits.get("connections") or default_connections()
 
         def cause(stack: ExitStack) -> list[Visitors]:
             crowds = []

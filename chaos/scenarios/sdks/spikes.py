@@ -41,8 +41,6 @@ POLLERS_PER_FAMILY = 3
 ONSET_S = 1
 MIN_SPIKE_S = 8
 
-# A node's default, and what it keeps of its file descriptors.
-
 # Has `None` for each success, and a description for each failure.
 Outcomes = dict[str, list[str | None]]
 # Starts the sources of a spike, and returns when they are at full strength.

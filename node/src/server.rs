@@ -204,22 +204,25 @@ async fn run_with(
         ],
         move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),
     );
-    let (health, streams, admission) =
-        (frontend.health.clone(), frontend.streams.clone(), frontend.admission.clone());
+    let (health, admission) = (frontend.health.clone(), frontend.admission.clone());
     let service = health.service().clone();
     let drainer = drain::Drainer {
         handle: handle.clone(),
         service: service.clone(),
         window: config.drain.window,
-        streams: streams.clone(),
+        streams: frontend.streams.clone(),
     };
     drainer.begin();
     health.running(state.replica(), state.member().cloned(), config.freshness);
     let prober = slo::Prober::new(handle.clone(), levels.clone(), &config);
     let keeper = slo::Recorder {
         levels,
-        tallies: [frontend.grpc_metrics.readers().clone(), frontend.http_metrics.readers().clone()],
-        overload_refusals: Box::new(move || admission.refused_by_node() + streams.refused_by_node()),
+        tallies: [
+            frontend.grpc_metrics.readers().clone(),
+            frontend.http_metrics.readers().clone(),
+            admission.traffic().failed_reads().clone(),
+        ],
+        overload_refusals: Box::new(move || admission.refused_deliveries()),
         handle: handle.clone(),
         service: service.clone(),
         stale_after: config.freshness.degraded_after,

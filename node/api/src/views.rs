@@ -16,6 +16,7 @@ mod queue;
 mod rollout;
 mod service_levels;
 mod status;
+mod traffic;
 mod trial;
 mod unconfirmed;
 
@@ -32,6 +33,7 @@ pub use queue::*;
 pub use rollout::*;
 pub use service_levels::*;
 pub use status::*;
+pub use traffic::*;
 pub use trial::*;
 pub use unconfirmed::*;
 

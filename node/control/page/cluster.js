@@ -1,11 +1,13 @@
-// The cluster view: summary, figures, problems, nodes and rejected clients.
+// The cluster view: summary, figures, problems, nodes and traffic.
 
-import { each, fill, find, make, withCode, write } from "./dom.js";
+import { each, fill, find, make, withCode, write, writeWithCode } from "./dom.js";
 import { drawRing } from "./ring.js";
 import { answers, isPressing, leadership, voters, withRegions } from "./verdict.js";
 import { count, list, rate, sentence, several, span } from "./words.js";
 
-export function showCluster({ status, diagnoses, refused, freshness }) {
+const MAX_SOURCES = 12;
+
+export function showCluster({ status, diagnoses, traffic, traffic_note, refused, freshness }) {
   const leader = status.nodes.find((node) => node.is_leader);
   write(find("cluster-id"), status.cluster_id);
   // Without a leader the headline says more.
@@ -14,6 +16,7 @@ export function showCluster({ status, diagnoses, refused, freshness }) {
   showProblems(status, diagnoses);
   drawRing(find("ring"), status.nodes, leader);
   fill(find("nodes"), columns(leader), status.nodes, ({ id }) => id);
+  showTraffic(traffic, traffic_note);
   showRefused(refused);
 }
 
@@ -84,14 +87,40 @@ function state(node) {
   return "serves";
 }
 
+function showTraffic({ sources, uncounted }, note) {
+  const columns = [
+    { label: "Source", of: describeSource },
+    { label: "Admitted", kind: "right", of: (it) => rate(it.admitted_per_second) },
+    { label: "Refused", kind: "right", of: describeRefusals },
+  ];
+  const keyOf = ({ environment, key, address }) => `${environment} ${key} ${address}`;
+  fill(find("traffic"), columns, sources.slice(0, MAX_SOURCES), keyOf);
+  find("no-traffic").hidden = sources.length > 0;
+  const more = sources.length > MAX_SOURCES ? ["the command `meridian limit show` lists more"] : [];
+  const notes = [...(note ? [note] : []), ...uncounted.map((fact) => `not counted: ${fact}`), ...more];
+  writeWithCode(find("traffic-notes"), notes.map(sentence).join(" "));
+  find("traffic-notes").hidden = notes.length === 0;
+}
+
+function describeSource({ environment, key, key_label, address, nodes }) {
+  const name = key && `key ${key}${key_label ? ` (${key_label})` : ""}`;
+  if (address) return { text: address, note: `${name ?? "without a valid key"}, on ${list(nodes)}` };
+  return key ? { text: name, note: environment } : { text: environment ?? "Without a valid key", note: "in total" };
+}
+
+function describeRefusals({ refused_per_second, refused_streams_per_second: streams, refused_light_per_second: light, limits }) {
+  const notes = [light > 0 && `${rate(light)} light`, streams > 0 && `${rate(streams)} streams`, limits.length > 0 && `by ${list(limits)}`];
+  return { text: rate(refused_per_second + streams), note: notes.filter(Boolean).join(", "), tone: light > 0 ? "bad" : undefined };
+}
+
+/** Only nodes before 0.4.0 are in this table. */
 function showRefused(refused) {
   const allowed = ({ allowed_per_second }) => (allowed_per_second === null ? "any" : rate(allowed_per_second));
   const nodes = ({ nodes }) => `on ${nodes.length > 1 ? "nodes" : "node"} ${list(nodes.map(String))}`;
   const columns = [
-    { label: "Who", of: (it) => ({ text: it.name, note: `${it.kind}, ${nodes(it)}` }) },
+    { label: "On older nodes", of: (it) => ({ text: it.name, note: `${it.kind}, ${nodes(it)}` }) },
     { label: "Refused", kind: "right", of: (it) => rate(it.refused_per_second) },
     { label: "Allowed a node", kind: "right", of: allowed },
   ];
   fill(find("refused"), columns, refused, ({ kind, name }) => `${kind} ${name}`);
-  find("no-refused").hidden = refused.length > 0;
 }

@@ -48,6 +48,7 @@ pub mod service;
 pub(crate) mod sign_in;
 mod targets;
 mod throttle;
+pub(crate) mod traffic;
 mod v2;
 mod write_headers;
 mod writes;

@@ -1,6 +1,6 @@
 //! Feeds the open pages of the console.
 //!
-//! A page has the permissions of its operator. It costs each member two queries a second: one about the
+//! A page has the permissions of its operator. It costs each member three queries a second: two about the
 //! cluster, which all pages share, and one about its project. Running rollouts add two. After a change,
 //! pages poll faster until the other nodes have had time to apply it.
 
@@ -28,6 +28,7 @@ use crate::admin::Admin;
 use crate::admin::caller::Caller;
 use crate::admin::cluster::{WholeStatus, whole_status};
 use crate::admin::events::{Extra, Tail, known_project};
+use crate::rollout::Survey;
 
 mod forward;
 mod messages;
@@ -65,7 +66,8 @@ struct Inner {
 struct Cluster {
     asked: Instant,
     status: WholeStatus,
-    /// The most rejected clients, by node.
+    traffic: Survey,
+    /// The most rejected clients of the members before 0.4.0, which report no traffic.
     refused: Vec<(u64, RefusedOften)>,
 }
 
@@ -185,15 +187,23 @@ impl Console {
             return last.clone();
         }
         let asked = Instant::now();
-        let ask = |_| ActivityRequest { with_refused: true, ..Default::default() };
-        let (status, activity) = tokio::join!(whole_status(caller,), caller.handle().activity(ask));
-        let refused = activity.into_iter().flat_map(|(node, answer)| {
-            answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
-        });
-        let cluster = Arc::new(Cluster { asked, status, refused: refused.collect() });
+        let (status, traffic) = tokio::join!(whole_status(caller), Survey::of_traffic(caller.handle()));
+        let refused = refused_on_older_members(caller, &traffic).await;
+        let cluster = Arc::new(Cluster { asked, status, traffic, refused });
         *last = Some(cluster.clone());
         cluster
     }
+}
+
+async fn refused_on_older_members(caller: &Caller, traffic: &Survey) -> Vec<(u64, RefusedOften)> {
+    if !caller.handle().members().iter().any(|member| traffic.lacks_traffic_of(member.node_id)) {
+        return Vec::new();
+    }
+    let ask = |node| ActivityRequest { with_refused: traffic.lacks_traffic_of(node), ..Default::default() };
+    let refused = caller.handle().activity(ask).await.into_iter().flat_map(|(node, answer)| {
+        answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
+    });
+    refused.collect()
 }
 
 fn follow(caller: &Caller, project: Name) -> (Name, Tail) {

@@ -10,12 +10,11 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use meridian_model::{KeyId, Name};
-use meridian_proto::raft::RefusedOften;
 use meridian_ratelimit::lease::{Lease, Leases};
 use meridian_ratelimit::request::Load;
 use meridian_ratelimit::{ByteBudget, Limit, LimitError, RetryAfter, age, budget, limiter};
@@ -23,17 +22,16 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Limits;
+use crate::traffic::Traffic;
 
 mod entry;
 mod metered_body;
 mod metrics;
 pub mod quotas;
-mod top_rejected;
 
 pub use entry::Entry;
 pub(crate) use entry::{Sender, Verdict, sender};
 pub use metered_body::MeteredBody;
-use top_rejected::TopRejected;
 
 /// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
 const MAX_UNMETERED_BYTES: u64 = 4 << 10;
@@ -60,7 +58,7 @@ struct Inner {
     leases: Leases<Name>,
     shedder: LoadShedder,
     retry_after: RetryAfter,
-    refused: TopRejected,
+    traffic: Arc<Traffic>,
 }
 
 /// The admission class of a request.
@@ -124,13 +122,12 @@ impl Admission {
             deliveries,
             shedder: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
             retry_after,
-            refused: TopRejected::new(Instant::now()),
+            traffic: Arc::default(),
         }))
     }
 
-    /// The most rejected peers, projects and keys of the last seconds, in descending order.
-    pub fn refused_most(&self) -> Vec<RefusedOften> {
-        self.0.refused.top(Instant::now())
+    pub fn traffic(&self) -> &Arc<Traffic> {
+        &self.0.traffic
     }
 
     /// Waits for room in the byte budget, for a document that its responses share. Dropping the future leaves the queue.

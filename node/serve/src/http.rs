@@ -109,7 +109,8 @@ impl<'a> Call<'a> {
     }
 
     fn end(self, result: Result<Response, Refusal>) -> Response {
-        let mut response = result.unwrap_or_else(|refusal| refusal.record(&self.context.access, self.from));
+        let mut response =
+            result.unwrap_or_else(|refusal| refusal.record(&self.context.access, self.entry, self.from));
         let status = response.status();
         self.context.metrics.answered(&self.requester, status, self.began.map(|began| began.elapsed()));
         self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());

@@ -15,6 +15,7 @@
 //! | `uptake` | what the clients of this node do with each version |
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`admission`] | load shedding, quotas and the byte budget |
+//! | [`traffic`] | the heaviest and the refused clients of the last seconds |
 //! | `reviews` | the flags of each document that nodes cannot evaluate |
 //! | `workers` | threads for evaluations and reviews, shared by projects |
 //! | `shares` | what each operator and project holds of a bounded resource |
@@ -53,6 +54,7 @@ pub mod render;
 pub mod reviews;
 pub mod shares;
 pub mod tls;
+pub mod traffic;
 pub mod uptake;
 mod when_woken;
 mod workers;

@@ -5,6 +5,7 @@ pub mod agents;
 pub mod consistency;
 pub(crate) mod counting;
 pub mod evaluations;
+mod outcomes;
 pub mod payloads;
 pub mod streams;
 pub(crate) mod visible;

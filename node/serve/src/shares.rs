@@ -118,6 +118,25 @@ impl Places {
     }
 }
 
+/// The entries that projects have in a table. A project may have only as many as it leaves free.
+#[derive(Debug, Default)]
+pub(crate) struct ProjectSlots {
+    held: HashMap<Name, usize>,
+    total: usize,
+}
+
+impl ProjectSlots {
+    /// Returns whether the project gets a further entry.
+    pub(crate) fn take(&mut self, project: &Name, capacity: usize) -> bool {
+        let has_room = self.held.get(project).unwrap_or(&0) + self.total < capacity;
+        if has_room {
+            *self.held.entry(project.clone()).or_default() += 1;
+            self.total += 1;
+        }
+        has_room
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

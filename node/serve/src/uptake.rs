@@ -6,6 +6,7 @@
 //! | `ledger` | the counts of one key |
 //! | `record` | one client, and the reports of a stream |
 //! | `poller` | the polls of one session or address |
+//! | `refused` | clients that limits refuse, and that therefore lack a version |
 //! | `history` | when the clients of a key have ended |
 //! | `legacy` | the counts for an older leader |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use meridian_client::FreshnessProver;
-use meridian_model::{EnvironmentRef, Name};
+use meridian_model::{EnvironmentRef, KeyKind, Name, Version};
 use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
 use meridian_proto::relay::{NodeUptake, ReportUptakeRequest, UptakeQuestion, VersionUptake};
 use meridian_replication::{Catalog, Handle, Replica};
@@ -31,6 +32,7 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Freshness;
+use crate::traffic::{Client, MAX_KEYS_OF_EDGE, MAX_KEYS_OF_MEMBER, Traffic};
 
 mod baselines;
 mod clients;
@@ -42,6 +44,7 @@ mod local;
 mod names;
 mod poller;
 mod record;
+mod refused;
 
 pub use baselines::Baselines;
 pub use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
@@ -50,6 +53,7 @@ pub use history::{WINDOW_MS, WINDOWS};
 pub(crate) use local::MAX_LOCAL_CLIENTS;
 pub use poller::{Holds, Poll};
 pub use record::{Delivery, Report, SUDDEN_MS};
+pub(crate) use refused::Refused;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -65,6 +69,9 @@ const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 pub struct Uptake {
     catalog: Arc<Catalog>,
     pub clients: Arc<Clients>,
+    refused: refused::RefusedClients,
+    /// It travels with the counts, because they reach operators from members and edges.
+    traffic: Arc<Traffic>,
     pub names: names::Names,
     pub edges: Arc<Mutex<edges::Edges>>,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
@@ -75,9 +82,35 @@ pub struct Uptake {
 }
 
 impl Uptake {
-    pub fn new(catalog: Arc<Catalog>) -> Arc<Self> {
-        let (clients, names, edges, holds, kept) = Default::default();
-        Arc::new(Self { catalog, clients, names, edges, holds, kept, boot: fastrand::u64(1..) })
+    pub fn new(catalog: Arc<Catalog>, traffic: Arc<Traffic>) -> Arc<Self> {
+        let (clients, refused, names, edges, holds, kept) = Default::default();
+        let boot = fastrand::u64(1..);
+        Arc::new(Self { catalog, clients, refused, traffic, names, edges, holds, kept, boot })
+    }
+
+    /// Remembers a refused client, if the clients of its key count.
+    pub(crate) fn refused(&self, Client { environment, key, from }: Client<'_>, what: Refused) {
+        let kind = self.catalog.view().directory.key_by_id(key).map(|key| key.kind);
+        if let (Some(KeyKind::Service | KeyKind::Canary), Some(from)) = (kind, from) {
+            self.refused.refused(&environment.project, key, from.ip(), what, self.clients.uptime_ms());
+        }
+    }
+
+    /// Records that a client gets the served version, in case it was refused before.
+    #[inline]
+    pub(crate) fn admitted(&self, client: Client<'_>) {
+        if self.refused.may_have(client.key) {
+            self.admitted_beside_refusals(client);
+        }
+    }
+
+    #[cold]
+    fn admitted_beside_refusals(&self, Client { environment, key, from }: Client<'_>) {
+        let view = self.catalog.view();
+        let served = view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind));
+        if let (Some(served), Some(from)) = (served, from) {
+            self.refused.admitted(&environment.project, key, from.ip(), served.release.version);
+        }
     }
 
     /// Frees the counts that have become useless.
@@ -89,6 +122,7 @@ impl Uptake {
             loop {
                 ticks.tick().await;
                 self.clients.sweep(running);
+                self.refused.sweep(self.clients.uptime_ms());
                 self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
             }
         };
@@ -123,11 +157,13 @@ impl Uptake {
                     host: host.trim().to_owned(),
                     is_stale: !freshness.is_current(staleness),
                     staleness_ms: staleness.map(crate::millis),
+                    traffic: Some(self.traffic.report(MAX_KEYS_OF_EDGE)),
                     ..self.own(id, &questions)
                 }];
                 let mut bytes = 0;
                 edges.extend(self.edges.lock().ask(&questions));
-                edges.retain(|edge| {
+                edges.retain_mut(|edge| {
+                    edges::make_room(edge, bytes, MAX_REPORTED_EDGE_BYTES);
                     bytes += edge.encoded_len();
                     bytes <= MAX_REPORTED_EDGE_BYTES
                 });
@@ -170,10 +206,15 @@ impl Uptake {
         let recalled = recalled.flatten().cloned().collect();
         drop(kept);
         let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
+        let traffic = request.with_traffic.then(|| self.traffic.report(MAX_KEYS_OF_MEMBER));
+        let mut edges = self.edges.lock().ask(&request.questions);
+        if !request.with_traffic {
+            edges.iter_mut().for_each(|edge| edge.traffic = None);
+        }
         UptakeResponse {
-            node: Some(self.own(id, &request.questions)),
+            node: Some(NodeUptake { traffic, ..self.own(id, &request.questions) }),
             names: names.collect(),
-            edges: self.edges.lock().ask(&request.questions),
+            edges,
             holds: self.holds.lock().clone(),
             kept: recalled,
         }
@@ -206,12 +247,7 @@ impl Uptake {
             });
             let question =
                 UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
-            Some(VersionUptake {
-                question: Some(question),
-                serves,
-                trial,
-                ..self.clients.progress(&at, *version)
-            })
+            Some(VersionUptake { question: Some(question), serves, trial, ..self.progress(&at, *version) })
         });
         NodeUptake {
             id,
@@ -222,6 +258,15 @@ impl Uptake {
             uptime_ms: self.clients.uptime_ms(),
             ..NodeUptake::default()
         }
+    }
+
+    /// How far a version has come, with the refused clients among those that lack it.
+    fn progress(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
+        let mut sum = self.clients.progress(at, version);
+        let view = self.catalog.view();
+        let lacking = self.refused.lacking(&view.directory, at, version, self.clients.uptime_ms());
+        refused::add_progress(&mut sum, &lacking, || self.clients.poller_addresses(at));
+        sum
     }
 }
 

@@ -193,7 +193,7 @@ impl Frontend {
             Backend::Member(_) | Backend::Edge(..) => (auth, None),
         };
         let events = Events::new(replica.node_id(), self.event_metrics.clone());
-        let uptake = Uptake::new(replica.catalog().clone());
+        let uptake = Uptake::new(replica.catalog().clone(), self.admission.traffic().clone());
         Arc::new(Access {
             auth,
             health: self.health.clone(),
@@ -304,6 +304,7 @@ impl Frontend {
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
         tasks.spawn("quotas", Policy::Essential, quotas);
+        tasks.spawn("traffic", Policy::Dispensable, admission.traffic().clone().watch(stopping.clone()));
         // An agent sheds no load and lets no client go, because its application has no other node to ask.
         if !access.auth.is_agent() {
             let pressure = admission::watch_pressure(admission.clone(), stopping.clone());

@@ -75,6 +75,11 @@ async function testFrontPage() {
     await told("bought in production: 12.5").waitFor();
   } else console.log("SKIPPED: Statsig's SDK is not there, node/tests/sdk/run.sh installs it");
 
+  step("a request without a valid key is listed by its address");
+  const config = `http://${Object.values(cluster.http)[0]}/v1/projects/demo/environments/production/config`;
+  const denied = setInterval(() => fetch(config).catch(() => {}), 500);
+  await row("Traffic", "127.0.0.1").getByText("without a valid key").waitFor().finally(() => clearInterval(denied));
+
   step("it is accessible");
   await inspect("front");
 

@@ -73,6 +73,7 @@ mod support;
 mod systemd;
 mod tidy;
 mod traces;
+mod traffic;
 mod unleash;
 mod unsettled;
 mod upgrades;

@@ -12,6 +12,7 @@ HONOR_LABELS = "community chart"
 
 EXPIRY = "tls_certificate_expiry_seconds setting=tls.certificate_file"
 ANSWERS = "raft_follower_answers node={} region=r role=voter".format
+REFUSALS = "admission_refusals_total demand={} limit={}".format
 # Series as `start+step`, with a step of one minute.
 HEALTHY = {
     "raft_is_leader": 0,
@@ -54,6 +55,9 @@ FAULTS: list[tuple[str, dict]] = [
     ("SnapshotPostponed", {"snapshot_postponed": 1}),
     ("StreamsNearLimit", {"config_streams": 90}),
     ("Overloaded", {"admission_decisions_total limit=key outcome=refused": "0+9", "admission_delivery_waiting": 4}),
+    ("LightClientsRefused", {REFUSALS("light", "key"): "0+1", REFUSALS("light", "total"): "0+1"}),
+    # A contained loop, and one wave of light clients six minutes ago.
+    ("", {REFUSALS("heavy", "key"): "0+60000", REFUSALS("light", "key"): "0x23 500+0"}),
     ("ConsistencyRefused", {"demand_refused_total kind=staleness": "0+9"}),
     ("AccessDenied", {"auth_denied_total reason=Unknown": "0+600"}),
     ("CountersUnsaved", {"local_store_errors_total": "0+9"}),

@@ -962,6 +962,54 @@ pub struct DescribeClusterResponse {
     /// too old to check any.
     #[prost(uint32, optional, tag = "7")]
     pub unchecked_environment_count: ::core::option::Option<u32>,
+    /// Absent if the node is older than 0.4.0.
+    #[prost(message, optional, tag = "8")]
+    pub traffic: ::core::option::Option<Traffic>,
+}
+/// The requests of the last 5 to 10 seconds, summed over members and edges.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Traffic {
+    /// The refused first, and then the heaviest. Each environment is followed by some of its keys, and each key by some of its
+    /// addresses. Only a reader of the whole cluster gets the requests without a valid key.
+    #[prost(message, repeated, tag = "1")]
+    pub sources: ::prost::alloc::vec::Vec<TrafficSource>,
+    /// A fact about each member or edge whose requests are missing, such as `node 3 in eu-west does not answer`.
+    #[prost(string, repeated, tag = "2")]
+    pub uncounted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficSource {
+    /// `project/environment`. Empty for requests without a valid key.
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    /// The id of a key or token. Empty for the sum of an environment, and for requests without a valid key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Absent for an operator's token, and for a key that has just been revoked.
+    #[prost(string, optional, tag = "3")]
+    pub key_label: ::core::option::Option<::prost::alloc::string::String>,
+    /// As `192.0.2.7` or `2001:db8::/64`. Empty for a sum of addresses.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// An estimate from a sample.
+    #[prost(double, tag = "5")]
+    pub admitted_per_second: f64,
+    #[prost(double, tag = "6")]
+    pub refused_per_second: f64,
+    /// Streams that were admitted as requests, and then found no room.
+    #[prost(double, tag = "7")]
+    pub refused_streams_per_second: f64,
+    /// The refusals of both kinds that hit light clients, which ask for no more than their fair share.
+    #[prost(double, tag = "8")]
+    pub refused_light_per_second: f64,
+    /// The limits that refuse it, such as `key` or `streams`.
+    #[prost(string, repeated, tag = "9")]
+    pub limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// At most 10 of the members and edges that it asks, such as `node 3`.
+    #[prost(string, repeated, tag = "10")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2403,7 +2451,8 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, the traffic, and the keys and tokens that expire soon, as far as the
+        /// token may see them.
         pub async fn describe_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeClusterRequest>,
@@ -2968,7 +3017,8 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, and the keys and tokens that expire soon, as far as the token may see them.
+        /// What `meridian.admin.v1.ClusterStatus` lacks: the edges, the traffic, and the keys and tokens that expire soon, as far as the
+        /// token may see them.
         async fn describe_cluster(
             &self,
             request: tonic::Request<super::DescribeClusterRequest>,

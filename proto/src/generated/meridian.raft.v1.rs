@@ -1981,7 +1981,7 @@ pub struct ActivityRequest {
     /// Include the project's served versions.
     #[prost(bool, tag = "5")]
     pub with_served: bool,
-    /// Include the most rejected clients of all projects.
+    /// Include the most rejected clients of all projects. Since 0.4.0, `UptakeRequest.with_traffic` tells more.
     #[prost(bool, tag = "6")]
     pub with_refused: bool,
     /// Ids of keys and tokens, as big-endian numbers.
@@ -2119,6 +2119,9 @@ pub struct UptakeRequest {
     /// Asks for the stored counts of the rollouts in `questions`.
     #[prost(bool, tag = "4")]
     pub recall: bool,
+    /// Asks for the `traffic` of the member and its edges.
+    #[prost(bool, tag = "5")]
+    pub with_traffic: bool,
 }
 /// Nested message and enum types in `UptakeRequest`.
 pub mod uptake_request {

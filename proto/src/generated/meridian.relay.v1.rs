@@ -139,6 +139,9 @@ pub struct NodeUptake {
     pub is_stale: bool,
     #[prost(uint64, optional, tag = "13")]
     pub staleness_ms: ::core::option::Option<u64>,
+    /// Absent before 0.4.0, and in the report of an edge whose upstream is older or has no room for it.
+    #[prost(message, optional, tag = "14")]
+    pub traffic: ::core::option::Option<NodeTraffic>,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
@@ -148,6 +151,55 @@ pub struct NodeUptake {
     /// The time since its last report.
     #[prost(uint64, tag = "7")]
     pub age_ms: u64,
+}
+/// The requests of the last seconds at one member or edge.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeTraffic {
+    /// The time that the counts cover.
+    #[prost(uint64, tag = "1")]
+    pub span_ms: u64,
+    /// The refused and the heaviest keys.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<KeyTraffic>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyTraffic {
+    /// `project/environment`. Empty for the requests without a valid key.
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    /// The id of the key or token, as a big-endian number.
+    #[prost(fixed64, tag = "2")]
+    pub key: u64,
+    #[prost(message, optional, tag = "3")]
+    pub counts: ::core::option::Option<RequestCounts>,
+    /// The refused and the heaviest addresses.
+    #[prost(message, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<AddressTraffic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddressTraffic {
+    /// As `192.0.2.7` or `2001:db8::/64`.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub counts: ::core::option::Option<RequestCounts>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestCounts {
+    /// An estimate from a sample.
+    #[prost(uint32, tag = "1")]
+    pub admitted: u32,
+    #[prost(uint32, tag = "2")]
+    pub refused: u32,
+    /// Streams that were admitted as requests, and then found no room.
+    #[prost(uint32, tag = "3")]
+    pub refused_streams: u32,
+    /// The refusals of both kinds that hit light clients.
+    #[prost(uint32, tag = "4")]
+    pub refused_light: u32,
+    /// The limit of the last refusal, such as `key`. Empty if no limit has refused.
+    #[prost(string, tag = "5")]
+    pub limit: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VersionUptake {

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::{Caller, Cluster, Message};
 use crate::admin::cluster::visible_status;
 use crate::admin::rollout::list::{rollouts, running_rollouts};
+use crate::admin::traffic::visible_traffic;
 
 /// Further projects are not listed, but open by name.
 const MAX_LISTED_PROJECTS: usize = 500;
@@ -113,16 +114,19 @@ pub(super) fn project_json(
 pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
     let status = visible_status(caller, cluster.status.clone());
     let diagnoses = status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+    let traffic = views::Traffic::from(visible_traffic(caller, &cluster.traffic));
     json!({
         "now_ms": now_ms(),
         "freshness": views::Freshness::from(caller.freshness()),
         "status": views::Status::from(status.clone()),
         "diagnoses": views::Diagnoses::from(Vec::from_iter(diagnoses.cloned())).diagnoses,
+        "traffic": traffic,
+        "traffic_note": traffic.refusals().map(|refusals| refusals.to_string()),
         "refused": rejections_json(caller, &cluster.refused),
     })
 }
 
-/// The most rejected clients, summed over all nodes.
+/// The most rejected clients, summed over the members before 0.4.0.
 fn rejections_json(caller: &Caller, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
     let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
     for (node, refused) in refused {

@@ -12,7 +12,7 @@ use meridian_proto::admin::rollout_progress::Laggard;
 use meridian_proto::admin_v2::Edge;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::{
-    LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
+    LaggingClient, NameUse, NodeTraffic, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
 use meridian_serve::uptake::{Baselines, EDGE_LIFETIME_MS, covers, forget_replaced};
@@ -61,6 +61,7 @@ pub(super) struct Node {
     pub(super) boot: u64,
     pub(super) uptime_ms: u64,
     streams: u64,
+    traffic: Option<NodeTraffic>,
     pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
 }
 
@@ -70,6 +71,14 @@ pub(crate) enum EdgeClients {
     /// An edge learns of a question with one report, and answers with the next.
     NotYet,
     Silent,
+}
+
+/// The traffic of a member or an edge.
+pub(crate) struct TrafficReport<'a> {
+    /// Such as `node 3`.
+    pub(crate) name: String,
+    /// The error says why it is missing, such as `node 3 in eu-west does not answer`.
+    pub(crate) traffic: Result<&'a NodeTraffic, String>,
 }
 
 /// A node with its counts for one version, if it has answered.
@@ -92,6 +101,7 @@ impl Node {
             boot: answer.boot,
             uptime_ms: answer.uptime_ms,
             streams: answer.streams,
+            traffic: answer.traffic,
             versions: answer.versions.into_iter().filter_map(keyed).collect(),
         }
     }
@@ -112,6 +122,22 @@ impl Node {
     /// False for an edge that has signed off, or that is known only as the last one of its region.
     fn is_listed(&self) -> bool {
         self.silent_ms.is_none_or(|ms| ms < EDGE_LIFETIME_MS)
+    }
+
+    fn is_visible(&self, sees_project: impl Fn(&str) -> bool) -> bool {
+        self.is_listed() && (self.scope.is_empty() || self.scope.iter().any(|project| sees_project(project)))
+    }
+
+    fn traffic_report(&self) -> TrafficReport<'_> {
+        let missing = |why: &str| Err(format!("{} in {} {why}", self.name(), self.region));
+        let traffic = match (&self.traffic, self.silent_ms, &self.edge) {
+            (Some(traffic), None, _) => Ok(traffic),
+            (_, Some(_), None) => missing("does not answer"),
+            (_, Some(ms), Some(_)) => missing(&format!("has not reported for {}", duration_text(ms / 1_000))),
+            (None, None, None) => missing("is older than 0.4.0"),
+            (None, None, Some(_)) => missing("does not report its traffic"),
+        };
+        TrafficReport { name: self.name(), traffic }
     }
 
     /// This node as one that has not confirmed a version.
@@ -147,6 +173,11 @@ impl Survey {
         let request =
             UptakeRequest { questions: questions.collect(), recall: true, ..UptakeRequest::default() };
         Self::ask(handle, &request).await
+    }
+
+    /// Asks all members for their traffic and that of their edges, and about no version.
+    pub(crate) async fn of_traffic(handle: &Handle) -> Self {
+        Self::ask(handle, &UptakeRequest { with_traffic: true, ..UptakeRequest::default() }).await
     }
 
     pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
@@ -186,9 +217,7 @@ impl Survey {
 
     /// The edges that serve all projects or one that `is_visible` accepts.
     pub(crate) fn edges(&self, is_visible: impl Fn(&str) -> bool) -> Vec<Edge> {
-        let present = self.nodes.iter().filter(|node| node.is_listed());
-        let visible =
-            present.filter(|node| node.scope.is_empty() || node.scope.iter().any(|it| is_visible(it)));
+        let visible = self.nodes.iter().filter(|node| node.is_visible(&is_visible));
         let edges = visible.filter_map(|node| {
             let mut edge = Edge::default();
             edge.name = node.edge.clone()?;
@@ -201,6 +230,17 @@ impl Survey {
             Some(edge)
         });
         edges.collect()
+    }
+
+    /// The reports of the members, and of the edges that [`Self::edges`] lists.
+    pub(crate) fn traffic(&self, is_visible: impl Fn(&str) -> bool) -> Vec<TrafficReport<'_>> {
+        self.nodes.iter().filter(|node| node.is_visible(&is_visible)).map(Node::traffic_report).collect()
+    }
+
+    /// Whether a member answers [`Self::of_traffic`] without its traffic, because it is older than 0.4.0.
+    pub(crate) fn lacks_traffic_of(&self, node_id: u64) -> bool {
+        let mut members = self.nodes.iter().filter(|node| node.edge.is_none() && node.id == node_id);
+        members.any(|node| node.silent_ms.is_none() && node.traffic.is_none())
     }
 
     /// Each edge that serves this environment, by name. The survey must have asked about this version.

@@ -1,8 +1,11 @@
 //! `meridian limit`, also named `meridian quota`: the request rates of projects and SDK keys.
 
+mod traffic;
+
 use std::io::{self, Write};
 
 use clap::{ArgGroup, Args, Subcommand};
+use meridian_api::views::Traffic;
 use meridian_client::Client;
 use meridian_client::proto::admin::{self, Quota, SetLimitRequest, limit, set_limit_request};
 use serde::Serialize;
@@ -34,7 +37,7 @@ pub enum QuotaCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Show the quotas of projects and keys, and the defaults
+    /// Show the quotas, and the heaviest and the refused clients of the last seconds
     #[command(after_help = examples!("meridian limit show", "meridian limit show shop"))]
     Show {
         /// Show only this project and its keys
@@ -63,8 +66,9 @@ pub struct Target {
 pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) -> Result<(), Exit> {
     let (target, quota, retry) = match command {
         QuotaCommand::Show { project } => {
-            let limits = client.list_limits().await?;
-            return output.show(&Quotas::of(limits, project.as_ref().map(Name::as_str)));
+            let project = project.as_ref().map(Name::as_str);
+            let quotas = Quotas::of(client.list_limits().await?, project);
+            return output.show(&Overview { quotas, traffic: traffic::of(client, project).await });
         }
         QuotaCommand::Set { target, rate, burst, retry } => {
             (target, Some(Quota { requests_per_second: rate, burst }), retry)
@@ -77,6 +81,13 @@ pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) 
     };
     let request = SetLimitRequest { target: Some(target), quota, request_id: retry.id() };
     output.show(&QuotaOverride::from(client.set_limit(request).await?))
+}
+
+#[derive(Serialize)]
+struct Overview {
+    #[serde(flatten)]
+    quotas: Quotas,
+    traffic: Traffic,
 }
 
 #[derive(Serialize)]
@@ -148,6 +159,14 @@ impl Quotas {
         let limits = limits.into_iter().map(QuotaOverride::from);
         let limits = limits.filter(|limit| project.is_none_or(|project| limit.is_of(project))).collect();
         Self { limits, common: Defaults { total, peer, project: of_project, key } }
+    }
+}
+
+impl View for Overview {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.quotas.text(now_ms, to)?;
+        writeln!(to)?;
+        self.traffic.text(now_ms, to)
     }
 }
 

@@ -5,16 +5,16 @@
 
 use std::net::IpAddr;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_ratelimit::request::{Purpose, Request};
 use meridian_ratelimit::{Limit, LimitError, Peer, Turn};
 use meridian_replication::failpoint::planted;
 
-use super::top_rejected::Subject;
 use super::{Admission, Class};
-use crate::auth::Holder;
+use crate::auth::{Holder, Reason};
 
 /// The node serves a valid credential at any rate of its address, so only this delay keeps guessing slow. Like any slow
 /// request, a delayed one holds a place of its connection.
@@ -29,11 +29,17 @@ pub struct Entry {
     pub(crate) class: Class,
     /// Set by the first charge, also by one that is refused.
     turn: OnceLock<Turn>,
+    lacks_valid_key: AtomicBool,
 }
 
 impl Entry {
     pub fn new(from: IpAddr, class: Class) -> Self {
-        Self { peer: from.into(), class, turn: OnceLock::new() }
+        Self { peer: from.into(), class, turn: OnceLock::new(), lacks_valid_key: AtomicBool::new(false) }
+    }
+
+    /// [`Admission::finish`] counts the denial, because a limit may still refuse the request.
+    pub(crate) fn deny(&self, reason: Reason) {
+        self.lacks_valid_key.store(matches!(reason, Reason::NoCredential | Reason::Unknown), Relaxed);
     }
 }
 
@@ -95,7 +101,11 @@ impl Admission {
         if let Some(turn) = entry.turn.get() {
             self.0.limits.weigh(turn, response_bytes);
         }
-        self.charge_keyless(entry)
+        let verdict = self.charge_keyless(entry);
+        if entry.lacks_valid_key.load(Relaxed) && verdict.result.is_ok() {
+            self.0.traffic.denied(entry.peer);
+        }
+        verdict
     }
 
     #[cold]
@@ -103,14 +113,9 @@ impl Admission {
         if refused.limit == Limit::Pressure {
             self.0.shedder.count(entry.class);
         }
-        let subject = match (refused.limit, sender) {
-            (Limit::Peer, _) => Some(Subject::Peer(entry.peer)),
-            (Limit::Project, Sender::Key { project, .. }) => Some(Subject::Project((*project).clone())),
-            (Limit::Key, Sender::Key { key, .. }) => Some(Subject::Key(*key)),
-            _ => None,
-        };
-        if let Some(subject) = subject {
-            self.0.refused.note(subject, Instant::now());
+        // `Access::charge` counts the requests with a key.
+        if matches!(sender, Sender::Keyless | Sender::Probe) {
+            self.0.traffic.refused_without_key(entry.peer, &refused);
         }
         let delay = if matches!(sender, Sender::Keyless) { GUESS_DELAY } else { Duration::ZERO };
         Verdict { delay, result: Err(refused) }

@@ -12,12 +12,9 @@ use super::Admission;
 use crate::observability::metrics::Scrape;
 
 impl Admission {
-    /// Reads that were refused because of the node's load, not because of a client's quota.
-    pub fn refused_by_node(&self) -> u64 {
-        let inner = &*self.0;
-        let total = inner.limits.counts().into_iter().find(|(limit, _)| *limit == Limit::Total);
-        let shed = inner.shedder.fetches.refused() + inner.shedder.streams.refused();
-        total.map_or(0, |(_, counts)| counts.refused) + shed + inner.deliveries.usage().refused
+    /// Responses that found no room in the queue of the byte budget.
+    pub fn refused_deliveries(&self) -> u64 {
+        self.0.deliveries.usage().refused
     }
 
     /// The requests that have counted against `limits.total_per_s`.
@@ -36,6 +33,7 @@ impl Admission {
 
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
+        self.traffic().register(registry);
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::runtime;
 use crate::admission::Admission;
 use crate::auth::LastUse;
 use crate::events::Events;
+use crate::traffic::{MAX_KEYS_OF_MEMBER, refused_most};
 
 /// Bounds the environments of a project that the console shows.
 pub const MAX_ENVIRONMENTS: usize = 100;
@@ -41,7 +42,8 @@ impl ActivityResponder {
     fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
         let project = request.project.parse().ok().filter(|_| request.with_served);
         let served = project.map(|project| served(&self.catalog.view(), &project));
-        let refused = request.with_refused.then(|| self.admission.refused_most());
+        let refused =
+            request.with_refused.then(|| refused_most(self.admission.traffic().report(MAX_KEYS_OF_MEMBER)));
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
         // An empty list tells the caller that this node's times are missing.
         let known = request.last_use_of.iter().filter(|_| self.last_use.is_restored());

@@ -333,6 +333,7 @@ impl Caller<'_> {
     pub(super) fn deny(&self, refused: AuthError) -> Status {
         if let Some(reason) = refused.reason {
             self.access.auth.denials().note(reason, Some(self.from), None);
+            self.entry.deny(reason);
         }
         refused.status
     }

@@ -69,7 +69,7 @@ async fn answer(
     let response = match taken {
         // Without this body, SDKs resend the batch.
         Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "success": true }))).into_response(),
-        Err(refusal) => refusal.record(access, from),
+        Err(refusal) => refusal.record(access, &entry, from),
     };
     metrics.answered(response.status());
     response

@@ -12,6 +12,7 @@ use meridian_proto::config;
 use meridian_ratelimit::LimitError;
 use serde_json::json;
 
+use crate::admission::Entry;
 use crate::auth::{DeniedError, Reason};
 use crate::lifecycle::HealthError;
 use crate::reads::access::{Access, AccessError};
@@ -117,9 +118,10 @@ impl Refusal {
     }
 
     /// Records the denial, if it is one, and returns the response.
-    pub fn record(self, access: &Access, from: Option<SocketAddr>) -> Response {
+    pub fn record(self, access: &Access, entry: &Entry, from: Option<SocketAddr>) -> Response {
         if let Some(reason) = self.0.reason {
             access.auth.denials().note(reason, from, None);
+            entry.deny(reason);
         }
         self.into_response()
     }

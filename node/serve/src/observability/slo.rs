@@ -76,9 +76,9 @@ impl ServiceLevels {
 /// Moves the counts into the ledger, and publishes it to the other nodes.
 pub struct Recorder {
     pub levels: ServiceLevels,
-    /// Of the gRPC and the HTTP listener.
-    pub tallies: [Tally; 2],
-    /// Reads that the node refused because of its load, since the process started.
+    /// Of the gRPC listener, the HTTP listener, and the refusals of light clients.
+    pub tallies: [Tally; 3],
+    /// Reads that found no room in the byte budget, since the process started.
     pub overload_refusals: Box<dyn Fn() -> u64 + Send + Sync>,
     pub handle: Handle,
     pub service: ServingState,
@@ -131,7 +131,7 @@ impl Recorder {
         let mut ledger = self.levels.ledger();
         ledger.set_uptime(age);
         if counts {
-            for (taken, refused) in taken.into_iter().zip([refused, 0]) {
+            for (taken, refused) in taken.into_iter().zip([refused, 0, 0]) {
                 ledger.add(Slo::Changes, taken.operators);
                 ledger.add_reads(taken, refused);
             }

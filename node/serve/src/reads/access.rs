@@ -147,6 +147,7 @@ impl Access {
 
     pub fn open_stream(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, LimitError> {
         let open = self.streams.open(reader.claimant(), from);
+        let open = open.inspect_err(|refused| self.count_refused_stream(reader, from, refused));
         open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
     }
 
@@ -159,6 +160,7 @@ impl Access {
         from: Option<SocketAddr>,
     ) -> Verdict {
         let verdict = self.admission.charge(entry, sender(&reader.environment, &reader.holder), purpose);
+        self.count_request(reader, purpose, from, &verdict.result);
         if let Err(refused) = &verdict.result {
             self.events.rejected(&reader.environment, from, refused);
         }

@@ -74,11 +74,6 @@ impl Streams {
         self.slots.lock().held(credential(&claimant.path(Peer::Unknown)))
     }
 
-    /// Streams that were refused because the node had reached its limit.
-    pub fn refused_by_node(&self) -> u64 {
-        self.refused.get_or_create(&[("bound", StreamBound::Node)]).get()
-    }
-
     pub(crate) fn open(
         self: &Arc<Self>,
         claimant: Claimant<'_>,

@@ -2,7 +2,7 @@
 //!
 //! Operator tokens and the keys of jobs never get here. Each key has its own lock, and a push takes none of them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
@@ -307,6 +307,17 @@ impl Clients {
             ledger.add_progress(&mut sum, *id, version, now);
         }
         sum
+    }
+
+    /// The keys and addresses of the pollers that [`Self::progress`] counts.
+    pub(super) fn poller_addresses(&self, at: &EnvironmentRef) -> HashSet<(u64, IpAddr)> {
+        let mut addresses = HashSet::new();
+        for (id, key) in self.index.read().environments.get(at).iter().flat_map(|it| &it.keys) {
+            let ledger = key.ledger.lock();
+            addresses
+                .extend(ledger.present_pollers().filter_map(|poller| Some((*id, poller.record.address?))));
+        }
+        addresses
     }
 
     /// What the clients of each key do during a rollout.

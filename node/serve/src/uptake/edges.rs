@@ -87,6 +87,9 @@ impl Edges {
                     continue;
                 }
             }
+            if let Some(traffic) = &mut edge.traffic {
+                traffic.keys.retain(|key| key.environment.is_empty() || covers(scope, &key.environment));
+            }
             self.keep(edge);
         }
         self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
@@ -155,6 +158,7 @@ impl Edges {
             return;
         }
         self.remove(edge.id);
+        make_room(&mut edge, self.bytes, MAX_BYTES);
         let bytes = ENTRY_BYTES + edge.encoded_len();
         if self.bytes + bytes > MAX_BYTES {
             self.retain(|report| report.age_ms() < AWAY_MS);
@@ -172,6 +176,13 @@ impl Edges {
     fn retain(&mut self, stays: impl Fn(&Report) -> bool) {
         self.reports.retain(|_, report| stays(report));
         self.bytes = self.reports.values().map(|report| report.bytes).sum();
+    }
+}
+
+/// Drops an edge's traffic if half of the room is used, because rollouts need the counts of all edges.
+pub(super) fn make_room(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
+    if used_bytes > max_bytes / 2 {
+        edge.traffic = None;
     }
 }
 

@@ -258,7 +258,7 @@ impl Ledger {
         })
     }
 
-    fn present_pollers(&self) -> impl Iterator<Item = &Poller> {
+    pub(super) fn present_pollers(&self) -> impl Iterator<Item = &Poller> {
         self.pollers.values().filter(|poller| poller.state == Polling::Present)
     }
 
@@ -414,7 +414,7 @@ fn laggard(record: &ClientRecord, key: u64) -> LaggingClient {
 }
 
 /// Keeps the laggards that reject the version first.
-fn add_client(sum: &mut VersionUptake, is_updated: bool, laggard: impl FnOnce() -> LaggingClient) {
+pub(super) fn add_client(sum: &mut VersionUptake, is_updated: bool, laggard: impl FnOnce() -> LaggingClient) {
     sum.clients += 1;
     sum.updated += u32::from(is_updated);
     let rejecting = sum.laggards.iter().take_while(|laggard| laggard.rejected.is_some()).count();

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use meridian_model::Version;
-use meridian_proto::relay::{KeyCounts, TrialQuestion};
+use meridian_proto::relay::{KeyCounts, KeyTraffic, NodeTraffic, TrialQuestion};
 use serde_json::json;
 
 use super::*;
@@ -231,6 +231,18 @@ async fn names_keep_misses_for_an_hour_and_uses_for_a_day() {
     assert_eq!(misses(SHOP), [0, 0]);
     pass(86_400).await;
     assert!(misses(SHOP).is_empty());
+}
+
+#[test]
+fn traffic_of_an_edge_stays_in_its_scope() {
+    let traffic = |environments: &[&str]| {
+        let key = |name: &&str| KeyTraffic { environment: (*name).to_owned(), ..Default::default() };
+        Some(NodeTraffic { span_ms: 5_000, keys: environments.iter().map(key).collect() })
+    };
+    let edge = NodeUptake { region: "a".into(), traffic: traffic(&[SHOP, BLOG, ""]), ..Default::default() };
+    let mut edges = edges::Edges::default();
+    edges.report(vec![edge], "::1", &["shop".into()]);
+    assert_eq!(edges.ask(&[])[0].traffic, traffic(&[SHOP, ""]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! The edges, the credentials that expire soon and the flags that nodes cannot evaluate, for `meridian status` and
-//! `meridian doctor`.
+//! The edges, the traffic, the credentials that expire soon and the flags that nodes cannot evaluate, for
+//! `meridian status`, `meridian doctor` and `meridian limit show`.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::admin::caller::Caller;
 use crate::admin::last_use::get_last_use;
 use crate::admin::objects::stored_document;
 use crate::admin::operators::sees_token;
+use crate::admin::traffic::visible_traffic;
 use crate::rollout::Survey;
 
 /// Keeps a response below 200 KB.
@@ -48,13 +49,14 @@ pub(super) async fn describe_cluster(
     expiring.sort_by_key(|credential| credential.expires_at_ms);
     expiring.truncate(MAX_ASKED);
     let (survey, (), ()) = tokio::join!(
-        Survey::take(caller.handle(), []),
+        Survey::of_traffic(caller.handle()),
         add_last_use(caller, &mut expiring),
         add_faults(caller, &mut response)
     );
     expiring.sort_by_key(|credential| credential.last_used_at_ms.is_none());
     expiring.truncate(MAX_EXPIRING);
     response.expiring = expiring;
+    response.traffic = Some(visible_traffic(caller, &survey));
 
     response.edges = survey.edges(|project| project.parse().is_ok_and(|name: Name| caller.sees(&name)));
     response.edge_count = response.edges.len() as u32;

@@ -106,6 +106,14 @@ pub(super) const NODE_ALERTS: &[NodeAlert] = &[
         summary: "uses over 80% of limits.streams",
     },
     NodeAlert {
+        name: "MeridianLightClientsRefused",
+        // The range is shorter than the duration, so that one short wave does not page.
+        expr: "sum by (job, instance, pod) (rate(meridian_admission_refusals_total{demand=\"light\"}[3m])) > 0",
+        lasts: "5m",
+        severity: PAGE,
+        summary: "refuses clients that ask for no more than their fair share",
+    },
+    NodeAlert {
         name: "MeridianOverloaded",
         expr: "max by (job, instance, pod) (\n  meridian_admission_delivery_waiting > 0\n  \
                or rate(meridian_admission_shed_total[5m]) > 0\n  \

@@ -1,11 +1,12 @@
-//! The edges, the keys and tokens that expire soon, and the flags that nodes cannot evaluate, as `status` and `doctor`
-//! show them.
+//! The edges, the refusals, the keys and tokens that expire soon, and the flags that nodes cannot evaluate, as `status`
+//! and `doctor` show them.
 //!
-//! None makes a cluster unhealthy. An edge may be gone for good, an expiry may be intended, and one team's flag must
-//! not stop a rolling restart.
+//! None makes a cluster unhealthy. An edge may be gone for good, an expiry may be intended, and one team's flag or
+//! spike must not stop a rolling restart.
 
 use std::io::{self, Write};
 
+use meridian_api::views::{Refusals, Traffic};
 use meridian_client::proto::admin::Diagnosis;
 use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin_v2::{self, DescribeClusterResponse};
@@ -36,6 +37,8 @@ pub(crate) struct Outlook {
     faulty_environment_count: usize,
     /// `None` if the node is too old to check any.
     unchecked_environment_count: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refusals: Option<Refusals>,
 }
 
 /// The enabled flags of one environment that nodes cannot evaluate.
@@ -108,6 +111,7 @@ impl From<DescribeClusterResponse> for Outlook {
             edge_count: response.edge_count as usize,
             expiring: response.expiring.into_iter().map(credential).collect(),
             expiring_count: response.expiring_count as usize,
+            refusals: response.traffic.and_then(|traffic| Traffic::from(traffic).refusals()),
         }
     }
 }
@@ -122,7 +126,8 @@ impl Outlook {
         }
         let mut facts = self.expiring.iter().map(|credential| credential.fact(now_ms)).chain(self.unlisted());
         facts.try_for_each(|fact| writeln!(to, "EXPIRING: {}", clean(&fact)))?;
-        self.notes().try_for_each(|note| writeln!(to, "NOTE: {}", clean(&note)))
+        let refusals = self.refusals.iter().map(|it| format!("{it}; see `meridian limit show`"));
+        refusals.chain(self.notes()).try_for_each(|note| writeln!(to, "NOTE: {}", clean(&note)))
     }
 
     pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {
@@ -147,6 +152,10 @@ impl Outlook {
         diagnoses.extend(self.unlisted().map(|seen| expiring(seen, lists.to_owned())));
         if self.expiring.is_empty() {
             diagnoses.push(ok("credentials", "no key or token that you may see expires soon".to_owned()));
+        }
+        if let Some(refusals) = self.refusals.as_ref().filter(|refusals| !refusals.victims.is_empty()) {
+            let advice = "`meridian limit show` lists the refused clients and their limits".to_owned();
+            diagnoses.push(warning("limits", refusals.to_string(), advice, "limits-and-overload.md#runbook"));
         }
         let advice = "`meridian flag list PROJECT/ENV` shows each flag's fault";
         diagnoses

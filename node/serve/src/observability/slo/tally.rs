@@ -1,7 +1,7 @@
 //! Counts responses on the request path, with a few atomic additions each.
 //!
-//! A response is bad if the service was unavailable, broken or late. Client errors and denials are neither
-//! good nor bad.
+//! A response is bad if the service was unavailable, broken or late, or has refused a light client. Client errors,
+//! denials and the refusals of heavy clients are neither good nor bad.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -125,7 +125,16 @@ impl Tally {
                 latency.fetch_add(1, Relaxed);
             }
         };
-        let Some(project) = requester.project() else { return add(&self.0.others) };
+        self.count(requester.project(), add);
+    }
+
+    /// Counts the refusal of a client that asks for no more than its fair share.
+    pub(crate) fn refused(&self, project: &Name) {
+        self.count(Some(project), |answers| _ = answers.failed.fetch_add(1, Relaxed));
+    }
+
+    fn count(&self, project: Option<&Name>, add: impl Fn(&Answers)) {
+        let Some(project) = project else { return add(&self.0.others) };
         if let Some(answers) = self.0.projects.read().get(project) {
             return add(answers);
         }
@@ -174,7 +183,7 @@ pub(crate) fn is_good(code: Code) -> Option<bool> {
         Code::Unavailable | Code::Internal | Code::Unknown | Code::DataLoss | Code::DeadlineExceeded => {
             Some(false)
         }
-        // Admission counts these, because it knows whether the node or the client reached a limit.
+        // Admission counts these, because it knows whether the client is light.
         Code::ResourceExhausted => None,
         Code::Cancelled
         | Code::InvalidArgument

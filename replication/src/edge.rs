@@ -13,6 +13,7 @@
 
 mod decoder;
 mod excerpts;
+mod loader;
 mod log;
 mod sender;
 mod writer;
@@ -58,6 +59,8 @@ struct Inner {
     /// The reason why there is no copy yet, for the readiness check.
     waits_for: Mutex<String>,
     is_read_only: Arc<AtomicBool>,
+    /// From then on the [`Receiver`] alone publishes views, so a copy that loads late is of no use.
+    has_heard_upstream: Mutex<bool>,
 }
 
 /// The writing side of an edge's copy.
@@ -105,8 +108,8 @@ pub enum Taken {
     Behind { told: u64, shown: u64 },
 }
 
-/// Locks the directory and loads the copy in it, if there is one. Blocks while reading.
-pub fn open(
+/// Locks the directory and loads the copy in it, if there is one. Returns early if the disk hangs.
+pub async fn open(
     dir: &Path,
     cluster_id: &Name,
     region: &Name,
@@ -114,20 +117,21 @@ pub fn open(
 ) -> Result<(EdgeReplica, Receiver), StartError> {
     let beginning =
         Beginning { cluster_id: cluster_id.to_string(), region: region.to_string(), key_id: String::new() };
-    open_as(dir, beginning, None, region, proofs)
+    open_as(dir, beginning, None, region, proofs).await
 }
 
 /// Like [`open`], for an agent. The region only labels its responses.
-pub fn open_for_key(
+pub async fn open_for_key(
     dir: &Path,
     key: KeyId,
     region: &Name,
     proofs: ProofSource,
 ) -> Result<(EdgeReplica, Receiver), StartError> {
     open_as(dir, Beginning { key_id: key.to_string(), ..Beginning::default() }, Some(key), region, proofs)
+        .await
 }
 
-fn open_as(
+async fn open_as(
     dir: &Path,
     beginning: Beginning,
     key: Option<KeyId>,
@@ -135,24 +139,26 @@ fn open_as(
     proofs: ProofSource,
 ) -> Result<(EdgeReplica, Receiver), StartError> {
     let scope = Scope { region: region.clone(), projects: Vec::new() };
-    let opened = EdgeLog::open(dir, beginning.clone(), scope);
-    let (log, view) = opened.map_err(|error| StartError::Storage(error.with_cause()))?;
+    let log = EdgeLog::new(dir, beginning.clone(), scope);
     let cluster_id = log.cluster_id().map_or_else(OnceLock::new, |id| id.to_owned().into());
-    let view = view.unwrap_or_default();
-    let decoder = Decoder::with_documents_of(region.clone(), &view);
-    let catalog = Arc::new(Catalog::new(region.clone(), view));
+    let catalog = Arc::new(Catalog::new(region.clone(), View::default()));
     let edge = EdgeReplica(Arc::new(Inner {
         cluster_id,
         prover: Prover::new(catalog.clone(), covering(catalog.clone(), proofs)),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
         is_read_only: Arc::default(),
+        has_heard_upstream: Mutex::new(false),
     }));
+    let writer = Writer::new(edge.0.is_read_only.clone());
+    loader::load(log, edge.clone(), &writer)
+        .await
+        .map_err(|error| StartError::Storage(error.with_cause()))?;
     let receiver = Receiver {
         edge: edge.clone(),
-        decoder,
+        decoder: Decoder::with_documents_of(region.clone(), &edge.catalog().view()),
         is_in_step: false,
-        writer: Writer::new(log, edge.0.is_read_only.clone()),
+        writer,
         beginning,
         marked_at: Some(Instant::now()),
         key,
@@ -187,6 +193,7 @@ impl Receiver {
     /// Applies a message. A complete state is written to disk and then published, unless it is older than the
     /// served one. It is published even if the write fails or hangs.
     pub async fn take(&mut self, message: FollowResponse) -> Result<Taken, TakeError> {
+        *self.edge.0.has_heard_upstream.lock() = true;
         if let Some(Beginning { cluster_id, key_id, .. }) = &message.beginning {
             self.check_cluster(cluster_id)?;
             self.take_key(key_id);
@@ -297,6 +304,19 @@ fn keep_newer_releases(before: &View, view: &mut View) -> bool {
 }
 
 impl EdgeReplica {
+    /// Serves the copy from the disk. Returns false if it comes too late.
+    fn show_copy(&self, cluster_id: Option<&str>, view: View) -> bool {
+        let has_heard_upstream = self.0.has_heard_upstream.lock();
+        if *has_heard_upstream {
+            return false;
+        }
+        if let Some(cluster_id) = cluster_id {
+            self.0.cluster_id.get_or_init(|| cluster_id.to_owned());
+        }
+        self.0.catalog.replace(view);
+        true
+    }
+
     /// Sets the reason that the readiness check gives while there is no copy.
     pub fn waits_for(&self, why: impl Into<String>) {
         *self.0.waits_for.lock() = why.into();

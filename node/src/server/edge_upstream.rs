@@ -8,7 +8,6 @@ use meridian_client::{Error, News, Upstream, Witness};
 use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
-use meridian_replication::platform::offload;
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -78,7 +77,6 @@ pub(crate) struct UpstreamSync {
     logged_refusal: bool,
 }
 
-/// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
     config: &Config,
     follower: Follower,
@@ -86,14 +84,11 @@ pub(crate) async fn open(
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
-    let Config { data_dir, cluster_id, region, .. } = config.clone();
-    let opened = offload(move || match follower {
-        Follower::Edge => edge::open(&data_dir, &cluster_id, &region, ask),
-        Follower::Agent { key } => edge::open_for_key(&data_dir, key, &region, ask),
-    })
-    .await;
-    let (replica, receiver) =
-        opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    let Config { data_dir, cluster_id, region, .. } = config;
+    let (replica, receiver) = match follower {
+        Follower::Edge => edge::open(data_dir, cluster_id, region, ask).await?,
+        Follower::Agent { key } => edge::open_for_key(data_dir, key, region, ask).await?,
+    };
     let sync = UpstreamSync {
         new_token: Arc::default(),
         upstream: upstream.stale_after(config.freshness.degraded_after),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use meridian_ctl::exit;
+use rustix::fs::{CWD, Mode, mkfifoat};
 
 use super::support::{ManualCluster, Node, OPERATOR_TOKEN, http_get_with, until};
 
@@ -267,4 +268,23 @@ fn edge_with_a_hung_disk_serves_changes_and_writes_them_later() {
     edge.kill();
     edge.start_ready();
     assert_eq!(served(&edge), "4");
+}
+
+#[test]
+fn agent_starts_although_its_disk_hangs() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+    let mut agent = cluster.agent(0, &cluster.endpoints(), &key);
+    // Opening a pipe without a writer blocks like a disk that hangs.
+    let copy = agent.data_dir.join("relayed");
+    fs::create_dir(&agent.data_dir).unwrap();
+    mkfifoat(CWD, &copy, Mode::RWXU).unwrap();
+    agent.start_ready();
+    wait_read_only(&agent, true);
+
+    drop(File::options().write(true).open(&copy).unwrap());
+    wait_read_only(&agent, false);
+    drop(cluster.nodes);
+    agent.kill();
+    agent.start_ready();
 }

@@ -55,20 +55,10 @@ pub(super) struct EdgeLog {
 }
 
 impl EdgeLog {
-    /// Locks the directory and loads the last served view. A copy of another cluster is an error. A copy of
-    /// another region or key is ignored, and the first write replaces it.
-    pub(super) fn open(
-        dir: &Path,
-        beginning: Beginning,
-        scope: Scope,
-    ) -> Result<(Self, Option<View>), Error> {
-        let lock = match lock(dir) {
-            Err(error) if error.is_disk_fault() => None,
-            lock => Some(lock?),
-        };
-        let path = dir.join("relayed");
-        let mut log = Self {
-            path,
+    /// Touches no file.
+    pub(super) fn new(dir: &Path, beginning: Beginning, scope: Scope) -> Self {
+        Self {
+            path: dir.join("relayed"),
             beginning,
             scope,
             file: None,
@@ -76,33 +66,41 @@ impl EdgeLog {
             copy_bytes: 0,
             not_before: None,
             dir: dir.to_owned(),
-            lock,
-        };
-        if !log.path.exists() {
-            return Ok((log, None));
+            lock: None,
         }
-        files::make_private(&log.path);
-        match log.load() {
-            Ok(view) => Ok((log, view)),
+    }
+
+    /// Locks the directory and loads the last served view. A copy of another cluster is an error. A copy of
+    /// another region or key is ignored, and the first write replaces it.
+    pub(super) fn open(&mut self, on_progress: impl Fn()) -> Result<Option<View>, Error> {
+        self.lock = match lock(&self.dir) {
+            Err(error) if error.is_disk_fault() => None,
+            lock => Some(lock?),
+        };
+        if !self.path.exists() {
+            return Ok(None);
+        }
+        files::make_private(&self.path);
+        match self.load(on_progress) {
             Err(damaged @ Error::Damaged { .. }) => {
                 tracing::error!(%damaged, "setting the copy on disk aside: nothing is served until an upstream sends another one");
-                let aside = log.path.with_extension("damaged");
+                let aside = self.path.with_extension("damaged");
                 // If this fails, the next copy replaces the file.
-                let _ = files::rename(&log.path, &aside);
-                Ok((log, None))
+                let _ = files::rename(&self.path, &aside);
+                Ok(None)
             }
             Err(error) if error.is_disk_fault() => {
                 tracing::error!(
                     error = error.with_cause(),
                     "nothing is served until an upstream sends another copy"
                 );
-                Ok((log, None))
+                Ok(None)
             }
-            Err(error) => Err(error),
+            loaded => loaded,
         }
     }
 
-    fn load(&mut self) -> Result<Option<View>, Error> {
+    fn load(&mut self, on_progress: impl Fn()) -> Result<Option<View>, Error> {
         let file = File::open(&self.path);
         let mut reader = BufReader::new(file.map_err(Error::io("open", &self.path))?);
         let mut decoder = Decoder::with_documents_of(self.scope.region.clone(), &View::default());
@@ -131,6 +129,7 @@ impl EdgeLog {
                     return Ok(None);
                 }
             }
+            on_progress();
             read += bytes;
             let taken =
                 decoder.take(message).map_err(|error| Error::damaged(&self.path, error.to_string()))?;
@@ -141,10 +140,14 @@ impl EdgeLog {
         }
         let Some((view, whole)) = last else { return Ok(None) };
         self.beginning.cluster_id = cluster_id;
-        // If the file cannot be continued, the next write begins a new one.
-        let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
-        (self.file, self.bytes) = (file.filter(|file| self.cut_and_sync(file, whole).is_ok()), whole);
+        self.bytes = whole;
         Ok(Some(view))
+    }
+
+    /// Continues the file that was loaded. Without this, or if it fails, the next write begins a new one.
+    pub(super) fn resume(&mut self) {
+        let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
+        self.file = file.filter(|file| self.cut_and_sync(file, self.bytes).is_ok());
     }
 
     /// Syncs what readers are about to see, because the previous process may have died before its own sync.

@@ -59,13 +59,13 @@ fn at(environment: &str) -> EnvironmentRef {
     EnvironmentRef::parse("shop", environment).unwrap()
 }
 
-fn open_in(dir: &Path, region: &str) -> Result<(EdgeReplica, Receiver), StartError> {
+async fn open_in(dir: &Path, region: &str) -> Result<(EdgeReplica, Receiver), StartError> {
     let no_proofs: ProofSource = Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) }));
-    open(dir, &"test".parse().unwrap(), &region.parse().unwrap(), no_proofs)
+    open(dir, &"test".parse().unwrap(), &region.parse().unwrap(), no_proofs).await
 }
 
-fn opened(dir: &Path) -> (EdgeReplica, Receiver) {
-    open_in(dir, "us-east").unwrap()
+async fn opened(dir: &Path) -> (EdgeReplica, Receiver) {
+    open_in(dir, "us-east").await.unwrap()
 }
 
 /// Applies messages until this revision is served, and returns the number of documents in them.
@@ -102,7 +102,8 @@ async fn chained_edges_match_member() {
     }
     member.apply(publish("live", &"long ".repeat(100_000))).await;
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let [(first, mut to_first), (second, mut to_second)] = [&dirs[0], &dirs[1]].map(|dir| opened(dir.path()));
+    let [(first, mut to_first), (second, mut to_second)] =
+        [opened(dirs[0].path()).await, opened(dirs[1].path()).await];
     assert!(matches!(first.readiness(), Readiness::NotReady(NotReady::NoCopy { .. })));
     let mut from_member = follow(&member.handle, &mut to_first);
     let mut from_first = follow(&first, &mut to_second);
@@ -166,7 +167,7 @@ async fn chained_edges_match_member() {
 
     // An edge of that region gets its document from the member's disk.
     let dir = tempfile::tempdir().unwrap();
-    let (far, mut to_far) = open_in(dir.path(), "eu-west").unwrap();
+    let (far, mut to_far) = open_in(dir.path(), "eu-west").await.unwrap();
     let mut sender = follow(&member.handle, &mut to_far);
     catch_up(&mut sender, &mut to_far, 1).await;
     let version = |edge: &EdgeReplica| edge.catalog().view().served(&at("live")).unwrap().release.version;
@@ -186,7 +187,7 @@ async fn edge_ahead_of_its_upstream_is_not_fresh() {
         let proof = crate::Proof { revision, staleness: Duration::ZERO, leader_clock_ms: 0 };
         let proofs: ProofSource = Box::new(move |_| Box::pin(async move { Ok(proof) }));
         let name = "test".parse().unwrap();
-        let (edge, _) = open(dir.path(), &name, &name, proofs).unwrap();
+        let (edge, _) = open(dir.path(), &name, &name, proofs).await.unwrap();
         edge.catalog().replace(View { revision: 90, ..View::default() });
         assert_eq!((edge.barrier(DEADLINE).await.is_ok(), edge.staleness().is_some()), (is_fresh, is_fresh));
     }
@@ -213,25 +214,25 @@ async fn edge_restart_never_serves_older_state() {
     member.apply(Mutation::CreateEnvironment { environment: at("live") }).await;
     let before = member.handle.catalog().view();
     let dir = tempfile::tempdir().unwrap();
-    let (edge, mut receiver) = opened(dir.path());
+    let (edge, mut receiver) = opened(dir.path()).await;
     let mut sender = follow(&member.handle, &mut receiver);
     for number in 1..=5 {
         let revision = member.apply(publish("live", &number.to_string())).await;
         catch_up(&mut sender, &mut receiver, revision).await;
     }
     let shown = edge.catalog().view();
-    let refused = open_in(dir.path(), "us-east");
+    let refused = open_in(dir.path(), "us-east").await;
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
     drop((edge, receiver));
 
     let version = |edge: &EdgeReplica| edge.catalog().view().served(&at("live")).map(|it| it.release.version);
-    let (edge, mut receiver) = opened(dir.path());
+    let (edge, mut receiver) = opened(dir.path()).await;
     assert_same(&shown, &edge.catalog().view());
     assert_eq!((edge.readiness(), edge.staleness()), (Readiness::Ready, None));
 
     // The state of a lagging upstream is not served until it has caught up.
     let other_dir = tempfile::tempdir().unwrap();
-    let (behind, _) = opened(other_dir.path());
+    let (behind, _) = opened(other_dir.path()).await;
     behind.catalog().replace((*before).clone());
     let mut from_behind = follow(&behind, &mut receiver);
     let taken = receiver.take(from_behind.next().await.unwrap()).await.unwrap();
@@ -250,7 +251,7 @@ async fn edge_restart_never_serves_older_state() {
     let mut versions = Vec::new();
     for length in (0..=whole.len()).step_by(97).chain([whole.len() - 1, whole.len()]) {
         fs::write(&path, &whole[..length]).unwrap();
-        let (edge, _) = opened(dir.path());
+        let (edge, _) = opened(dir.path()).await;
         versions.push(version(&edge));
     }
     assert!(versions.is_sorted() && versions.first() == Some(&None) && versions.last() == Some(&Some(6)));
@@ -260,7 +261,7 @@ async fn edge_restart_never_serves_older_state() {
     let mut damaged = whole.clone();
     damaged[whole.len() / 3] ^= 1;
     fs::write(&path, &damaged).unwrap();
-    let (edge, _) = opened(dir.path());
+    let (edge, _) = opened(dir.path()).await;
     assert_eq!(version(&edge), None);
     assert!(path.with_extension("damaged").exists());
     member.handle.stop().await;
@@ -271,7 +272,7 @@ async fn secret_imported_with_other_targets_replaces_its_key_in_one_change() {
     let (member, dir, hash) = (Member::start().await, tempfile::tempdir().unwrap(), KeyHash::of("secret"));
     member.apply(Mutation::CreateProject { project: "shop".parse().unwrap() }).await;
     member.apply(Mutation::CreateEnvironment { environment: at("live") }).await;
-    let (edge, mut receiver) = opened(dir.path());
+    let (edge, mut receiver) = opened(dir.path()).await;
     let mut sender = follow(&member.handle, &mut receiver);
     for targets in [None, meridian_model::Targets::new(["web"]).ok(), None] {
         let (environment, prefix, label) = (at("live"), String::new(), String::new());

@@ -17,7 +17,7 @@ use crate::reads::catalog::View;
 /// Far above a sync of a busy disk, and a small part of the time in which a stop must arrive.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Writer {
     shared: Arc<Shared>,
 }
@@ -46,9 +46,14 @@ pub(super) struct Write {
 }
 
 impl Writer {
-    /// `is_behind` is set while the disk lacks a change that is served.
-    pub(super) fn new(log: EdgeLog, is_behind: Arc<AtomicBool>) -> Self {
-        Self { shared: Arc::new(Shared { state: Mutex::new(State::Idle(Box::new(log))), is_behind }) }
+    /// `is_behind` is set while the disk lacks a change that is served. Views wait until [`Self::begin`].
+    pub(super) fn new(is_behind: Arc<AtomicBool>) -> Self {
+        Self { shared: Arc::new(Shared { state: Mutex::new(State::Writing { next: None }), is_behind }) }
+    }
+
+    /// Blocks until no view waits.
+    pub(super) fn begin(&self, log: EdgeLog) {
+        self.shared.write_all(Box::new(log), None);
     }
 
     /// Returns when the view is durable, the write has failed, or it is overdue. Does not wait behind an overdue write.
@@ -65,38 +70,40 @@ impl Writer {
             }
         };
         let shared = self.shared.clone();
-        match timeout(WRITE_TIMEOUT, offload(move || shared.write_all(log, write))).await {
+        match timeout(WRITE_TIMEOUT, offload(move || shared.write_all(log, Some(write)))).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 self.shared.is_behind.store(true, Ordering::Relaxed);
                 tracing::error!(%error, "writing the copy panicked: nothing more is written");
             }
-            Err(_) => {
-                // The lock orders this with the end of the write.
-                let state = self.shared.state.lock();
-                if matches!(*state, State::Writing { .. }) {
-                    self.shared.is_behind.store(true, Ordering::Relaxed);
-                    warn_behind(&format!(
-                        "a write takes over {WRITE_TIMEOUT:?}, so changes are served from memory"
-                    ));
-                }
-            }
+            Err(_) => self.note_overdue(&format!("a write takes over {WRITE_TIMEOUT:?}")),
+        }
+    }
+
+    pub(super) fn note_overdue(&self, why: &str) {
+        // The lock orders this with the end of the write.
+        let state = self.shared.state.lock();
+        if matches!(*state, State::Writing { .. }) {
+            self.shared.is_behind.store(true, Ordering::Relaxed);
+            warn_behind(&format!("{why}, so changes are served from memory"));
         }
     }
 }
 
 impl Shared {
     /// Blocks until no view waits.
-    fn write_all(&self, mut log: Box<EdgeLog>, mut write: Write) {
+    fn write_all(&self, mut log: Box<EdgeLog>, mut write: Option<Write>) {
         loop {
-            if let Err(error) = log.write(write.beginning, write.base, &write.view) {
+            if let Some(write) = write
+                && let Err(error) = log.write(write.beginning, write.base, &write.view)
+            {
                 warn_behind(&error.with_cause());
             }
             let mut state = self.state.lock();
             if let State::Writing { next } = &mut *state
                 && let Some(next) = next.take()
             {
-                write = *next;
+                write = Some(*next);
                 continue;
             }
             if self.is_behind.swap(log.is_behind(), Ordering::Relaxed) && !log.is_behind() {

@@ -77,7 +77,7 @@ async fn proof_that_arrives_during_a_failed_barrier_counts() {
     });
     let dir = tempfile::tempdir().unwrap();
     let name = "test".parse().unwrap();
-    let (edge, _) = edge::open(dir.path(), &name, &name, proofs).unwrap();
+    let (edge, _) = edge::open(dir.path(), &name, &name, proofs).await.unwrap();
     let replica = Arc::new(edge);
     let stamper = Stamper::new(replica.clone(), Freshness::default());
     let checker = ConsistencyChecker::new(replica, stamper, Metrics::register(&mut Registry::default()));

@@ -60,11 +60,17 @@ impl Link {
     }
 }
 
-/// The filler does not compress, and exceeds [`FREE_BYTES`].
+/// Text that compresses badly.
+fn filler(bytes: usize) -> String {
+    std::iter::repeat_with(fastrand::alphanumeric).take(bytes).collect()
+}
+
+/// The document exceeds [`FREE_BYTES`].
 fn publish(cluster: &ManualCluster, value: &str) {
-    let filler: String = std::iter::repeat_with(fastrand::alphanumeric).take(150_000).collect();
     let flag = |value| json!({"state": "ENABLED", "variants": {"only": value}, "defaultVariant": "only"});
-    let document = file(json!({"flags": {"checkout": flag(value), "filler": flag(&filler)}}).to_string());
+    let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    let flags = json!({"checkout": flag(value), "pay": switch, "filler": flag(&filler(150_000))});
+    let document = file(json!({"flags": flags}).to_string());
     cluster.meridian(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", "flagd"]).ok();
 }
 
@@ -82,22 +88,37 @@ async fn fetch_as_flagd(node: &Node, key: &str) -> Result<(), Status> {
     client.fetch_all_flags(bearer(key, FetchAllFlagsRequest::default())).await.map(drop)
 }
 
-#[test]
-fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
+/// Three voters that serve `old`. Node 1 leads, and node 3 is behind the link.
+struct Fixture {
+    cluster: ManualCluster,
+    link: Arc<Link>,
+    key: String,
+    /// The variables of node 3.
+    behind_link: [(&'static str, String); 2],
+}
+
+fn fixture() -> Fixture {
     let mut cluster = ManualCluster::new(3);
     let back = cluster.joiner(1, "r1", "learner", "none").listen.peer;
     let link = Link::between(cluster.nodes[2].listen.peer, back);
     link.allow(usize::MAX);
     let (back, front) = (back.to_string(), cluster.nodes[2].listen.peer.to_string());
-    let behind_link = [("MERIDIAN_LISTEN__PEER", back.as_str()), ("MERIDIAN_ADVERTISE__PEER", &front)];
+    let behind_link = [("MERIDIAN_LISTEN__PEER", back), ("MERIDIAN_ADVERTISE__PEER", front)];
     cluster.nodes[..2].iter_mut().for_each(Node::start);
-    cluster.nodes[2].start_with(&behind_link);
+    cluster.nodes[2].start_with(&behind_link.each_ref().map(|(name, value)| (*name, value.as_str())));
     cluster.nodes.iter().for_each(Node::wait_ready);
     until("node 1 leads", || cluster.meridian(&["leader", "transfer", "--to", "1"]).code == 0);
     cluster.meridian(&["project", "create", "shop"]).ok();
     cluster.meridian(&["env", "create", "shop/live"]).ok();
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
     publish(&cluster, "old");
+    until("node 3 has the flag", || value(&cluster.nodes[2], &key).as_deref() == Some("old"));
+    Fixture { cluster, link, key, behind_link }
+}
+
+#[test]
+fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
+    let Fixture { mut cluster, link, key, behind_link } = fixture();
     let mut agent = cluster.agent(0, &cluster.nodes[2].listen.grpc.to_string(), &key);
     agent.start();
     until("the agent has the flag", || value(&agent, &key).as_deref() == Some("old"));
@@ -121,9 +142,51 @@ fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
     cluster.nodes[2].kill();
     link.allow(0);
     ["launched", "stopped again"].iter().for_each(|value| publish(&cluster, value));
-    cluster.nodes[2].start_with(&behind_link);
+    cluster.nodes[2].start_with(&behind_link.each_ref().map(|(name, value)| (*name, value.as_str())));
     cluster.nodes[2].wait_unready("catching up: applied");
     link.allow(usize::MAX);
     cluster.nodes[2].wait_ready();
     assert_eq!(value(&cluster.nodes[2], &key).as_deref(), Some("stopped again"));
+}
+
+/// Lets node 3 apply `step`, but not the publish after it, and then ends the other voters.
+fn lose_leader_after(step: impl FnOnce(&ManualCluster)) -> Fixture {
+    let mut fixture = fixture();
+    let Fixture { cluster, link, key, .. } = &mut fixture;
+    let applied = |node: &Node| node.metric("meridian_raft_applied_index").unwrap();
+    cluster.meridian(&["env", "create", "shop/test"]).ok();
+    link.allow(0);
+    step(cluster);
+    let step_index = applied(&cluster.nodes[0]);
+    // It is too large to share an append with the step.
+    let large = file(json!({"filler": filler(3_000_000)}).to_string());
+    cluster.meridian(&["publish", "shop/test", large.path().to_str().unwrap(), "--format", "json"]).ok();
+    until("node 3 knows what it lacks", || fetch_as_flagd(&cluster.nodes[2], key).is_err());
+    until("node 3 has the step", || {
+        link.allow(FREE_BYTES);
+        applied(&cluster.nodes[2]) >= step_index
+    });
+    cluster.nodes[..2].iter_mut().for_each(Node::kill);
+    fixture
+}
+
+#[test]
+fn node_that_loses_its_leader_on_the_way_keeps_its_old_state() {
+    let Fixture { mut cluster, link, key, .. } = lose_leader_after(|cluster| publish(cluster, "launched"));
+    cluster.nodes[2].wait_says("this node keeps its old state, because it hears no leader");
+    until("flagd's providers are served", || fetch_as_flagd(&cluster.nodes[2], &key).is_ok());
+    assert_eq!(value(&cluster.nodes[2], &key).as_deref(), Some("old"));
+
+    link.allow(usize::MAX);
+    cluster.nodes[0].start();
+    until("node 3 has the present state", || value(&cluster.nodes[2], &key).as_deref() == Some("launched"));
+}
+
+#[test]
+fn node_that_loses_its_leader_on_the_way_shows_a_step_with_a_stop() {
+    let Fixture { cluster, key, .. } = lose_leader_after(|cluster| {
+        publish(cluster, "new");
+        cluster.meridian(&["flag", "disable", "shop/live", "pay", "--now", "--reason", "INC-1"]).ok();
+    });
+    until("node 3 shows the step", || value(&cluster.nodes[2], &key).as_deref() == Some("new"));
 }

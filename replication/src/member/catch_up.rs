@@ -2,8 +2,8 @@
 //! was launched and stopped meanwhile would be on again.
 //!
 //! A member hides its views from its start, and whenever it is stale and a leader has more. It asks the leader for the
-//! commit index, and shows its view when it has applied that. It gives up, and shows what it has, when it is read-only,
-//! hears no leader, or makes no progress.
+//! commit index, and shows its view when it has applied that. It gives up when it is read-only, hears no leader, or makes no
+//! progress. A starting member then shows what it has. A running one keeps its old view, unless its step brings a stop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -90,9 +90,15 @@ impl CatchUp {
         let target = self.target.load(Ordering::Relaxed);
         (applied < target).then_some(NotReady::CatchingUp { applied, target })
     }
+
+    async fn applied_beyond(&self, revision: u64) {
+        while self.publisher.revision() <= revision {
+            sleep(ASK_INTERVAL).await;
+        }
+    }
 }
 
-/// Why a member shows its view although it may be behind.
+/// Why a member serves although it may be behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum GiveUp {
     #[error("it is read-only")]
@@ -105,16 +111,29 @@ enum GiveUp {
 
 pub(super) async fn run(state: Arc<MemberState>) {
     let catch_up = &state.catch_up;
+    // Outlasts the attempts that fail.
+    let mut highest_target = 0;
     loop {
         let ended = tokio::select! {
             biased;
             point = reach_present(&state) => Ok(point),
             ended = watch(&state) => ended.map(|()| None),
         };
+        let applied = catch_up.publisher.revision();
+        highest_target = catch_up.target.load(Ordering::Relaxed).max(highest_target);
+        if let Err(why) = ended
+            && !catch_up.is_starting.load(Ordering::Acquire)
+            && catch_up.publisher.hides_needless_step(highest_target)
+        {
+            tracing::warn!(applied, target = highest_target, "this node keeps its old state, because {why}");
+            catch_up.target.store(0, Ordering::Relaxed);
+            catch_up.applied_beyond(applied).await;
+            continue;
+        }
         if let (Err(why), Some(step)) = (ended, catch_up.step()) {
             tracing::warn!(%step, "this node serves what it has, because {why}");
         }
-        let applied = catch_up.publisher.revision();
+        highest_target = 0;
         catch_up.publisher.show();
         if let Ok(Some(point)) = ended {
             state.prover.prove(point);
@@ -124,8 +143,8 @@ pub(super) async fn run(state: Arc<MemberState>) {
 
         catch_up.hidden.notified().await;
         // Each heartbeat hides the views of a stuck member again, which must not count as catching up.
-        while ended == Err(GiveUp::NoProgress) && catch_up.publisher.revision() <= applied {
-            sleep(ASK_INTERVAL).await;
+        if ended == Err(GiveUp::NoProgress) {
+            catch_up.applied_beyond(applied).await;
         }
     }
 }

@@ -57,6 +57,16 @@ impl Publisher {
         }
     }
 
+    /// Whether a view is hidden that is older than `revision`, and has no stop, rollback or other pin that readers lack.
+    pub(crate) fn hides_needless_step(&self, revision: u64) -> bool {
+        let Visibility::Hidden(Some(update)) = &*self.visibility.lock() else { return false };
+        let (shown, hidden) = (self.catalog.view(), &update.view);
+        let newest_pin = |view: &View, at| view.directory.pins(at).map(|(number, _)| number).max();
+        let has_new_pin =
+            hidden.directory.pinnings().any(|(at, _)| newest_pin(hidden, at) > newest_pin(&shown, at));
+        hidden.revision < revision && !has_new_pin
+    }
+
     /// Keeps the catalog as it is until [`Self::show`]. Returns whether views were shown until now.
     pub(crate) fn hide(&self) -> bool {
         let mut visibility = self.visibility.lock();

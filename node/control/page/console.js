@@ -27,7 +27,10 @@ const STATES = { asking: "Asking", live: "Live", lost: "Lost", paused: "Paused",
 /** The last message of each kind. */
 let told = {};
 let state = "asking";
-let lost = { since: 0, why: "" };
+let lost = { since: 0, why: "", isFromNode: false };
+
+/** A stale node answers, but cannot check a token that it does not know. */
+const trouble = () => (lost.isFromNode ? "This node cannot show the cluster now" : "This node does not answer");
 
 const link = new Link({ hear, turn });
 /** The project in the URL. Empty means the first one. */
@@ -69,7 +72,7 @@ function withLeadership(environment) {
 /** The tab's title has a verdict only while the page is live. */
 function showVerdict() {
   const known = told.cluster && verdict(told.cluster, told.overview?.rollouts.map(({ rollout }) => rollout));
-  const { text, tone } = state === "lost" ? { text: "This node does not answer", tone: "bad" } : (known ?? { text: "Asking the cluster…" });
+  const { text, tone } = state === "lost" ? { text: trouble(), tone: "bad" } : (known ?? { text: "Asking the cluster…" });
   write(find("headline"), text);
   mark(find("headline"), "tone", tone);
   document.title = `${state === "live" || state === "lost" ? text : "Not live"} – Meridian`;
@@ -83,11 +86,9 @@ function turn(next, why) {
     return open();
   }
   if (next === "lost") {
-    if (state !== "lost") {
-      lost = { since: Date.now() };
-      say("link", "This node does not answer.");
-    }
-    lost.why = why.message;
+    const before = state === "lost" && trouble();
+    lost = { since: before ? lost.since : Date.now(), why: why.message, isFromNode: Boolean(why.isFromNode) };
+    if (trouble() !== before) say("link", `${trouble()}.`);
   }
   if (next === "live" && state === "lost") {
     say("link", "This node answers again.");
@@ -113,7 +114,8 @@ function showState() {
   if (state === "lost") {
     const old = node ? " What you see is from then." : "";
     const since = `${clock(lost.since)}, ${span(Date.now() - lost.since)} ago`;
-    notice(`This node has not answered since ${since}: ${lost.why}. Trying again.${old} Every other node has this page too.`);
+    const fact = lost.isFromNode ? `has refused since ${since}` : `has not answered since ${since}`;
+    notice(`This node ${fact}: ${lost.why}. Trying again.${old} Every other node has this page too.`);
   }
 }
 

@@ -70,8 +70,9 @@ export class Link {
 }
 
 async function refusal(answer) {
-  const { error, hint } = await answer.json().catch(() => ({ error: answer.statusText }));
-  return Object.assign(new Error(error), { status: answer.status, hint });
+  // A proxy that misses the node sends no JSON.
+  const { error, hint } = await answer.json().catch(() => ({}));
+  return Object.assign(new Error(error ?? answer.statusText), { status: answer.status, hint, isFromNode: Boolean(error) });
 }
 
 async function* messages(body) {

@@ -162,6 +162,11 @@ async function testOutage() {
   assert.match(await (await fetch(runbook)).text(), /^# /);
   assert.doesNotMatch(await page.locator("#problems").textContent(), /`|member remove|no node leads/);
   await inspect("front-outage");
+  const newcomer = await tools.newTab("operator-that-this-node-cannot-check");
+  await newcomer.page.goto(page.url());
+  await newcomer.page.getByRole("heading", { level: 1, name: "This node cannot show the cluster now" }).waitFor();
+  await newcomer.sees("cannot tell whether");
+  await newcomer.page.close();
   const flags = await tools.newTab(cluster.operator_token);
   await flags.open("demo/production", { id: "gate/checkout" }, follower.region);
   await flags.page.locator("#doubt").waitFor();

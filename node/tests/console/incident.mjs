@@ -105,8 +105,16 @@ async function undo({ page, cluster, meridian, step, control, press, sees, inspe
   await press("Review and publish");
   await offersOnlyTheAbort();
   await press("Discard the change of pay");
+  // The rollout arrives after the history, which the page then loads again. The button keeps the focus.
+  let passRollout;
+  const rollout = new Promise((resolve) => (passRollout = resolve));
+  await page.route("**/console/rollout/**", (route) => rollout.then(() => route.continue()));
   await press("History", "link");
-  await press("Undo version 2");
+  await control("button", "Undo version 2").focus();
+  const foot = await page.locator(".foot small").elementHandle();
+  passRollout();
+  await page.waitForFunction((foot) => !foot.isConnected, foot);
+  await page.keyboard.press("Enter");
   await offersOnlyTheAbort();
   await inspect("flags-undo");
   await press("Abort the rollout");

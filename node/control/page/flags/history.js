@@ -52,6 +52,8 @@ export async function historyTab(page, subject) {
    * @type {number | null} */
   let before = null;
   let isRestart = true;
+  /** The entries in the list, as JSON. Empty once it has older pages. */
+  let drawn = "";
 
   const load = oneAtATime(async () => {
     const isFirst = isRestart;
@@ -69,9 +71,12 @@ export async function historyTab(page, subject) {
         before = answer.next_before;
         oldest = answer.oldest_version;
       }
-      if (isFirst) list.replaceChildren();
-      const shown = list.children.length;
-      list.append(...entries.map((entry, index) => item(page, subject, entry, shown + index === 0)));
+      const items = entries.map((entry, index) => item(page, subject, entry, index === 0 && (isFirst || !list.firstChild)));
+      const state = isFirst ? JSON.stringify(entries) : "";
+      if (!isFirst) list.append(...items);
+      // News of a rollout changes no entry, and must not replace the button that a person is pressing.
+      else if (state !== drawn) redraw(list, items);
+      drawn = state;
       const end =
         oldest > 1
           ? `Versions before ${oldest} are no longer kept.`

@@ -62,14 +62,10 @@ pub(crate) type AnyRequest =
 
 pub(crate) type AnyResponse = Box<dyn Any + Send>;
 
-pub(crate) fn any_request<M, T>(
+pub(crate) fn any_request<M: SharedMessage, T: Send + 'static>(
     message: M,
-    send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
-) -> AnyRequest
-where
-    M: Clone + Send + Sync + 'static,
-    T: Send + 'static,
-{
+    send: impl SharedRpc<M, T>,
+) -> AnyRequest {
     Arc::new(move |stubs, time| {
         let mut request = stubs.request(message.clone());
         request.set_timeout(time);
@@ -94,6 +90,16 @@ where
 {
     type Future = Fut;
 }
+
+/// An [`Rpc`] that attempts on other tasks can share.
+pub(crate) trait SharedRpc<M, T>: Rpc<M, T, Future: Send> + Send + Sync + 'static {}
+
+impl<M, T, F: Rpc<M, T, Future: Send> + Send + Sync + 'static> SharedRpc<M, T> for F {}
+
+/// The message of a [`SharedRpc`]. Each attempt sends a clone.
+pub(crate) trait SharedMessage: Clone + Send + Sync + 'static {}
+
+impl<M: Clone + Send + Sync + 'static> SharedMessage for M {}
 
 impl Caller {
     /// Connects to a node. After an error it is certain that no request was sent.

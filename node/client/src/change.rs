@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::attempts::Call;
-use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
+use crate::call::{AnyRequest, AnyResponse, Caller, SharedMessage, SharedRpc, any_request, downcast};
 use crate::pool::Rotation;
 use crate::retry_policy::AttemptError;
 use crate::route::Route;
@@ -41,31 +41,23 @@ impl Effect<'_> {
 
 impl Caller {
     /// Follows leader hints until a response or the deadline. The message must carry the id in `effect`.
-    pub(crate) async fn change<M, T>(
+    pub(crate) async fn change<M: SharedMessage, T: Send + 'static>(
         &self,
         effect: Effect<'_>,
         message: M,
-        send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
-    ) -> Result<T, Error>
-    where
-        M: Clone + Send + Sync + 'static,
-        T: Send + 'static,
-    {
+        send: impl SharedRpc<M, T>,
+    ) -> Result<T, Error> {
         self.upload(effect, 0, message, send).await
     }
 
     /// Like [`Self::change`]. An attempt gets a further second for each megabyte to send and to check.
-    pub(crate) async fn upload<M, T>(
+    pub(crate) async fn upload<M: SharedMessage, T: Send + 'static>(
         &self,
         effect: Effect<'_>,
         bytes: usize,
         message: M,
-        send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
-    ) -> Result<T, Error>
-    where
-        M: Clone + Send + Sync + 'static,
-        T: Send + 'static,
-    {
+        send: impl SharedRpc<M, T>,
+    ) -> Result<T, Error> {
         let extra = Duration::from_micros(bytes as u64);
         self.follow_leader(effect, self.deadline, extra, any_request(message, send)).await.map(downcast)
     }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::Error;
 use crate::attempts::{AttemptTime, Call};
-use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
+use crate::call::{AnyRequest, AnyResponse, Caller, SharedMessage, SharedRpc, any_request, downcast};
 use crate::health::Circuit;
 use crate::peer::Peer;
 use crate::retry_policy::AttemptError;
@@ -61,17 +61,12 @@ pub(crate) struct Answered {
 impl Caller {
     /// Tries the nodes in rounds until a definite response or the deadline. Gives up after a round in which
     /// no node accepts a connection, and no timeout has grown. An operator's read takes `read_current` instead.
-    pub(crate) async fn read<M, T, F>(
+    pub(crate) async fn read<M: SharedMessage, T: Send + 'static>(
         self: &Arc<Self>,
         mode: ReadMode,
         message: M,
-        send: F,
-    ) -> Result<T, Error>
-    where
-        M: Clone + Send + Sync + 'static,
-        T: Send + 'static,
-        F: Rpc<M, T, Future: Send> + Send + Sync + 'static,
-    {
+        send: impl SharedRpc<M, T>,
+    ) -> Result<T, Error> {
         self.ask_in_order(mode, any_request(message, send)).await.map(|answered| downcast(answered.response))
     }
 

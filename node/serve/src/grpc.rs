@@ -33,6 +33,7 @@ mod health;
 pub mod lookup;
 mod message_limit;
 mod methods;
+pub mod middleware;
 pub mod operators_only;
 mod response;
 pub mod status;

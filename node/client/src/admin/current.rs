@@ -18,7 +18,7 @@ use tonic::{Code, Response, Status};
 
 use crate::Error;
 use crate::attempts::AttemptTime;
-use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
+use crate::call::{AnyRequest, AnyResponse, Caller, SharedMessage, SharedRpc, any_request, downcast};
 use crate::health::Circuit;
 use crate::peer::Peer;
 use crate::read::{Answered, ReadMode};
@@ -45,33 +45,23 @@ struct Opinion {
 
 impl Caller {
     /// `mode` is not hedged.
-    pub(super) async fn read_current<M, T, F>(
+    pub(super) async fn read_current<M: SharedMessage, T: Send + 'static>(
         self: &Arc<Self>,
         mode: ReadMode,
         message: M,
-        send: F,
-    ) -> Result<T, Error>
-    where
-        M: Clone + Send + Sync + 'static,
-        T: Send + 'static,
-        F: Rpc<M, T, Future: Send> + Send + Sync + 'static,
-    {
+        send: impl SharedRpc<M, T>,
+    ) -> Result<T, Error> {
         self.read_judged(mode, message, send, |_, doubt| doubt).await
     }
 
     /// Like [`Caller::read_current`], for a response that shows the state of its node. Older nodes send no metadata.
-    pub(super) async fn read_judged<M, T, F>(
+    pub(super) async fn read_judged<M: SharedMessage, T: Send + 'static>(
         self: &Arc<Self>,
         mode: ReadMode,
         message: M,
-        send: F,
+        send: impl SharedRpc<M, T>,
         judge: Judge<T>,
-    ) -> Result<T, Error>
-    where
-        M: Clone + Send + Sync + 'static,
-        T: Send + 'static,
-        F: Rpc<M, T, Future: Send> + Send + Sync + 'static,
-    {
+    ) -> Result<T, Error> {
         let send = move |stubs, request| {
             let response = send(stubs, request);
             async move { Opinion::of(response.await, judge).map(Response::new) }

@@ -3,14 +3,11 @@
 //! The call first runs here like any other, so it has passed this node's address lists, certificate rules, roles and
 //! byte budget, and has had no effect. The member then sends it once, and the client decides about a repeat.
 
-use std::convert::Infallible;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, Version};
 use bytes::{BufMut as _, Bytes};
-use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full, Limited};
 use meridian_client::forward::{FORWARD_TO, FORWARDED_FOR, Hop};
 use meridian_client::{Endpoint, Error};
@@ -20,13 +17,13 @@ use meridian_replication::platform::offload;
 use meridian_serve::auth::{self, Operator};
 use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::call::TIMEOUT_HEADER;
+use meridian_serve::grpc::middleware::{GrpcService, Middleware};
 use meridian_serve::grpc::{MAX_SDK_REQUEST_BYTES, PREFIX_BYTES};
 use meridian_serve::shares::{Holder, Share, Shares, holders};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::body::Body;
-use tonic::server::NamedService;
 use tonic::{Code, Status};
-use tower::{Service, ServiceExt as _};
+use tower::ServiceExt as _;
 
 use super::{Admin, MAX_ADMIN_RESPONSE_BYTES, caller};
 use crate::forwarder::Behalf;
@@ -57,26 +54,17 @@ enum Account {
     SignIns,
 }
 
-/// A service whose calls can be forwarded.
-#[derive(Clone)]
-pub(super) struct Forwarded<S> {
-    forwarding: Forwarding,
-    service: S,
-}
-
-impl Forwarding {
-    pub(super) fn new(admin: Admin) -> Self {
-        Self { admin, under_way: Shares::default() }
-    }
-
-    pub(super) fn around<S>(&self, service: S) -> Forwarded<S> {
-        Forwarded { forwarding: self.clone(), service }
-    }
-
-    async fn respond<S>(self, service: S, request: Request<Body>) -> Result<Response<Body>, Status>
-    where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-    {
+impl Middleware for Forwarding {
+    async fn respond<S: GrpcService>(
+        self,
+        service: S,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let headers = request.headers();
+        if !headers.contains_key(FORWARD_TO) || headers.contains_key(FORWARDED_FOR) {
+            let Ok(response) = service.oneshot(request).await;
+            return Ok(response);
+        }
         let (head, body) = request.into_parts();
         let deadline = Instant::now() + caller::timeout(&head.headers)?;
         let message = read(&head, body).await?;
@@ -109,6 +97,12 @@ impl Forwarding {
                 )))
             }
         }
+    }
+}
+
+impl Forwarding {
+    pub(super) fn new(admin: Admin) -> Self {
+        Self { admin, under_way: Shares::default() }
     }
 
     fn take_place(&self, head: &Parts) -> Result<Share<Account>, Status> {
@@ -217,32 +211,4 @@ async fn compress(message: Bytes) -> Option<Bytes> {
 
 fn endpoint(headers: &HeaderMap, name: &str) -> Option<Endpoint> {
     headers.get(name)?.to_str().ok()?.parse().ok()
-}
-
-impl<S: NamedService> NamedService for Forwarded<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<Request<Body>> for Forwarded<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>,
-    S: Clone + Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let service = self.service.clone();
-        let headers = request.headers();
-        if !headers.contains_key(FORWARD_TO) || headers.contains_key(FORWARDED_FOR) {
-            return Box::pin(service.oneshot(request));
-        }
-        let response = self.forwarding.clone().respond(service, request);
-        Box::pin(async move { Ok(response.await.unwrap_or_else(Status::into_http)) })
-    }
 }

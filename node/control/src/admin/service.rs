@@ -4,6 +4,7 @@ use meridian_proto::admin::admin_service_server::AdminServiceServer;
 use meridian_proto::admin_v2::admin_service_server as admin_v2_server;
 use meridian_proto::admin_v2::sign_in_service_server::SignInServiceServer;
 use meridian_serve::auth::{self, Operator};
+use meridian_serve::grpc::middleware::Middleware as _;
 use meridian_serve::grpc::{self, Calls, MAX_DOCUMENT_UPLOAD_BYTES, MAX_SDK_REQUEST_BYTES, Services};
 use meridian_serve::reads::access::Access;
 use tonic::{Extensions, Status};

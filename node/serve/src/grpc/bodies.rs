@@ -6,22 +6,19 @@
 //! A query then waits for room for its response, and holds that until the client has taken the bytes. A stale node
 //! stamps its responses, so that the client can ask another one.
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{Request, Response};
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};
 use meridian_model::Role;
 use tonic::body::Body;
-use tonic::server::NamedService;
 use tonic::{Extensions, Status};
-use tower::{Service, ServiceExt as _};
+use tower::ServiceExt as _;
 
+use super::middleware::{Around, GrpcService, Middleware};
 use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
 use crate::grpc::operators_only::authenticate;
@@ -92,12 +89,11 @@ pub struct Bodies {
     held: Shares<(Lane, Holder)>,
 }
 
-/// A service with one request message per call, behind [`Bodies`].
+/// Puts a service with one request message per call behind [`Bodies`].
 #[derive(Clone)]
-pub struct Admitted<S> {
+pub struct Guard {
     bodies: Bodies,
     authorize: Authorize,
-    service: S,
 }
 
 impl Bodies {
@@ -106,8 +102,8 @@ impl Bodies {
     }
 
     /// Authenticates before the body is read, so that anonymous clients cannot claim megabytes each.
-    pub fn guard<S>(&self, service: S, authorize: Authorize) -> Admitted<S> {
-        Admitted { bodies: self.clone(), authorize, service }
+    pub fn guard<S>(&self, service: S, authorize: Authorize) -> Around<Guard, S> {
+        Guard { bodies: self.clone(), authorize }.around(service)
     }
 
     /// Returns the message with its room, and the room for the response of a query.
@@ -229,40 +225,23 @@ pub async fn read_up_to(length: usize, body: &mut Body, bytes: &mut Vec<u8>) -> 
     Ok(())
 }
 
-impl<S: NamedService> NamedService for Admitted<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<Request<Body>> for Admitted<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
-    S: Clone + Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Self { bodies, authorize, service } = self.clone();
+impl Middleware for Guard {
+    async fn respond<S: GrpcService>(
+        self,
+        service: S,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let Self { bodies, authorize } = self;
         let (mut head, body) = request.into_parts();
-        Box::pin(async move {
-            let (body, _room, response_room) = match bodies.read(authorize, &mut head, body).await {
-                Ok(admitted) => admitted,
-                Err(refused) => return Ok(refused.into_http()),
-            };
-            // Precedes the handler, because a later proof may not hold for the view that it reads.
-            let (_, stamp) = bodies.access.stamper.look();
-            let mut response = service.oneshot(Request::from_parts(head, body)).await?;
-            if !stamp.is_current() {
-                stamp.write(None, response.headers_mut());
-            }
-            let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
-            let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
-            Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))
-        })
+        let (body, _room, response_room) = bodies.read(authorize, &mut head, body).await?;
+        // Precedes the handler, because a later proof may not hold for the view that it reads.
+        let (_, stamp) = bodies.access.stamper.look();
+        let Ok(mut response) = service.oneshot(Request::from_parts(head, body)).await;
+        if !stamp.is_current() {
+            stamp.write(None, response.headers_mut());
+        }
+        let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
+        let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
+        Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))
     }
 }

@@ -16,6 +16,7 @@ pub(crate) mod keepalive;
 pub(crate) mod peer;
 mod piggyback;
 pub(crate) mod read_index;
+mod reversion;
 mod route;
 pub(crate) mod rtt;
 pub(crate) mod snapshot;

@@ -1,5 +1,8 @@
 //! What the commands say beside a node that runs, but is not current.
 
+use std::fs;
+use std::process::Command;
+
 use super::support::{JOIN_TOKEN, ManualCluster, until};
 
 const FLAGS: &str = r#"{"checkout": true}"#;
@@ -79,4 +82,26 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
     let drain = |node| cluster.meridian(&["drain", node, "--timeout", "2s"]);
     drain("2").fails(11, &["the majority needs node 3, which does not answer"]);
     until("the learner is safe to stop", || drain("4").stdout.contains("node 4 drained: safe to stop"));
+}
+
+#[test]
+fn voter_from_an_old_image_of_its_disk_is_reported_and_catches_up() {
+    let mut cluster = ManualCluster::seeded(3, "1");
+    cluster.meridian(&words("leader transfer --to 1")).ok();
+    let disk = cluster.nodes[2].data_dir.clone();
+    let image = disk.with_extension("image");
+    cluster.nodes[2].kill();
+    assert!(Command::new("cp").arg("-a").args([&disk, &image]).status().unwrap().success());
+    cluster.nodes[2].start();
+    cluster.publish("2").ok();
+    let lag = r#"meridian_raft_follower_lag_entries{node="3",region="r3",role="voter"}"#;
+    until("node 3 has acknowledged it", || cluster.nodes[0].metric(lag) == Some(0.0));
+
+    cluster.nodes[2].kill();
+    fs::remove_dir_all(&disk).unwrap();
+    fs::rename(&image, &disk).unwrap();
+    cluster.nodes[2].start();
+    cluster.nodes[0].wait_says("the log of node 3 has gone back");
+    cluster.nodes[2].wait_serves("2");
+    assert_eq!(cluster.nodes[0].metric("meridian_raft_restarts_total"), Some(0.0));
 }

@@ -1,4 +1,4 @@
-//! What a node's status says about its peers, so that any member can find a broken link or a log that has gone back.
+//! What a node's status says about its peers, so that any member can find a broken link.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

@@ -183,6 +183,9 @@ pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, St
         quorum_loss_probe_interval: Some(election_timeout_max_ms * 3),
         // A restarted leader asks to be elected again: its state machine may be a little behind its log.
         enable_leader_restore: Some(false),
+        // Without this, a follower that has lost entries still votes, but never catches up under this leader. A simulated
+        // disk loses none, so there openraft's assertion finds a missing sync.
+        allow_log_reversion: Some(!cfg!(feature = "simulation")),
         // Snapshots and purges are triggered by bytes, because entry counts say nothing about size.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

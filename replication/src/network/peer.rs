@@ -13,8 +13,8 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use tonic::service::interceptor::InterceptedService;
@@ -26,6 +26,7 @@ use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
 use super::identity::{IdentityInterceptor, LocalIdentity};
 use super::piggyback::piggyback_commits;
+use super::reversion::ReversionLog;
 use super::route::Routes;
 use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
@@ -63,6 +64,7 @@ pub(crate) struct Peers {
 struct Link {
     incarnation: [u8; 16],
     gate: drill::PeerGate,
+    reversions: ReversionLog,
     connections: Mutex<Connections>,
 }
 
@@ -173,6 +175,7 @@ impl Peers {
         let link = Arc::new(Link {
             incarnation: member.incarnation,
             gate: self.drills.gate(node_id),
+            reversions: ReversionLog::new(node_id),
             connections: Mutex::new(self.connect(node_id, member)),
         });
         links.insert(node_id, link.clone());
@@ -195,7 +198,13 @@ pub(crate) struct PeerFactory {
 impl PeerFactory {
     fn peer(&self, node_id: u64, member: &Member, pipelined: bool) -> Peer {
         let Self { peers, lease } = self;
-        Peer { link: peers.link(node_id, member), pipelined, sending: peers.sending.clone(), lease: *lease }
+        Peer {
+            link: peers.link(node_id, member),
+            pipelined,
+            sending: peers.sending.clone(),
+            lease: *lease,
+            acknowledged: None,
+        }
     }
 }
 
@@ -219,6 +228,8 @@ pub(crate) struct Peer {
     pipelined: bool,
     sending: Sending,
     lease: Duration,
+    /// The last index that the append streams have stored. openraft makes new handles for each term.
+    acknowledged: Option<u64>,
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -233,7 +244,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let mut client = self.link.connections.lock().control.clone();
         let prev_log_id = request.prev_log_id;
         let answer = within(self.lease, client.append(request.into_message())).await?;
-        heartbeat_result(answer, prev_log_id).map_err(malformed)
+        let result = heartbeat_result(answer, prev_log_id).map_err(malformed)?;
+        // A heartbeat names an entry that the follower has acknowledged.
+        if let Err(AppendError::Conflict { log_id, .. }) = &result {
+            self.link.reversions.note(log_id.index);
+        }
+        Ok(result)
     }
 
     fn stream_append<'s, S>(
@@ -257,7 +273,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         Box::pin(async move {
             let call = client.append_stream(piggyback_commits(requests).map(Wire::into_message));
             let responses = within(OPEN_STREAM_TIMEOUT, call).await?;
-            let gate = &self.link.gate;
+            let Link { gate, reversions, .. } = &*self.link;
+            let acknowledged = &mut self.acknowledged;
             let results = stream::try_unfold(responses, move |mut responses| async move {
                 let response = tokio::select! {
                     response = responses.message() => response,
@@ -265,6 +282,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 };
                 let Some(message) = response.map_err(rpc_error)? else { return Ok(None) };
                 Ok::<_, RpcError>(Some((AppendResult::from_message(message).map_err(malformed)?, responses)))
+            });
+            let results = results.inspect(move |result| match result {
+                Ok(Ok(stored)) => *acknowledged = stored.map(|log_id| log_id.index),
+                Ok(Err(AppendError::Conflict { log_id, .. })) => {
+                    if acknowledged.take_if(|index| log_id.index <= *index).is_some() {
+                        reversions.note(log_id.index);
+                    }
+                }
+                Ok(Err(AppendError::HigherVote(_))) | Err(_) => {}
             });
             Ok(Box::pin(results) as BoxStream<'s, _>)
         })

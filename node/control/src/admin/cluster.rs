@@ -49,13 +49,8 @@ pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStat
 pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
     let handle = caller.handle();
     let freshness = caller.access().stamper.freshness();
-    let members = async {
-        let reports = handle.cluster().await;
-        let shrunk_logs = staleness_checks::shrunk_logs(&reports, freshness, handle.cluster()).await;
-        (reports, shrunk_logs)
-    };
-    let ((reports, shrunk_logs), mut holds, policies) =
-        tokio::join!(members, rollout::long_holds(handle), policy_checks::diagnoses(handle));
+    let (reports, mut holds, policies) =
+        tokio::join!(handle.cluster(), rollout::long_holds(handle), policy_checks::diagnoses(handle));
     let view = handle.catalog().view();
     holds.extend(rollout::pauses(&view.directory));
     let fleet = view.directory.fleet();
@@ -66,7 +61,6 @@ pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
         drained: fleet.drained().collect(),
         preferred_regions: &fleet.placement().regions,
         freshness,
-        shrunk_logs,
     };
     let has_members = !reports.is_empty();
     let mut diagnoses = match has_members {
@@ -220,7 +214,6 @@ mod tests {
             drained: [].into(),
             preferred_regions: &[],
             freshness: Freshness::default(),
-            shrunk_logs: Vec::new(),
         }
     }
 

@@ -22,15 +22,6 @@ pub(super) struct ClusterFacts<'a> {
     /// Where the leader belongs, best first.
     pub(super) preferred_regions: &'a [Name],
     pub(super) freshness: Freshness,
-    pub(super) shrunk_logs: Vec<ShrunkLog>,
-}
-
-/// A follower that lacks entries which it has acknowledged.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct ShrunkLog {
-    pub(super) node_id: u64,
-    pub(super) acknowledged_index: u64,
-    pub(super) last_index: u64,
 }
 
 pub(super) fn is_current(status: &NodeStatus, freshness: Freshness) -> bool {

@@ -3,47 +3,22 @@
 //! `meridian status` prints no advice, so a finding names the command that helps.
 
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::{NodeReport, NodeStatus};
-use meridian_serve::config::Freshness;
+use meridian_replication::NodeStatus;
 use meridian_serve::observability::diagnosis::{Subject, problems_or};
 
-use super::facts::{ClusterFacts, ShrunkLog, is_current};
+use super::facts::{ClusterFacts, is_current};
 use super::links::{self, Link};
 
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let left_behind = seen.answers().filter(|(_, status)| seen.is_left_behind(status));
     let mut findings = Vec::from_iter(left_behind.map(|(_, status)| stale(status)));
     findings.extend(links::broken(seen).into_iter().map(|link| broken_link(seen, link)));
-    findings.extend(seen.shrunk_logs.iter().map(|log| shrunk_log(seen, log)));
     problems_or(findings, || {
         let current = seen.answers().filter(|(_, status)| is_current(status, seen.freshness)).count();
         let members = seen.reports.len();
         (current == members)
             .then(|| Subject::Staleness.ok(format!("{current} of {members} members are current")))
     })
-}
-
-/// Finds the stale followers whose log ends before the index that they have acknowledged.
-///
-/// Awaits `later` only to confirm a suspicion, because a follower may have answered before the leader did.
-pub(super) async fn shrunk_logs(
-    reports: &[NodeReport],
-    freshness: Freshness,
-    later: impl Future<Output = Vec<NodeReport>>,
-) -> Vec<ShrunkLog> {
-    let Some(leader) = super::leader(reports) else { return Vec::new() };
-    let shrunk = |report: &NodeReport| {
-        let status = report.status.as_ref().ok()?;
-        let acknowledged_index = *leader.acknowledged.get(&report.node_id)?;
-        // The leader of a later term may have removed entries that were not committed.
-        let is_shrunk = status.term == leader.term && status.last_index < acknowledged_index;
-        let log = ShrunkLog { node_id: report.node_id, acknowledged_index, last_index: status.last_index };
-        (is_shrunk && !is_current(status, freshness)).then_some(log)
-    };
-    match reports.iter().find_map(shrunk) {
-        Some(_) => later.await.iter().filter_map(shrunk).collect(),
-        None => Vec::new(),
-    }
 }
 
 /// The text has no time, because a drill compares the problems before and after its fault.
@@ -79,27 +54,12 @@ fn broken_link(seen: &ClusterFacts<'_>, Link { near, far }: Link) -> Diagnosis {
     Subject::Staleness.needs_human(text, "let the two nodes reach each other's peer ports again")
 }
 
-fn shrunk_log(seen: &ClusterFacts<'_>, log: &ShrunkLog) -> Diagnosis {
-    let ShrunkLog { node_id, acknowledged_index, last_index } = log;
-    let way_out = match links::successor(seen, &[]) {
-        Some(next) => format!("`meridian leader transfer --to {}`", next.node_id),
-        None => "a restart of the leader".to_owned(),
-    };
-    Subject::Staleness.needs_human(
-        format!(
-            "the log of node {node_id} has gone back from entry {acknowledged_index} to {last_index}, as with an old image of its \
-             disk; it catches up only after {way_out}"
-        ),
-        "never start a node from a copy of its disk, because it forgets its votes and the changes that it has acknowledged. \
-         If no copy was used, the disk loses synced writes: follow `meridian help replace-a-lost-node`",
-    )
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_model::Name;
     use meridian_proto::admin::diagnosis::Severity;
+    use meridian_replication::NodeReport;
 
     use super::super::tests::{answered, facts};
     use super::*;
@@ -172,20 +132,5 @@ mod tests {
         let mut reports = cluster([&[2, 3], &[1], &[1]]);
         reports[2].status = Err("no answer".to_owned());
         assert_eq!(problems(&facts(&reports, 2)), ["the link between node 2 and node 3 is broken"]);
-    }
-
-    #[tokio::test]
-    async fn log_has_shrunk_only_if_a_later_report_confirms_it() {
-        let mut reports = cluster([&[2, 3], &[1, 3], &[1, 2]]);
-        status(&mut reports[0]).acknowledged = [(2, 95), (3, 95)].into();
-        status(&mut reports[2]).staleness_ms = None;
-        for (term, last_index, is_shrunk) in [(3, 91, true), (3, 95, false), (4, 91, false)] {
-            let mut later = reports.clone();
-            status(&mut later[2]).term = term;
-            status(&mut later[2]).last_index = last_index;
-            let found = shrunk_logs(&reports, Freshness::default(), async { later }).await;
-            let expected = is_shrunk.then_some(ShrunkLog { node_id: 3, acknowledged_index: 95, last_index });
-            assert_eq!(found, Vec::from_iter(expected), "term {term}, index {last_index}");
-        }
     }
 }

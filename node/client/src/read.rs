@@ -26,6 +26,9 @@ type Failures = Vec<(Arc<Peer>, AttemptError)>;
 pub(crate) enum ReadMode {
     /// One node at a time, for costly calls and for operators.
     Plain,
+    /// Like `Plain`, and first the node that took this client's last change. That is the leader if the client reaches it,
+    /// and only the leader is sure to reach all current nodes.
+    AfterChange,
     /// One node at a time, and each may take as long as the call.
     Patient,
     /// For reads that applications wait for.
@@ -78,7 +81,9 @@ impl Caller {
         self.counters.reads.fetch_add(1, Relaxed);
         self.retries.earn();
         let mut call = match mode {
-            ReadMode::Plain => Call::new(&self.pool, self.deadline, self.attempt_timeout),
+            ReadMode::Plain | ReadMode::AfterChange => {
+                Call::new(&self.pool, self.deadline, self.attempt_timeout)
+            }
             ReadMode::Patient => Call::new(&self.pool, self.deadline, self.deadline),
             ReadMode::Hedged { .. } => {
                 self.hedges.earn();
@@ -92,8 +97,16 @@ impl Caller {
             let mut peers = round.peers;
             match (mode, mode.max_staleness()) {
                 (_, Some(max_staleness)) => put_stale_behind(&mut peers, max_staleness),
-                (ReadMode::Plain | ReadMode::Patient, None) => put_stale_behind(&mut peers, Duration::ZERO),
+                (ReadMode::Plain | ReadMode::AfterChange | ReadMode::Patient, None) => {
+                    put_stale_behind(&mut peers, Duration::ZERO)
+                }
                 (ReadMode::Hedged { .. }, None) => {}
+            }
+            if mode == ReadMode::AfterChange
+                && let Some(leader) = self.pool.leader().filter(|leader| leader.is_healthy(Instant::now()))
+            {
+                peers.retain(|peer| !Arc::ptr_eq(peer, &leader));
+                peers.push_front(leader);
             }
             let mut reached = false;
             while let Some(peer) = peers.pop_front() {

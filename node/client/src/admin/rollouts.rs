@@ -27,7 +27,7 @@ impl Client {
                     answer => answer,
                 }
             };
-            self.caller.read_current(ReadMode::Plain, message, send).await
+            self.caller.read_current(ReadMode::AfterChange, message, send).await
         })
     }
 
@@ -40,7 +40,7 @@ impl Client {
             let send = |stubs: Stubs, request| async move {
                 if_implemented(stubs.admin_v2().describe_rollouts(request).await)
             };
-            if let Some(described) = self.caller.read_current(ReadMode::Plain, message, send).await? {
+            if let Some(described) = self.caller.read_current(ReadMode::AfterChange, message, send).await? {
                 return Ok(described);
             }
             let mut described = DescribeRolloutsResponse::default();

@@ -176,13 +176,18 @@ impl Goal {
     }
 
     fn not_in_time(self, missing: &[String]) -> CommandError {
-        let (what, still) = match self {
-            Goal::Drained => ("safe to stop", "the nodes that have heard of the drain go on with it"),
-            Goal::Serving => ("back in service", "the nodes go on coming back"),
+        let (what, still, way_back) = match self {
+            Goal::Drained => (
+                "safe to stop",
+                "the nodes that have heard of the drain go on with it",
+                ". `meridian undrain` puts them back into service",
+            ),
+            Goal::Serving => ("back in service", "the nodes go on coming back", ""),
         };
         let request = format!("not {what} in time: {}", missing.join("; "));
-        CommandError::new(Kind::NotInTime, request)
-            .hint(format!("{still}: wait for them with the same command, or look with `meridian status`"))
+        let hint =
+            format!("{still}: wait for them with the same command, or look with `meridian status`{way_back}");
+        CommandError::new(Kind::NotInTime, request).hint(hint)
     }
 
     /// Describes each node that has not reached this state. An unreachable node counts as not having reached
@@ -293,7 +298,8 @@ mod tests {
         assert_eq!(
             problem.text(),
             "error: not safe to stop in time: node 1 has 2 streams left\n\
-             hint: the nodes that have heard of the drain go on with it: wait for them with the same command, or look with `meridian status`"
+             hint: the nodes that have heard of the drain go on with it: wait for them with the same command, or look with `meridian status`. \
+             `meridian undrain` puts them back into service"
         );
         assert!(problem.json().contains(r#""code":"not_in_time""#), "{}", problem.json());
     }

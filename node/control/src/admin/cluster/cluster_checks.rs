@@ -129,7 +129,9 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         let facts = Vec::from_iter(facts.into_iter().flatten()).join(", and ");
         let advice = match silent.is_empty() {
             true => "stop no other voter until it has caught up",
-            false => "start it again. If it is gone for good, follow `meridian help replace-a-lost-node`",
+            false => {
+                "start it again, or mend its network if it runs. If it is gone for good, follow `meridian help replace-a-lost-node`"
+            }
         };
         Subject::Quorum.needs_human(format!("no further voter may be lost: {facts}"), advice)
     } else {

@@ -39,8 +39,8 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
             Err(problem) => Subject::Members.needs_human(
                 format!("node {id}: {problem}"),
                 format!(
-                    "see whether it runs, and what its log says last; `meridian doctor --config FILE` on its machine says \
-                     why it would not start{removal}"
+                    "see whether it runs. If it does, it is cut off and may serve old flags: mend the routes to its peer port. \
+                     Otherwise read its log; `meridian doctor --config FILE` on its machine says why it would not start{removal}"
                 ),
             ),
             Ok(status) if status.service != ServiceState::Serving as u32 => Subject::Members.warning(

@@ -60,12 +60,16 @@ class Visitors:
 
     def __init__(self, stack: ExitStack, log: Path, host: str, port: int, key: str, address: IPv4Address, limit: int) -> None:
         self.limit = limit
-        self.count = limit + max(40, limit // 20)
+        self.count = self.beyond(limit)
         self.logs = []
         for first in range(0, self.count, VISITORS_PER_PROCESS):
             self.logs.append(log.with_suffix(f".{first}"))
             words = [host, port, key, address + first, min(VISITORS_PER_PROCESS, self.count - first)]
             start(stack, sys.executable, Path(__file__).resolve(), *map(str, words), log=self.logs[-1])
+
+    @staticmethod
+    def beyond(limit: int) -> int:
+        return limit + max(40, limit // 20)
 
     def newest(self, figure: str) -> int:
         lines = [log.read_text().split("\n")[-2:-1] for log in self.logs]

@@ -37,6 +37,8 @@ MAX_FAILED_STOPS = 3
 
 # Each asks once a second. Together with the SDKs, they use half of the project's quota.
 POLLERS_PER_FAMILY = 3
+# There, the agent and the SDKs have the same key and address. A third poller would bring them to their fair share.
+POLLERS_BEHIND_THE_NAT = 2
 # A loop has emptied its buckets by then.
 ONSET_S = 1
 MIN_SPIKE_S = 8
@@ -199,7 +201,8 @@ class Run:
     def polling(self, victims: list[Target], nat: bool) -> Iterator[Outcomes]:
         """Yields the outcomes by place. The pollers have a config when the block begins."""
         outcomes: Outcomes = {target.place: [] for target in victims}
-        pollers = [Poller(target, None if nat else self.addresses()) for target in victims * POLLERS_PER_FAMILY]
+        count = POLLERS_BEHIND_THE_NAT if nat else POLLERS_PER_FAMILY
+        pollers = [Poller(target, None if nat else self.addresses()) for target in victims * count]
         is_over = threading.Event()
 
         def poll(number: int, poller: Poller) -> None:
@@ -295,7 +298,7 @@ class Run:
         def cause(stack: ExitStack) -> list[Visitors]:
             crowds = []
             for place in places:
-                server, first = self.at(place)[0], self.addresses(2 * limit)
+                server, first = self.at(place)[0], self.addresses(Visitors.beyond(limit))
                 crowds.append(Visitors(stack, self.directory / place, server.host, server.http_port, public, first, limit))
             until(lambda: all(crowd.have_arrived() for crowd in crowds))
             return crowds

@@ -149,22 +149,28 @@ fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
     assert_eq!(value(&cluster.nodes[2], &key).as_deref(), Some("stopped again"));
 }
 
+/// How far a node has come while it catches up. Its metrics have only the index that it serves.
+fn hidden_index(node: &Node, key: &str) -> Option<f64> {
+    let refusal = fetch_as_flagd(node, key).err()?;
+    let (_, step) = refusal.message().split_once("catching up: applied ")?;
+    step.split(' ').next()?.parse().ok()
+}
+
 /// Lets node 3 apply `step`, but not the publish after it, and then ends the other voters.
 fn lose_leader_after(step: impl FnOnce(&ManualCluster)) -> Fixture {
     let mut fixture = fixture();
     let Fixture { cluster, link, key, .. } = &mut fixture;
-    let applied = |node: &Node| node.metric("meridian_raft_applied_index").unwrap();
     cluster.meridian(&["env", "create", "shop/test"]).ok();
     link.allow(0);
     step(cluster);
-    let step_index = applied(&cluster.nodes[0]);
+    let step_index = cluster.nodes[0].metric("meridian_raft_applied_index").unwrap();
     // It is too large to share an append with the step.
     let large = file(json!({"filler": filler(3_000_000)}).to_string());
     cluster.meridian(&["publish", "shop/test", large.path().to_str().unwrap(), "--format", "json"]).ok();
-    until("node 3 knows what it lacks", || fetch_as_flagd(&cluster.nodes[2], key).is_err());
+    until("node 3 knows what it lacks", || hidden_index(&cluster.nodes[2], key).is_some());
     until("node 3 has the step", || {
         link.allow(FREE_BYTES);
-        applied(&cluster.nodes[2]) >= step_index
+        hidden_index(&cluster.nodes[2], key).is_some_and(|index| index >= step_index)
     });
     cluster.nodes[..2].iter_mut().for_each(Node::kill);
     fixture

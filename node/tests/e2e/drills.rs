@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::support::{ManualCluster, http_get, signal, until};
+use super::support::{ManualCluster, fetch_from, signal, until};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
 fn cluster() -> ManualCluster {
@@ -98,8 +98,11 @@ fn drill_in_unsafe_state_is_refused() {
     let config = fs::read_to_string(&full.config).unwrap();
     fs::write(&full.config, config + "[limits]\ntotal_per_s = 1\ntotal_burst = 1\n").unwrap();
     signal(full.pid(), Signal::HUP);
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok();
+    // Only the refusal of a light client is a failed read, so each request has a new address.
+    let mut hosts = 10..;
     until("the refusals are counted", || {
-        http_get(&full.listen.http.to_string(), "/v1/projects/shop/environments/live/config");
+        fetch_from(full, key.trim(), hosts.by_ref().take(30));
         let failed = cluster.status()[0]["answers"]["failed"].as_u64();
         failed >= Some(10)
     });

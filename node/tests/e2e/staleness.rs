@@ -15,15 +15,13 @@ fn words(line: &str) -> Vec<&str> {
 fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
     let cluster = ManualCluster::seeded(3, FLAGS);
     cluster.meridian(&words("leader transfer --to 1")).ok();
-    let [_, third, far] = &cluster.nodes[..] else { panic!("three nodes") };
+    let [near, third, far] = &cluster.nodes[..] else { panic!("three nodes") };
     let is_stale = || far.metric(r#"meridian_member_current{node="3"}"#) == Some(0.0);
     until("node 3 is current", || !is_stale());
     let _drill = cluster.start_drill(&words("peer-cut 3 --from 1"), is_stale);
 
     let stop = third.meridian(&words("flag stop shop/live checkout --now --reason INC-1"));
-    stop.says(&[
-        "counted clients have the stop; node 3 in r3 has not received version 2, so its clients may lack it",
-    ]);
+    stop.says(&["counted clients have the stop; node 3 in r3 does not answer, so its clients may lack it"]);
 
     let check = third.meridian(&words("status --check"));
     assert_eq!(check.code, 10);
@@ -35,6 +33,10 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
 
     cluster.meridian(&words("leader transfer --to 2")).ok();
     until("node 3 has the stop", || far.meridian(&words("get shop/live")).stdout.contains("false"));
+
+    // Node 1 still does not reach node 3, so the new leader must count.
+    let stop = near.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
+    assert!(!stop.contains("may lack it"), "{stop}");
 }
 
 #[test]

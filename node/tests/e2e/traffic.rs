@@ -1,34 +1,9 @@
 //! An operator sees the source of a spike and its victims.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
-use futures::future::join_all;
 use meridian_model::KeyHash;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpSocket;
 
-use super::support::{ManualCluster, Node, SOON, eventually, meridian_with, until};
-
-const CONFIG: &str = "/v1/projects/shop/environments/live/config";
-
-/// Fetches `shop/live` at the same time from each address `127.0.0.0` plus `hosts`, and returns how many were served.
-fn fetch(node: &Node, key: &str, hosts: impl IntoIterator<Item = u32>) -> usize {
-    let request = format!(
-        "GET {CONFIG} HTTP/1.1\r\nhost: x\r\nconnection: close\r\nauthorization: Bearer {key}\r\n\r\n"
-    );
-    let is_served = async |host: u32| {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind(SocketAddr::from((Ipv4Addr::from_bits((127 << 24) + host), 0))).unwrap();
-        let mut stream = socket.connect(node.listen.http).await.unwrap();
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response).await.unwrap();
-        response.starts_with(b"HTTP/1.1 200")
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(join_all(hosts.into_iter().map(is_served))).into_iter().filter(|is| *is).count()
-}
+use super::support::{ManualCluster, SOON, eventually, fetch_from, meridian_with, until};
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
     cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
@@ -61,7 +36,7 @@ fn loop_at_an_edge_is_named_also_after_its_key_is_revoked() {
     let upstream = cluster.nodes[0].listen.grpc.to_string();
     let mut edge = cluster.edge(0, &upstream, &run(&cluster, "operator create edge --role edge"));
     edge.start_ready();
-    let flood = || fetch(&edge, &key, [7; 20]);
+    let flood = || fetch_from(&edge, &key, [7; 20]);
     let hides_from_other_team = || {
         let variables = [("MERIDIAN_ENDPOINTS", upstream.as_str()), ("MERIDIAN_TOKEN", other_team.as_str())];
         assert_eq!(
@@ -112,11 +87,11 @@ fn refused_light_clients_are_failed_reads_and_lack_the_stop() {
     let failed_reads = || node.metric(r#"meridian_slo_events_total{slo="reads",region="r1",outcome="bad"}"#);
     node.wait_counted(r#"meridian_slo_events_total{slo="freshness",region="r1",outcome="good"}"#);
 
-    until("the quota holds", || fetch(node, &key, [7; 20]) < 10);
+    until("the quota holds", || fetch_from(node, &key, [7; 20]) < 10);
     // Each wave has new addresses, because a client that asks again and again is heavy.
     let mut newcomers = 10..10;
     until("status names the victims", || {
-        fetch(node, &key, newcomers.end..newcomers.end + 30);
+        fetch_from(node, &key, newcomers.end..newcomers.end + 30);
         newcomers.end += 30;
         run(&cluster, "status").contains("; light clients are refused")
     });
@@ -127,7 +102,9 @@ fn refused_light_clients_are_failed_reads_and_lack_the_stop() {
     let said = run(&cluster, stop);
     assert!(said.contains("these lack it") && said.contains("a limit refuses its requests"), "{said}");
     run(&cluster, &format!("limit clear --key {id}"));
-    until("all clients are served", || fetch(node, &key, newcomers.clone().chain([7])) > newcomers.len());
+    until("all clients are served", || {
+        fetch_from(node, &key, newcomers.clone().chain([7])) > newcomers.len()
+    });
     let said = run(&cluster, stop);
     assert!(!said.contains("lack"), "{said}");
 }

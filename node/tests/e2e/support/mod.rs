@@ -2,6 +2,7 @@
 //!
 //! No daemon outlives the test program, because each one stops when its stdin closes.
 
+mod addresses;
 mod cluster;
 mod collector;
 mod command;
@@ -18,6 +19,7 @@ mod wire;
 
 use std::time::{Duration, Instant};
 
+pub(crate) use addresses::fetch_from;
 pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};

@@ -13,13 +13,14 @@ use meridian_model::facts::Facts;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::reserve;
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::membership::{state_version, ticks};
 use crate::platform::offload;
+use crate::raft::quorum_age;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::leader_clock::Reading;
@@ -32,6 +33,10 @@ use crate::storage::metrics::{Flushes, StorageMetrics};
 use crate::time::millis;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
+
+/// A shorter silence of the voters can be a busy machine, which must not make outcomes unknown.
+const MIN_CUT_OFF_TIME: Duration = Duration::from_secs(1);
+const CUT_OFF_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Bounds the proposals that wait for the log.
 const MAX_PENDING_BYTES: usize = 32 << 20;
@@ -169,7 +174,12 @@ impl Handle {
         }
         self.wait_for_disk(body.len(), deadline).await?;
         let handed_over = step.map(|step| (step, SystemTime::now()));
-        match timeout_at(deadline, self.state.raft.client_write(EncodedCommand(body))).await {
+        let written = tokio::select! {
+            biased;
+            written = timeout_at(deadline, self.state.raft.client_write(EncodedCommand(body))) => written,
+            () = self.cut_off() => return Err(ProposeError::Unknown),
+        };
+        match written {
             Err(_) => Err(ProposeError::Unknown),
             Ok(Ok(written)) => match written.data {
                 Reply::Decided { outcome, committed } => {
@@ -222,8 +232,21 @@ impl Handle {
     /// Fails if this node leads with an expired lease, with which Raft appends no change.
     pub fn check_lease(&self) -> Result<(), ProposeError> {
         let raft = &self.state.raft;
-        let has_expired = raft.with_metrics(crate::raft::quorum_age).is_some_and(|age| age > raft.lease());
+        let has_expired = raft.with_metrics(quorum_age).is_some_and(|age| age > raft.lease());
         if has_expired { Err(self.state.refusal()) } else { Ok(()) }
+    }
+
+    /// Ends when this node leads, and the other voters have had the time to replace it. A call that waited on would keep
+    /// its client from the new leader.
+    async fn cut_off(&self) {
+        let raft = &self.state.raft;
+        let patience = (2 * raft.lease()).max(MIN_CUT_OFF_TIME);
+        loop {
+            sleep(CUT_OFF_CHECK_INTERVAL).await;
+            if raft.with_metrics(quorum_age).is_some_and(|age| age > patience) {
+                return;
+            }
+        }
     }
 
     /// Says how many voters this node reaches, if it has no working leader and they are not a majority. Waits for no peer.
@@ -352,7 +375,11 @@ impl Handle {
         timeout: Duration,
     ) -> Result<(Option<Outcome>, u64), BarrierError> {
         let deadline = Instant::now() + timeout;
-        let revision = self.barrier(timeout).await?;
+        let revision = tokio::select! {
+            biased;
+            revision = self.barrier(timeout) => revision?,
+            () = self.cut_off() => return Err(BarrierError::NoLeader),
+        };
         let engine = self.state.raft.engine().map_err(|_| BarrierError::NoLeader)?;
         let decided = engine.with_state_machine(move |machine| {
             let decided = machine.decided(request);

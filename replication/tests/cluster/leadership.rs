@@ -6,7 +6,7 @@ use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
 
 use crate::patience::stretched;
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of, until};
+use crate::support::{Cluster, DEADLINE, TOKEN, eventually, fresh_id, region_of, until};
 
 async fn prefer(cluster: &Cluster, regions: &[&str]) {
     let regions = regions.iter().map(|region| region.parse().unwrap()).collect();
@@ -169,4 +169,20 @@ async fn self_repair_replaces_lost_voter() {
     })
     .await;
     cluster.publish(&at, "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_without_voters_ends_the_changes_that_wait() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    let (mut cluster, _) = Cluster::with_environment(3).await;
+    let leader = cluster.leader().await;
+    for follower in others(leader) {
+        cluster.stop(follower).await;
+    }
+    let handle = &cluster.up[&leader];
+    let proposal = handle.propose(fresh_id(), "test".into(), String::new(), Mutation::Settle, HOUR);
+    let both = async { tokio::join!(proposal, handle.outcome(fresh_id(), HOUR)) };
+    let (proposed, looked_up) = tokio::time::timeout(DEADLINE, both).await.unwrap();
+    assert!(proposed.is_err() && looked_up.is_err(), "{proposed:?}, {looked_up:?}");
+    assert!(handle.check_lease().is_err());
 }

@@ -9,7 +9,7 @@ use crate::pool::Rotation;
 use crate::retry_policy::AttemptError;
 use crate::route::Route;
 use crate::stubs::Stubs;
-use crate::{Endpoint, Error};
+use crate::{Endpoint, Error, probe};
 
 /// Attempts at a named node without a pause. Two nodes may name each other while leadership moves.
 const MAX_CONSECUTIVE_HINTS: u32 = 2;
@@ -80,9 +80,10 @@ impl Caller {
         let mut hints_in_a_row = 0;
         let mut in_doubt = false;
         let mut route = Route::new(self.forwarded_for.is_none());
-        let mut next = self.pool.leader();
+        let mut next = None;
         loop {
-            let peer = match next.take() {
+            // Another call may have found the leader meanwhile.
+            let peer = match next.take().or_else(|| self.pool.leader()) {
                 Some(peer) => peer,
                 None => match rotation.next(&self.pool, call.deadline).await {
                     Ok(peer) => peer,
@@ -111,7 +112,14 @@ impl Caller {
                 time.timeout += self.attempt_timeout;
                 request = forwarded(request, leader);
             }
-            next = match self.connect_and_attempt(&peer, time, &request).await {
+            let attempt = async {
+                if route.doubts(&peer) {
+                    // Boxed, so that this rare case does not enlarge every call.
+                    Box::pin(probe::before_others(&self.pool, &peer, time.deadline)).await?;
+                }
+                self.connect_and_attempt(&peer, time, &request).await
+            };
+            next = match attempt.await {
                 Ok(response) => {
                     self.pool.set_leader(Some(peer));
                     return Ok(response);
@@ -131,13 +139,12 @@ impl Caller {
                 // Stay with a known leader, because no other node can make the change.
                 Err(failure @ AttemptError::Limited { .. }) => {
                     call.note(&peer, failure);
-                    next = self.pool.leader();
                     continue;
                 }
                 // A follower has not failed: it still serves reads.
                 Err(AttemptError::Elsewhere { leader, why }) => {
                     call.note_text(&peer.label, why);
-                    route.after_refusal(&self.pool, peer, leader)
+                    route.after_refusal(&self.pool, peer.clone(), leader)
                 }
                 Err(failure) => {
                     in_doubt |= matches!(failure, AttemptError::Ambiguous { .. } | AttemptError::Silent);
@@ -147,10 +154,10 @@ impl Caller {
                     {
                         return Err(give_up(&call, effect, in_doubt));
                     }
-                    route.after_failure(peer)
+                    route.after_failure(peer.clone())
                 }
             };
-            self.pool.set_leader(None);
+            self.pool.forget_leader(&peer);
             let time_is_left = if next.is_some() && hints_in_a_row < MAX_CONSECUTIVE_HINTS {
                 hints_in_a_row += 1;
                 !call.is_over()

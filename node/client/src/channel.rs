@@ -16,6 +16,8 @@ use tower::{BoxError, Service, ServiceExt as _};
 /// Only the peer port has this call. It refuses a caller that names no cluster as invalid.
 const PEER_CALL: &str = "/meridian.raft.v1.PeerService/Identify";
 
+const HEALTH_CALL: &str = "/grpc.health.v1.Health/Check";
+
 /// Bounds a foreign header in a message.
 const MAX_QUOTED_CHARS: usize = 40;
 
@@ -47,6 +49,13 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) fn new(inner: transport::Channel) -> Self {
         Self { inner, is_peer_port: Arc::default() }
+    }
+
+    /// Succeeds with any answer, because even a refusal shows that the node is there.
+    pub(crate) async fn ask_health(self) -> Result<(), transport::Error> {
+        // The prefix of an empty message.
+        let body = Body::new("\0".repeat(5));
+        self.inner.oneshot(anonymous_call(HEALTH_CALL, body)).await.map(drop)
     }
 
     async fn check(self, response: Response<Body>) -> Result<Response<Body>, BoxError> {
@@ -90,10 +99,13 @@ fn header(response: &Response<Body>, name: HeaderName) -> Option<&str> {
     response.headers().get(name)?.to_str().ok()
 }
 
-/// Sends no credential.
+fn anonymous_call(path: &'static str, body: Body) -> Request<Body> {
+    let request = Request::post(path).header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
+    request.body(body).expect("the path and the headers are constant")
+}
+
 async fn has_peer_call(channel: transport::Channel) -> bool {
-    let request = Request::post(PEER_CALL).header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
-    let request = request.body(Body::empty()).expect("the path and the headers are constant");
+    let request = anonymous_call(PEER_CALL, Body::empty());
     let Ok(response) = channel.oneshot(request).await else { return false };
     Status::from_header_map(response.headers()).is_some_and(|status| status.code() == Code::InvalidArgument)
 }

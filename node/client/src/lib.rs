@@ -132,6 +132,7 @@ mod options;
 mod patch;
 mod peer;
 mod pool;
+mod probe;
 mod progress;
 mod read;
 mod reader;

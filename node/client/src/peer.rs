@@ -58,7 +58,7 @@ pub(crate) struct Connection {
     pub(crate) number: u64,
     /// May be set just after the connection opens.
     pub(crate) handshake: HandshakeFailure,
-    opened_at: Instant,
+    pub(crate) opened_at: Instant,
 }
 
 impl Peer {

@@ -128,6 +128,11 @@ impl Pool {
         *lock(&self.leader) = leader;
     }
 
+    /// Keeps another node, because a concurrent call has found that one.
+    pub(crate) fn forget_leader(&self, failed: &Arc<Peer>) {
+        lock(&self.leader).take_if(|leader| Arc::ptr_eq(leader, failed));
+    }
+
     /// The nodes behind the endpoints given, in order of rank.
     pub(crate) fn peers(&self) -> impl Iterator<Item = Arc<Peer>> {
         self.endpoints.iter().flat_map(|resolved| resolved.peers())

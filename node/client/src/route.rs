@@ -36,6 +36,14 @@ impl Route {
         self.forward_to.as_ref()
     }
 
+    /// Whether the next node may be lost. A region's nodes fail together, so after one loss only a hint speaks for a node.
+    pub(crate) fn doubts(&self, peer: &Peer) -> bool {
+        match self.followed {
+            Some(_) => peer.has_failed_within(DETOUR_TIME),
+            None => self.lost.is_some() || peer.has_failed_within(Duration::MAX),
+        }
+    }
+
     /// The next node after a member's refusal. `None` leaves the choice to the rotation.
     pub(crate) fn after_refusal(
         &mut self,

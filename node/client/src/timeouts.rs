@@ -17,16 +17,22 @@ pub(crate) struct Timeouts {
     usual_ping: Duration,
     ping: Duration,
     has_connect_expired: bool,
+    /// The slowest step of opening the last connection.
+    round_trip: Duration,
 }
 
 impl Timeouts {
     pub(crate) fn new(ping: Duration) -> Self {
-        Self { usual_ping: ping, ping, has_connect_expired: false }
+        Self { usual_ping: ping, ping, has_connect_expired: false, round_trip: Duration::ZERO }
     }
 
     /// Grows a timeout for connecting. It doubles only once, because each trial of a lost node costs a call that long.
     pub(crate) fn for_connecting(&self, usual: Duration) -> Duration {
         if self.has_connect_expired { usual.saturating_mul(2) } else { usual }
+    }
+
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.round_trip
     }
 
     pub(crate) fn has_connect_expired(&self) -> bool {
@@ -39,6 +45,7 @@ impl Timeouts {
 
     /// Records the slowest step of opening a connection, and returns the timeout for the pings of that connection.
     pub(crate) fn connected(&mut self, round_trip: Duration) -> Duration {
+        self.round_trip = round_trip;
         self.has_connect_expired &= round_trip > CONNECT_TIMEOUT / 2;
         self.ping = self.ping.max((2 * round_trip).min(MAX_PING_TIMEOUT));
         self.ping

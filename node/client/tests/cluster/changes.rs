@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_client::proto::admin::{ChangeObjectsRequest, CreateProjectRequest, PublishRequest};
-use meridian_client::{Client, Endpoint, Error, Options, forward};
+use meridian_client::{Client, Endpoint, Error, Keepalive, Options, forward};
 use tonic::{Code, Status};
 
 use crate::fake::{Act, Node, client, closed_port, dying, refused};
+use crate::proxy::Proxy;
 
 fn message() -> PublishRequest {
     PublishRequest { project: "shop".into(), environment: "live".into(), ..PublishRequest::default() }
@@ -42,6 +43,25 @@ async fn change_goes_through_a_member_only_if_the_leader_is_out_of_reach() {
         client([older.endpoint.clone(), member.endpoint.clone()]).publish(message()).await.unwrap();
         assert_eq!(member.asked().pop().unwrap().request_id, older.asked()[0].request_id);
     }
+}
+
+#[tokio::test]
+async fn change_does_not_wait_for_each_node_of_a_lost_region() {
+    let follower = Node::start(Act::Follow(None)).await;
+    let region = join_all((0..3).map(|_| Proxy::to(follower.address))).await;
+    let leader = Node::start(Act::Serve).await;
+    let way_to_leader = Proxy::to(leader.address).await;
+    let endpoints = region.iter().chain([&way_to_leader]).map(|proxy| proxy.address.into());
+    // No ping ends a connection, so three attempts of 2, 4 and 8 s would outlast the deadline.
+    let keepalive = Keepalive { timeout: Duration::from_secs(60), ..Keepalive::default() };
+    let client =
+        Client::new(Options { keepalive, ..Options::new(endpoints.chain([leader.endpoint.clone()])) })
+            .unwrap();
+    client.publish(message()).await.unwrap();
+
+    region.iter().chain([&way_to_leader]).for_each(Proxy::silence);
+    client.publish(message()).await.unwrap();
+    assert_eq!(leader.asked().len(), 2);
 }
 
 #[tokio::test]

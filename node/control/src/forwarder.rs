@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_client::tls::Identity;
@@ -13,6 +13,7 @@ use meridian_client::{Client, Endpoint, Error, Options, Resolver, Secret, Tls, f
 use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use meridian_serve::tls::settings::{PeerTls, Settings};
+use parking_lot::Mutex;
 use rustls::RootCertStore;
 
 /// Cheap to clone.
@@ -72,13 +73,32 @@ fn tls(peers: Option<&PeerTls>) -> Tls {
     // The client's error names what is missing.
     let [certificate_pem, key_pem, mut ca_pem] =
         [certificate_file, key_file, ca_file].map(|path| std::fs::read(path).unwrap_or_default());
-    for root in rustls_native_certs::load_native_certs().certs {
-        let text = BASE64_STANDARD.encode(&root);
-        if RootCertStore::empty().add(root).is_ok() {
-            ca_pem.extend_from_slice(
-                format!("\n-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n").as_bytes(),
-            );
-        }
-    }
+    ca_pem.extend_from_slice(system_roots().as_bytes());
     Tls { ca_pem: Some(ca_pem), identity: Some(Identity { certificate_pem, key_pem }), server_name: None }
+}
+
+/// The system's CAs as PEM. They are kept for a minute, because they lie in hundreds of files, and each change that
+/// waits for an election asks a member to forward it.
+fn system_roots() -> Arc<str> {
+    const KEPT_FOR: Duration = Duration::from_secs(60);
+    struct Roots {
+        pem: Arc<str>,
+        read_at: Instant,
+    }
+    static ROOTS: Mutex<Option<Roots>> = Mutex::new(None);
+
+    let read = || {
+        let all = rustls_native_certs::load_native_certs().certs.into_iter();
+        let usable = all.filter(|root| RootCertStore::empty().add(root.clone()).is_ok());
+        let blocks = usable.map(|root| {
+            format!(
+                "\n-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+                BASE64_STANDARD.encode(root)
+            )
+        });
+        Roots { pem: String::from_iter(blocks).into(), read_at: Instant::now() }
+    };
+    let mut roots = ROOTS.lock();
+    roots.take_if(|roots| roots.read_at.elapsed() >= KEPT_FOR);
+    roots.get_or_insert_with(read).pem.clone()
 }

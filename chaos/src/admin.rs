@@ -1,14 +1,16 @@
-//! Sends HTTP requests to a node.
+//! Sends HTTP requests to a node, and connects the gRPC clients of vendors.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::cluster::Cluster;
 
@@ -26,6 +28,21 @@ pub(crate) async fn get(cluster: &Cluster, address: SocketAddr, path: &str) -> a
     let answer = timeout(REQUEST_TIMEOUT, ask).await;
     let answer = answer.with_context(|| format!("{address} did not answer within {REQUEST_TIMEOUT:?}"))?;
     answer.with_context(|| format!("cannot ask {address}"))
+}
+
+pub(crate) async fn grpc_channel(cluster: &Cluster, address: SocketAddr) -> anyhow::Result<Channel> {
+    let endpoint = Endpoint::try_from(format!("http://{address}"))?.connect_timeout(REQUEST_TIMEOUT);
+    let Some(certificates) = &cluster.certificates else { return Ok(endpoint.connect().await?) };
+    let mut config = certificates.trust().rustls()?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let connector = TlsConnector::from(Arc::new(config));
+    let dial = tower::service_fn(move |_| {
+        let connector = connector.clone();
+        async move {
+            connector.connect(address.ip().into(), TcpStream::connect(address).await?).await.map(TokioIo::new)
+        }
+    });
+    Ok(endpoint.connect_with_connector(dial).await?)
 }
 
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> anyhow::Result<String> {

@@ -70,7 +70,7 @@ async fn fetch(cluster: &Cluster, node: usize, key: &str) -> anyhow::Result<()> 
         admin::get(cluster, cluster.address(node, HTTP_PORT), &path).await?;
     }
     let mut flagd =
-        FlagSyncServiceClient::connect(format!("http://{}", cluster.address(node, GRPC_PORT))).await?;
+        FlagSyncServiceClient::new(admin::grpc_channel(cluster, cluster.address(node, GRPC_PORT)).await?);
     let request = FetchAllFlagsRequest { selector: key.to_owned(), ..Default::default() };
     timeout(FETCH_TIMEOUT, flagd.fetch_all_flags(request)).await.map(drop).context("flagd got no response")
 }

@@ -190,7 +190,8 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
                     .show(&settings(listed.ok_or(Error::Malformed { missing: "environment" })?.into()));
             };
             let after = environments::amend(client, &environment, amendment, String::new(), &retry).await?;
-            output.show(&settings(after))
+            let describe = if keep_releases.is_some() { Settings::history } else { Settings::document_size };
+            output.show(&line(settings(after), move |settings, _| describe(settings)))
         }
         EnvCommand::Delete { environment, force, args } => {
             deletions::delete(client, environment.into(), args, force, output).await
@@ -299,26 +300,33 @@ struct Settings {
     keep_releases: u32,
 }
 
-fn settings(after: environments::Environment) -> impl View {
+fn settings(after: environments::Environment) -> Settings {
     let environments::Environment { project, environment, large_documents, kept_releases, .. } = after;
     let keep_releases = kept_releases.unwrap_or(MAX_RELEASES as u32);
     Settings { project, environment, large_documents, keep_releases }
 }
 
-impl View for Settings {
-    fn text(&self, _: u64, to: &mut dyn Write) -> io::Result<()> {
+impl Settings {
+    fn document_size(&self) -> String {
         let takes = if self.large_documents {
             "25 MB; above 4 MiB, Statsig's SDKs must poll over HTTP, and flagd's providers need keys with targets"
         } else {
             "4.19 MB; a larger one that it serves stays until the next publish"
         };
-        let name = format!("{}/{}", clean(&self.project), clean(&self.environment));
-        writeln!(to, "{name} takes documents of up to {takes}")?;
-        writeln!(
-            to,
-            "{name} keeps its newest {} releases, and older ones are gone for good",
-            self.keep_releases
+        format!("{}/{} takes documents of up to {takes}", self.project, self.environment)
+    }
+
+    fn history(&self) -> String {
+        let Self { project, environment, keep_releases, .. } = self;
+        format!(
+            "{project}/{environment} keeps its newest {keep_releases} releases, and older ones are gone for good"
         )
+    }
+}
+
+impl View for Settings {
+    fn text(&self, _: u64, to: &mut dyn Write) -> io::Result<()> {
+        writeln!(to, "{}\n{}", clean(&self.document_size()), clean(&self.history()))
     }
 }
 

@@ -227,7 +227,12 @@ impl Methods {
         match self {
             Self::Get if !is_get => Err(only_get().with(ALLOW, "GET,HEAD")),
             Self::Post if !is_post => {
-                Err(refusal("this path takes only POST", "use POST").with(ALLOW, "POST"))
+                // A browser's preflight gets here only if the configuration allows no origin.
+                let hint = match *method {
+                    Method::OPTIONS => "for a page of another origin, set `http.allowed_origins`",
+                    _ => "use POST",
+                };
+                Err(refusal("this path takes only POST", hint).with(ALLOW, "POST"))
             }
             Self::GetOrPost | Self::Any if !is_get && !is_post => {
                 let hint = "use GET or POST; publish with `meridian publish`";

@@ -13,6 +13,7 @@ pub const STOP_GUESSED: &str = "stop/guessed";
 pub const STOP_NONE: &str = "stop/none";
 pub const STOP_UNFORCED: &str = "stop/unforced";
 pub const STOP_UNGUARDED: &str = "stop/unguarded";
+pub const STOP_WAITS: &str = "stop/waits";
 
 /// Begins each rule about a stop.
 pub const STOP_PREFIX: &str = "stop/";

@@ -192,8 +192,9 @@ pub mod rule {
         STOP_NOT_RESUMED = "stop/not-resumed";
         STOP_RESTORED = "stop/after-restore";
         STOP_SAFE_VALUE = "stop/safe-value";
+        STOP_SAME_RULES = "stop/same-rules";
         STOP_STILL_OFF = "stop/still-off";
-        STOP_WAITS = "stop/waits";
+        STOP_WAITS = meridian_proto::rule::STOP_WAITS;
         STOP_TOO_LARGE = "stop/too-large-for-grpc";
         STOP_UNFORCED = meridian_proto::rule::STOP_UNFORCED;
         STOP_UNGUARDED = meridian_proto::rule::STOP_UNGUARDED;

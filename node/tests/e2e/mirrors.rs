@@ -428,13 +428,42 @@ fn resume_waits_for_the_correction_that_the_mirror_holds() {
 
     let said = it.run("flag resume ENV a --now --reason mended");
     assert!(said.code == 1 && said.stderr.contains("`meridian rollout abort corrected/live"), "{said:#?}");
-    it.run("flag resume ENV b --now --reason harmless").ok();
+    it.run("flag resume ENV b --now --reason harmless").says(&["stop/same-rules"]);
     assert_eq!(["a", "b"].map(|gate| it.is_on(gate)), [false, true]);
 
     it.run("rollout abort ENV --reason bad").ok();
     it.once().says(&["published"]);
     it.run("flag resume ENV a --now --reason mended").ok();
     assert_eq!((it.is_on("a"), it.salt("a")), (true, json!("good")));
+}
+
+#[test]
+fn resume_waits_for_the_next_poll_of_a_running_mirror() {
+    let (it, vendor) = Mirrored::of_stand_in("hasty", "statsig");
+    vendor.serve(salted(project(1, &[]), "a", "bad"));
+    it.once().ok();
+    it.run("flag stop ENV a").ok();
+    let mut running = it.start("mirror run ENV SOURCE --interval 3s");
+    assert!(running.line().unwrap().contains("unchanged"));
+    vendor.serve(salted(project(2, &[]), "a", "good"));
+    let said = it.run("flag resume ENV a").ok();
+    assert!(!said.contains("stop/same-rules"), "{said}");
+    assert_eq!((it.is_on("a"), it.salt("a")), (true, json!("good")));
+}
+
+#[test]
+fn mirror_stays_current_after_a_resume_during_its_rollout() {
+    let (it, vendor) = Mirrored::of_stand_in("resumed", "statsig");
+    it.run("mirror add ENV SOURCE --rollout slow").ok();
+    vendor.serve(salted(project(1, &[]), "a", "bad"));
+    it.once().ok();
+    it.run("flag stop ENV a --now --reason harm").ok();
+    vendor.serve(salted(project(2, &[]), "a", "good"));
+    it.once().ok();
+    it.run("flag resume ENV a --now --reason mended").says(&["stop/waits"]);
+    it.once().says(&["unchanged"]);
+    it.run("rollout abort ENV --reason wrong").ok();
+    assert!(!it.is_on("a"));
 }
 
 #[test]

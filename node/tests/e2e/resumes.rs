@@ -144,6 +144,7 @@ fn no_region_resumes_into_older_rules() {
     let review = staged.run(&format!("flag enable ENV cart {NOW} --dry-run"));
     review.says(&["after:  5 %", "in the other regions:", "after:  everybody", "stop/not-resumed"]);
     staged.run(&format!("flag resume ENV cart {NOW}")).says(&["after:  5 %", "after:  nobody", "stop/waits"]);
+    staged.run(&format!("flag resume ENV cart {NOW}")).says(&["ends only with the running rollout"]);
     staged.run("flag list ENV").says(&["stopped elsewhere"]);
     staged.run("status").says(&["it ends with the rollout of version"]);
     assert_eq!(staged.served(), unleash(true, 5));

@@ -219,6 +219,12 @@ pub struct Look {
     /// For people: why the environment does not have the source's state, and the way out. At most 1 KiB is kept.
     #[prost(string, tag = "2")]
     pub problem: ::prost::alloc::string::String,
+    /// How long the look took. It has seen what the source had before it began.
+    #[prost(uint64, tag = "3")]
+    pub duration_ms: u64,
+    /// The mirror's pause between two looks. 0: no further look follows, or the mirror is older than 0.4.0.
+    #[prost(uint64, tag = "4")]
+    pub interval_ms: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

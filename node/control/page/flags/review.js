@@ -459,6 +459,8 @@ class Review {
     if (queued) return this.conclude(`Queued. ${timing(outcome)}`);
     const stops = outcome.stops ?? [];
     if (!release && stops.length > 0) return this.conclude("The stop is in force. Users get the same as before.");
+    if (!release && outcome.warnings.some(({ rule }) => rule === "stop/waits"))
+      return this.conclude("Each region keeps the stop until the running rollout reaches it.");
     if (!release && changes.some(({ resume }) => resume)) return this.conclude("The stop has ended. Users get the same as before.");
     if (!release) return this.conclude("All of this is so already. Nothing was published.");
     const stopped =

@@ -116,6 +116,10 @@ impl Pins<'_> {
         if planted("stops-skip-source") && writer.origin == Origin::Apply {
             pins.retain(|(_, pin)| pin.stop.is_none());
         }
+        // A mirror's document follows the running rollout, so a stop that ends with that rollout does not bind it.
+        if writer.origin == Origin::Mirror {
+            pins.retain(|(_, pin)| pin.stop.is_none() || pin.ends_with.is_none());
+        }
         pin_check.is_unchecked = match sent {
             Some(_) => served.is_empty() && makes.is_some() && head > 0,
             None => makes.is_some() || !pins.is_empty(),

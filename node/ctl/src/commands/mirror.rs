@@ -3,6 +3,7 @@
 mod config;
 mod formats;
 mod lists;
+pub(super) mod next_sync;
 mod repeat;
 mod source;
 pub(super) mod status;

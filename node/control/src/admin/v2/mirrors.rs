@@ -70,7 +70,9 @@ pub(super) async fn report_look(
     if let Some(look) = request.look {
         let known = STATES.into_iter().find(|(_, named)| *named == look.state());
         let (state, _) = known.ok_or_else(|| Status::invalid_argument("the look has no known state"))?;
-        caller.shared.writes.syncs().report(&at, SyncStatus::new(state, look.problem));
+        let pb::Look { problem, duration_ms, interval_ms, .. } = look;
+        let status = SyncStatus { duration_ms, interval_ms, ..SyncStatus::new(state, problem) };
+        caller.shared.writes.syncs().report(&at, status);
         if state == MirrorState::Current && !mirror.accepted.is_empty() {
             let amendment = Amendment::Mirror(MirrorChange::EndAcceptance);
             let end = Mutation::Amend { environment: at.clone(), amendment, reason: String::new() };
@@ -79,7 +81,7 @@ pub(super) async fn report_look(
     }
     let mut response = ReportLookResponse::default();
     response.newest_version = directory.head(&at);
-    response.stamp = stamp(directory, &at, mirror);
+    response.stamp = stamp(caller, directory, &at, mirror);
     response.pause = SyncStatus::of_pause(&at, mirror).map(look);
     Ok(response)
 }
@@ -134,16 +136,22 @@ pub(super) fn look(look: SyncStatus) -> pb::Look {
     let named = STATES.into_iter().find(|(state, _)| *state == look.state);
     message.set_state(named.map_or(pb::MirrorState::Unspecified, |(_, named)| named));
     message.problem = look.problem;
+    message.duration_ms = look.duration_ms;
+    message.interval_ms = look.interval_ms;
     message
 }
 
 /// Covers what operators change to get a document through. A mirror sends its document again now and then for the rest.
-fn stamp(directory: &Directory, at: &EnvironmentRef, mirror: &Mirror) -> u64 {
+fn stamp(caller: &Caller, directory: &Directory, at: &EnvironmentRef, mirror: &Mirror) -> u64 {
     let mut hasher = DefaultHasher::new();
     directory.environment(at).map(|it| (it.head, it.takes_large_documents)).hash(&mut hasher);
     directory.running_rollout(at).map(|running| running.version).hash(&mut hasher);
     directory.pins(at).for_each(|(number, _)| number.hash(&mut hasher));
     directory.chosen_policy(at).hash(&mut hasher);
     (mirror.order, &mirror.accepted).hash(&mut hasher);
+    // A new leader lacks the waiting document, which a resume is checked against.
+    if directory.pins(at).any(|(_, pin)| pin.stop.is_some()) {
+        caller.handle().status().term.hash(&mut hasher);
+    }
     hasher.finish()
 }

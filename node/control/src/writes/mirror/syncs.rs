@@ -18,6 +18,9 @@ pub(crate) struct SyncStatus {
     pub(crate) state: State,
     /// Why the environment does not have the source's state.
     pub(crate) problem: String,
+    /// See `Look` in the contract for these two.
+    pub(crate) duration_ms: u64,
+    pub(crate) interval_ms: u64,
 }
 
 /// See `MirrorState` in the contract.
@@ -68,7 +71,7 @@ impl SyncStatus {
     pub(crate) fn new(state: State, problem: impl Display) -> Self {
         let mut problem = problem.to_string();
         problem.truncate(problem.floor_char_boundary(MAX_TEXT_BYTES));
-        Self { state, problem }
+        Self { state, problem, duration_ms: 0, interval_ms: 0 }
     }
 
     pub(crate) fn of_pause(at: &EnvironmentRef, mirror: &Mirror) -> Option<Self> {

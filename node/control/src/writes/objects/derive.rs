@@ -48,6 +48,8 @@ pub(in crate::writes) struct Derived {
     pub(super) guessed: Vec<Id>,
     /// The resumed flags that stay stopped in the settled document.
     pub(super) waiting: Vec<Id>,
+    /// The resumed flags that no write has changed since their stop.
+    pub(super) uncorrected: Vec<Id>,
     pub(super) publications: Vec<Publication>,
 }
 
@@ -206,7 +208,8 @@ pub(super) async fn derive(
                 changes.iter().filter(|(_, change)| matches!(change, Change::Force(stop) if stop.is_guess));
             let guessed = guessed.map(|(id, _)| id.clone()).collect();
             let ids = changes.into_iter().map(|(id, _)| id).collect();
-            Ok(Derived { draft, ids, changes: asked, guessed, waiting, publications })
+            let uncorrected = resumes.uncorrected(&draft.newest.new);
+            Ok(Derived { draft, ids, changes: asked, guessed, waiting, uncorrected, publications })
         })
         .await
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, resolve};
 use meridian_flags::pins::{held, published_at};
-use meridian_model::pin::{Numbered, Pin};
+use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::{Shown, Version};
@@ -84,6 +84,14 @@ impl Resumes {
         let waiting = stopped.filter(|(id, _)| has_other_form(resumed, newest, id));
         waiting.filter(|_| !planted("resume-into-older-rules")).map(|(id, _)| id.clone()).collect()
     }
+
+    /// The flags that the `resumed` document has as they were before their stop.
+    pub(super) fn uncorrected(&self, resumed: &Index) -> Vec<Id> {
+        let is_same = |id: &Id, resume: &Resume| {
+            resume.before.as_ref().is_some_and(|before| !has_other_form(before, resumed, id))
+        };
+        self.0.iter().filter(|(id, resume)| is_same(id, resume)).map(|(id, _)| id.clone()).collect()
+    }
 }
 
 /// The newest stop of a flag.
@@ -101,7 +109,8 @@ pub(super) fn refuse_ahead_of_mirror(attempt: &Attempt<'_>, derived: &Derived) -
     let pins = attempt.pins().all();
     for (id, change) in derived.ids.iter().zip(&derived.changes) {
         // The mirror does not replace what an operator has corrected here.
-        let is_corrected_here = || pins.iter().any(|(_, pin)| pin.id == *id && pin.stop.is_none());
+        let is_corrected_here =
+            || pins.iter().any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off && !pin.is_reminder);
         if change.intent() == Intent::Resume
             && stop_of(&pins, id).is_some()
             && !is_off(derived, id)
@@ -158,6 +167,11 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
             false => format!("it stays off, because it was last published so; {}", enable_hint(attempt, id)),
         };
         warnings.push(Finding::warning(rule::STOP_STILL_OFF, text));
+    }
+    if derived.uncorrected.contains(id) && !is_off(derived, id) && attempt.directory.mirror(at).is_some() {
+        let text =
+            "users get the rules that were stopped, because the mirror has brought no change of this flag";
+        warnings.push(Finding::warning(rule::STOP_SAME_RULES, text.to_owned()));
     }
     if let Some(rollout) = attempt.directory.running_rollout(at).filter(|_| derived.waiting.contains(id)) {
         let text = format!(

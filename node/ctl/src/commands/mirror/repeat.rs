@@ -51,14 +51,7 @@ pub(super) async fn run(
     let mut mirrors = JoinSet::new();
     for (at, source) in sources {
         mirrors.spawn(repeat(
-            Mirror {
-                client: client.clone(),
-                at,
-                source: Arc::new(source),
-                memory: Memory::default(),
-                awaits_lists: once,
-            },
-            once,
+            Mirror { client: client.clone(), at, source: Arc::new(source), memory: Memory::default(), once },
             output,
         ));
     }
@@ -77,7 +70,7 @@ pub(super) async fn run(
 }
 
 /// Returns an exit code. After its first sync, a mirror ends only if its environment is no longer mirrored.
-async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
+async fn repeat(mut mirror: Mirror, output: Output) -> u8 {
     // The error that the operator has seen last. `None` before the first sync.
     let mut told: Option<String> = None;
     let mut warned = Vec::new();
@@ -125,7 +118,7 @@ async fn repeat(mut mirror: Mirror, once: bool, output: Output) -> u8 {
         if let Some(error) = error.as_ref().filter(|_| told.as_ref() != Some(&text)) {
             output.error(error);
         }
-        if once || is_final {
+        if mirror.once || is_final {
             return error.map_or(exit::OK, |error| error.exit_code());
         }
         told = Some(text);

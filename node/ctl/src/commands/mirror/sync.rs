@@ -32,8 +32,8 @@ pub(super) struct Mirror {
     pub(super) at: EnvironmentName,
     pub(super) source: Arc<Source>,
     pub(super) memory: Memory,
-    /// A sync waits for its lists, because no other sync follows.
-    pub(super) awaits_lists: bool,
+    /// No other sync follows, so this one waits for its lists.
+    pub(super) once: bool,
 }
 
 #[derive(Default)]
@@ -76,7 +76,8 @@ pub(super) struct Outcome {
 impl Mirror {
     /// An error is about the cluster or about a local file. A failure of the source is an outcome.
     pub(super) async fn sync(&mut self) -> Result<Outcome, CommandError> {
-        let Self { client, at, source, memory, awaits_lists } = self;
+        let Self { client, at, source, memory, once } = self;
+        let started = Instant::now();
         let key = source.args.key(source.format)?;
         let source_client = source.client(&key)?;
         let target = Target { client, at, source: identity(source.format, &key) };
@@ -92,9 +93,7 @@ impl Mirror {
         });
         let validator = memory.sent.as_ref().and_then(|sent| sent.validator.clone());
         outcome.status = match source_client.fetch(validator.as_deref()).await {
-            Ok(download) => {
-                memory.copy(&target, source, *awaits_lists, download, begun.stamp, &mut outcome).await?
-            }
+            Ok(download) => memory.copy(&target, source, *once, download, begun.stamp, &mut outcome).await?,
             Err(failure) => {
                 outcome.retry_after = Some(failure.retry_after);
                 status(failure.state, failure.text)
@@ -106,6 +105,8 @@ impl Mirror {
                 *text = text.replace(source_client.key, "…");
             }
         }
+        outcome.status.duration_ms = started.elapsed().as_millis() as u64;
+        outcome.status.interval_ms = if *once { 0 } else { source.interval.as_millis() as u64 };
         target.report(Some(outcome.status.clone())).await?;
         Ok(outcome)
     }

@@ -17,7 +17,7 @@ use super::arrival::Arrival;
 use crate::commands::publish::Overrides;
 use crate::commands::queue::ticket;
 use crate::commands::rollout::wait::WaitArgs;
-use crate::commands::{history, write};
+use crate::commands::{history, mirror, write};
 use crate::error::CommandError;
 use crate::findings;
 use crate::flags::Retry;
@@ -69,6 +69,8 @@ pub(super) async fn send(
     }
     if validate_only {
         options.set_mode(Mode::DryRun);
+    } else if objects.edits.iter().any(|edit| edit.resume) {
+        mirror::next_sync::wait(client, at, output).await?;
     }
     let request = write::request(at, What::Objects(objects.clone()), options, &retry);
     let response = with_details(client.write(request.clone()))
@@ -262,7 +264,9 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
     let Some(release) = &change.release else {
         if switch == Some(RESUMED) && change.pins.iter().any(|met| met.pin.gives.is_some()) {
             let outcome = if change.validate_only { "valid: the stop would end" } else { "the stop ends" };
-            return vec![format!("{outcome}, and {at} stays at version {}", change.newest_version)];
+            let when =
+                if has_warning(change, rule::STOP_WAITS) { " only with the running rollout" } else { "" };
+            return vec![format!("{outcome}{when}, and {at} stays at version {}", change.newest_version)];
         }
         return vec![format!(
             "unchanged: {at} has all of this already, in version {}",

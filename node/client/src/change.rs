@@ -113,7 +113,7 @@ impl Caller {
                 request = forwarded(request, leader);
             }
             let attempt = async {
-                if route.doubts(&peer) {
+                if route.doubts(&self.pool, &peer) {
                     // Boxed, so that this rare case does not enlarge every call.
                     Box::pin(probe::before_others(&self.pool, &peer, time.deadline)).await?;
                 }

@@ -36,12 +36,12 @@ impl Route {
         self.forward_to.as_ref()
     }
 
-    /// Whether the next node may be lost. A region's nodes fail together, so after one loss only a hint speaks for a node.
-    pub(crate) fn doubts(&self, peer: &Peer) -> bool {
-        match self.followed {
-            Some(_) => peer.has_failed_within(DETOUR_TIME),
-            None => self.lost.is_some() || peer.has_failed_within(Duration::MAX),
+    /// Whether the next node may be lost. Nodes often fail together, so after one failure all are doubted but the leader.
+    pub(crate) fn doubts(&self, pool: &Pool, peer: &Peer) -> bool {
+        if self.followed.is_some() || pool.leader().is_some() {
+            return peer.has_failed_within(DETOUR_TIME);
         }
+        self.lost.is_some() || pool.peers().any(|any| any.health().failed_at().is_some())
     }
 
     /// The next node after a member's refusal. `None` leaves the choice to the rotation.

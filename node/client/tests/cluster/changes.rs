@@ -65,6 +65,25 @@ async fn change_does_not_wait_for_each_node_of_a_lost_region() {
 }
 
 #[tokio::test]
+async fn change_passes_over_a_silent_node_after_the_failure_of_another_call() {
+    let node = Node::start(Act::Follow(None)).await;
+    let paused = Proxy::to(node.address).await;
+    let endpoints = [paused.address.into(), closed_port().await, node.endpoint.clone()];
+    // One attempt at the paused node would take the whole deadline.
+    let deadline = Duration::from_secs(3);
+    let keepalive = Keepalive { timeout: Duration::from_secs(60), ..Keepalive::default() };
+    let options = Options { deadline, attempt_timeout: deadline, keepalive, ..Options::new(endpoints) };
+    let client = Client::new(options).unwrap();
+    client.publish(message()).await.unwrap_err();
+
+    paused.silence();
+    node.will(Act::Serve);
+    // The client trusts an answer for half a second.
+    tokio::time::sleep(Duration::from_millis(600)).await;
+    client.publish(message()).await.unwrap();
+}
+
+#[tokio::test]
 async fn client_of_a_member_asks_no_other_to_forward() {
     let member = Node::start(Act::Forward(closed_port().await.to_string())).await;
     let options = Options { deadline: Duration::from_millis(500), ..Options::new([member.endpoint.clone()]) };

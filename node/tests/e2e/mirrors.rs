@@ -463,7 +463,23 @@ fn mirror_stays_current_after_a_resume_during_its_rollout() {
     it.run("flag resume ENV a --now --reason mended").says(&["stop/waits"]);
     it.once().says(&["unchanged"]);
     it.run("rollout abort ENV --reason wrong").ok();
+    it.once().ok();
+    it.run("flag resume ENV a").fails(1, &["a pin keeps the source's change of gate/a out"]);
     assert!(!it.is_on("a"));
+}
+
+#[test]
+fn stopped_rules_return_only_on_request_while_the_source_is_unknown() {
+    let (it, vendor) = Mirrored::of_stand_in("unpolled", "statsig");
+    vendor.serve(project(1, &[]));
+    it.once().ok();
+    it.run("flag stop ENV a").ok();
+    it.write("key", "secret-of-another-project-0123456789");
+    assert_ne!(it.once().code, 0);
+    it.run("flag resume ENV a").fails(1, &["no recent poll", "--again"]);
+    assert!(!it.is_on("a"));
+    it.run("flag resume ENV a --again").says(&["stop/same-rules"]);
+    assert!(it.is_on("a"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ const WORDS = {
 
 /** @type {(owner: Listing["owner"]) => HTMLElement | undefined} */
 export const ownerNotice = (owner) =>
-  owner && h("p", { class: "notice" }, h("span", {}, h("b", {}, WORDS[owner][0]), `${WORDS[owner][1]} You can stop and resume flags here.`));
+  owner && h("p", { class: "notice" }, h("span", {}, h("b", {}, WORDS[owner][0]), `${WORDS[owner][1]} Stops and resumes work here too.`));
 
 /** The edited objects as the file in git has to have them.
  * @type {(changed: Changed[]) => HTMLElement[]} */

@@ -143,17 +143,48 @@ pub(crate) enum Conflict {
         if *.has_pin { format!(" and end its pin with `meridian pin remove {} ID --reason TEXT`", .at) } else { String::new() }
     )]
     OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
-    #[error(
-        "the mirror has yet to publish the source's change of {}, so a resume would serve the older rules: {}, and \
-         resume after the mirror's next release",
-        Shown(.id),
-        if *.has_rollout {
-            format!("wait for the running rollout or end it with `meridian rollout abort {} --reason TEXT`", .at)
-        } else {
-            format!("see the cause in `meridian mirror status {}`", .at)
+    #[error("{}: {}; to resume anyway, add --again", .correction.fact(.id), .correction.way_out(.at))]
+    AheadOfMirror { at: EnvironmentRef, id: Id, correction: Correction },
+}
+
+/// Why the newest version may lack what a mirror's source has of a stopped flag.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Correction {
+    BehindRollout,
+    BehindPin,
+    Held,
+    Unknown,
+}
+
+impl Correction {
+    fn fact(self, id: &str) -> String {
+        let id = Shown(id);
+        match self {
+            Self::BehindRollout | Self::Held => format!(
+                "the mirror has yet to publish the source's change of {id}, so a resume would serve the older rules"
+            ),
+            Self::BehindPin => format!(
+                "a pin keeps the source's change of {id} out, so a resume would serve the stopped rules"
+            ),
+            Self::Unknown => format!(
+                "{id} still has the stopped rules, and the leader has no recent poll of the mirror's source"
+            ),
         }
-    )]
-    AheadOfMirror { at: EnvironmentRef, id: Id, has_rollout: bool },
+    }
+
+    fn way_out(self, at: &EnvironmentRef) -> String {
+        match self {
+            Self::BehindRollout => format!(
+                "wait for the running rollout or end it with `meridian rollout abort {at} --reason TEXT`, and resume \
+                 after the mirror's next release"
+            ),
+            Self::BehindPin => {
+                format!("change the flag at the source once more, or see `meridian pin list {at}`")
+            }
+            Self::Held => format!("see the cause in `meridian mirror status {at}`"),
+            Self::Unknown => "check that `meridian mirror run` runs and reaches its source".to_owned(),
+        }
+    }
 }
 
 impl WriteError {
@@ -171,6 +202,9 @@ impl WriteError {
             }
             Self::Conflict(Conflict::Undo { id, version, .. }) => {
                 Advice::new(&undo(id, *version), &[Remedy::Abort])
+            }
+            Self::Conflict(Conflict::AheadOfMirror { id, correction, .. }) => {
+                Advice::new(&correction.fact(id), &[Remedy::Again])
             }
             _ => return None,
         })

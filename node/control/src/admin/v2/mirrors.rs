@@ -149,7 +149,7 @@ fn stamp(caller: &Caller, directory: &Directory, at: &EnvironmentRef, mirror: &M
     directory.pins(at).for_each(|(number, _)| number.hash(&mut hasher));
     directory.chosen_policy(at).hash(&mut hasher);
     (mirror.order, &mirror.accepted).hash(&mut hasher);
-    // A new leader lacks the waiting document, which a resume is checked against.
+    // A new leader lacks the source's document, which a resume is checked against.
     if directory.pins(at).any(|(_, pin)| pin.stop.is_some()) {
         caller.handle().status().term.hash(&mut hasher);
     }

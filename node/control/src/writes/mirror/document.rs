@@ -123,7 +123,7 @@ pub(super) async fn prepare_mirrored(
         switch_off_under_stops(attempt, index, &mut prepared);
     }
     let has_stop = directory.pins(at).any(|(_, pin)| pin.stop.is_some());
-    attempt.syncs.set_waiting(at, (has_stop && prepared.receipt.hold.is_some()).then(|| index.clone()));
+    attempt.syncs.set_source(at, has_stop.then(|| index.clone()));
     if let Some(facts) = &mut prepared.facts {
         facts.order = order;
     }

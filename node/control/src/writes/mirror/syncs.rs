@@ -50,13 +50,13 @@ struct Entry {
     /// The last good sync, or else the time since which this leader has expected one.
     good_at: Instant,
     last: Option<Reported>,
-    /// The source's document, if it waits while the environment has a stop. It may have the stopped flag's correction.
-    waiting: Option<Arc<Index>>,
+    /// The source's document, while the environment has a stop. It may have the stopped flag's correction.
+    source: Option<Arc<Index>>,
 }
 
 impl Entry {
     fn new() -> Self {
-        Self { good_at: Instant::now(), last: None, waiting: None }
+        Self { good_at: Instant::now(), last: None, source: None }
     }
 }
 
@@ -94,12 +94,12 @@ impl Syncs {
         entry.last = Some(Reported { status, at: now, since });
     }
 
-    pub(super) fn set_waiting(&self, at: &EnvironmentRef, document: Option<Arc<Index>>) {
-        self.0.lock().entry(at.clone()).or_insert_with(Entry::new).waiting = document;
+    pub(super) fn set_source(&self, at: &EnvironmentRef, document: Option<Arc<Index>>) {
+        self.0.lock().entry(at.clone()).or_insert_with(Entry::new).source = document;
     }
 
-    pub(in crate::writes) fn waiting(&self, at: &EnvironmentRef) -> Option<Arc<Index>> {
-        self.0.lock().get(at)?.waiting.clone()
+    pub(in crate::writes) fn source(&self, at: &EnvironmentRef) -> Option<Arc<Index>> {
+        self.0.lock().get(at)?.source.clone()
     }
 
     /// The last sync with its age.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, resolve};
@@ -15,11 +16,14 @@ use meridian_replication::failpoint::planted;
 use super::Derived;
 use super::stops::MAX_WARNINGS;
 use crate::writes::attempt::Attempt;
-use crate::writes::error::as_argument;
-use crate::writes::{Conflict, NamedChange, WriteError};
+use crate::writes::error::{Correction, as_argument};
+use crate::writes::{Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
 
 /// Each one holds an index in memory.
 const MAX_EARLIER_DOCUMENTS: usize = 4;
+
+/// An older sync says nothing about the source. `flag resume` waits this long for a new one.
+const MAX_SYNC_AGE: Duration = Duration::from_secs(30);
 
 /// The stops that a write resumes.
 #[derive(Default)]
@@ -99,29 +103,48 @@ pub(super) fn stop_of<'a>(pins: &'a [Numbered], id: &str) -> Option<&'a Arc<Pin>
     pins.iter().map(|(_, pin)| pin).rfind(|pin| pin.stop.is_some() && *pin.id == *id)
 }
 
-/// Refuses a resume while the flag's correction waits at the mirror, because users would get the rules from before it.
+/// Refuses a resume that may overtake the flag's correction at a mirror's source, because users would get the older rules.
 pub(super) fn refuse_ahead_of_mirror(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), Conflict> {
-    let directory = attempt.directory;
-    let at = &attempt.write.at;
-    let Some(source) = attempt.syncs.waiting(at).filter(|_| directory.follows_mirror(at)) else {
+    let Write { at, options, .. } = attempt.write;
+    if options.again || !attempt.directory.follows_mirror(at) {
         return Ok(());
-    };
+    }
     let pins = attempt.pins().all();
     for (id, change) in derived.ids.iter().zip(&derived.changes) {
-        // The mirror does not replace what an operator has corrected here.
-        let is_corrected_here =
-            || pins.iter().any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off && !pin.is_reminder);
         if change.intent() == Intent::Resume
             && stop_of(&pins, id).is_some()
             && !is_off(derived, id)
-            && !is_corrected_here()
-            && has_other_form(&derived.draft.newest.new, &source, id)
+            && let Some(correction) = missing_correction(attempt, derived, id)
         {
-            let has_rollout = directory.running_rollout(at).is_some();
-            return Err(Conflict::AheadOfMirror { at: at.clone(), id: id.clone(), has_rollout });
+            return Err(Conflict::AheadOfMirror { at: at.clone(), id: id.clone(), correction });
         }
     }
     Ok(())
+}
+
+fn missing_correction(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Option<Correction> {
+    let Attempt { directory, syncs, write, .. } = attempt;
+    let at = &write.at;
+    let is_uncorrected = derived.uncorrected.contains(id);
+    let source = syncs.source(at);
+    let last = syncs.last(at);
+    let is_current = last.as_ref().is_some_and(|(last, _)| last.state == MirrorState::Current);
+    if source.as_ref().is_some_and(|source| has_other_form(&derived.draft.newest.new, source, id)) {
+        let is_pinned =
+            directory.pins(at).any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off && !pin.is_reminder);
+        return match directory.running_rollout(at) {
+            // The mirror does not replace what an operator has corrected here.
+            _ if is_current || is_pinned => is_uncorrected.then_some(Correction::BehindPin),
+            Some(_) => Some(Correction::BehindRollout),
+            None => Some(Correction::Held),
+        };
+    }
+    let knows_source = last.is_some_and(|(last, age)| {
+        let is_judged = source.is_some() && matches!(last.state, MirrorState::Waiting | MirrorState::Held);
+        age < MAX_SYNC_AGE && (is_current || is_judged)
+    });
+    // A follower answers dry runs too, and gets no reports.
+    (is_uncorrected && !knows_source && write.options.mode == Mode::Commit).then_some(Correction::Unknown)
 }
 
 /// Warns where a resume or a `flag enable` serves something other than the operator may expect.
@@ -170,7 +193,7 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
     }
     if derived.uncorrected.contains(id) && !is_off(derived, id) && attempt.directory.mirror(at).is_some() {
         let text =
-            "users get the rules that were stopped, because the mirror has brought no change of this flag";
+            "users get the rules that were stopped, because the newest version has no change of this flag";
         warnings.push(Finding::warning(rule::STOP_SAME_RULES, text.to_owned()));
     }
     if let Some(rollout) = attempt.directory.running_rollout(at).filter(|_| derived.waiting.contains(id)) {

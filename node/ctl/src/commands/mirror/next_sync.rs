@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::names::EnvironmentName;
 use crate::output::Output;
 
-/// Twice the longest default interval. A mirror that is down must not keep a flag stopped.
+/// Twice the longest default interval. The leader then refuses the resume, unless the flag has changed.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -27,11 +27,7 @@ pub(crate) async fn wait(client: &Client, at: &EnvironmentName, output: Output) 
             // The environment has no mirror, or the resume gets the same refusal.
             Err(_) => return Ok(()),
         };
-        if !mirrors.iter().any(|mirror| is_sync_due(mirror, waited)) {
-            return Ok(());
-        }
-        if waited >= MAX_WAIT {
-            output.warn(&format!("the mirror has not polled its source: see `meridian mirror status {at}`"));
+        if waited >= MAX_WAIT || !mirrors.iter().any(|mirror| is_sync_due(mirror, waited)) {
             return Ok(());
         }
         if !std::mem::replace(&mut has_told, true) {

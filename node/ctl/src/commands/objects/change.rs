@@ -27,6 +27,8 @@ use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
 const RESUMED: &str = "resumed";
+const RESUME_HINT: &str = "add `--queue` to resume after the rollout, or `--now --reason TEXT` to resume in each region \
+                           as soon as it has the flag's newest rules";
 
 /// The options of all commands that change objects.
 #[derive(Clone, Debug, Args)]
@@ -61,6 +63,7 @@ pub(super) async fn send(
     output: Output,
 ) -> Result<(), Exit> {
     let Terms { message, now, queue, overrides, wait, validate_only, retry } = terms;
+    let is_resume = objects.edits.iter().any(|edit| edit.resume);
     let mut options = overrides.options(message);
     options.based_on = based_on;
     options.pace = now.then_some(Pace::Now(true));
@@ -69,13 +72,17 @@ pub(super) async fn send(
     }
     if validate_only {
         options.set_mode(Mode::DryRun);
-    } else if objects.edits.iter().any(|edit| edit.resume) {
+    } else if is_resume && !options.again {
         mirror::next_sync::wait(client, at, output).await?;
     }
     let request = write::request(at, What::Objects(objects.clone()), options, &retry);
-    let response = with_details(client.write(request.clone()))
-        .await
-        .map_err(|error| with_hint(*error, at, now, queue))?;
+    let response = with_details(client.write(request.clone())).await.map_err(|error| {
+        let meets_rollout =
+            matches!(&error.error, Error::Refused { reason, .. } if reason == reason::ROLLOUT_RUNNING);
+        let error = with_hint(*error, at, now, queue);
+        // The usual hint offers an abort, but the rollout may carry the correction.
+        if is_resume && meets_rollout && !now { error.hint(RESUME_HINT) } else { error }
+    })?;
     let version = match (&response.release, response.settled_version) {
         (Some(release), _) => release.version,
         (None, 0) => response.newest_version,

@@ -20,6 +20,7 @@ use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::registry::Registry;
 use tokio::time::{Instant, timeout_at};
 
+use super::rare_header::rare_header;
 use crate::config::Freshness;
 use crate::millis;
 use crate::observability::metrics::CounterBy;
@@ -55,11 +56,12 @@ pub struct HeaderError {
 impl Consistency {
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, HeaderError> {
         let number = |header: &'static HeaderName| {
-            let parsed = headers.get(header).map(|value| value.to_str().ok()?.trim().parse::<u64>().ok());
+            let parsed =
+                rare_header(headers, header).map(|value| value.to_str().ok()?.trim().parse::<u64>().ok());
             let malformed = HeaderError { header, hint: "a whole number of 0 or more" };
             parsed.map(|number| number.ok_or(malformed)).transpose()
         };
-        let linearizable = match headers.get(&LINEARIZABLE_READ).map(|value| value.as_bytes()) {
+        let linearizable = match rare_header(headers, &LINEARIZABLE_READ).map(|value| value.as_bytes()) {
             None | Some(b"false") => false,
             Some(b"true") => true,
             Some(_) => return Err(HeaderError { header: &LINEARIZABLE_READ, hint: "true or false" }),

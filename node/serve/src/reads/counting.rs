@@ -12,6 +12,7 @@ use meridian_proto::formats::{CLIENT_ID_METADATA, OBSTACLE_VERSION, OLD_TOO_META
 
 use super::access::{Access, Reader};
 use super::payloads::Held;
+use super::rare_header::rare_header;
 use super::visible::Visible;
 use crate::auth::Holder;
 use crate::uptake::{Counted, Delivery, Holds, Poll, Report};
@@ -52,7 +53,7 @@ impl Access {
     /// Counts a request as a sign of life, or of a restart.
     pub(crate) fn count_poll(&self, reader: &Reader, visible: &Visible<'_>, poller: Poller<'_>) {
         let Poller { headers, from, holds } = poller;
-        let id = SESSION_IDS.iter().find_map(|name| headers.get(name));
+        let id = SESSION_IDS.iter().find_map(|name| rare_header(headers, name));
         let address = from.map(|from| from.ip());
         let session = match (id, address) {
             (Some(id), _) => FixedState::default().hash_one(id.as_bytes()),

@@ -12,6 +12,9 @@ use crate::table::{Column, write_table};
 use crate::text::{age, clean};
 use crate::view::View;
 
+/// Longer than a mirror waits for a silent source, because it then reports that itself.
+const MAX_LATENESS_MS: u64 = 20_000;
+
 const COLUMNS: &[Column<Mirror>] = &[
     ("ENVIRONMENT", |it, _| format!("{}/{}", it.project, it.environment)),
     ("SOURCE", |it, _| it.source.clone()),
@@ -43,14 +46,11 @@ pub(crate) struct Mirror {
 
 impl From<admin_v2::Mirror> for Mirror {
     fn from(mirror: admin_v2::Mirror) -> Self {
+        let silence = silence(&mirror);
         let look = mirror.look.unwrap_or_default();
-        let is_silent = match look.state() {
-            MirrorState::Current | MirrorState::Waiting => mirror.is_overdue,
-            state => state == MirrorState::Unspecified,
-        };
-        let (state, problem) = match is_silent {
-            true => (MirrorState::Unspecified, "no mirror reports: start `meridian mirror run`".to_owned()),
-            false => (look.state(), look.problem),
+        let (state, problem) = match silence {
+            Some(problem) => (MirrorState::Unspecified, problem.to_owned()),
+            None => (look.state(), look.problem),
         };
         Self {
             project: mirror.project,
@@ -63,6 +63,25 @@ impl From<admin_v2::Mirror> for Mirror {
             changed_at_ms: mirror.changed_at_ms,
             pin_count: mirror.pin_count,
         }
+    }
+}
+
+/// Why the last report says nothing about the present. A report of a problem stays, because it names the cause.
+fn silence(mirror: &admin_v2::Mirror) -> Option<&'static str> {
+    let look = mirror.look.clone().unwrap_or_default();
+    let lateness_ms = mirror.look_age_ms.unwrap_or_default().saturating_sub(look.interval_ms);
+    let is_late = look.interval_ms > 0 && lateness_ms > look.duration_ms.saturating_add(MAX_LATENESS_MS);
+    match look.state() {
+        MirrorState::Unspecified | MirrorState::Current | MirrorState::Waiting if mirror.is_overdue => {
+            Some("no mirror reports: start `meridian mirror run`")
+        }
+        MirrorState::Unspecified => Some(
+            "this leader has had no report yet: wait for the mirror's next poll, or start `meridian mirror run`",
+        ),
+        MirrorState::Current | MirrorState::Waiting if is_late => Some(
+            "the mirror has missed a poll: check that `meridian mirror run` runs and reaches the cluster",
+        ),
+        _ => None,
     }
 }
 
@@ -102,5 +121,31 @@ pub(super) fn state_name(state: MirrorState) -> String {
     match state {
         MirrorState::Unspecified => "silent".to_owned(),
         state => state.as_str_name().trim_start_matches("MIRROR_STATE_").to_lowercase(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mirror_that_misses_a_poll_is_silent() {
+        for (state, interval_ms, age_ms, expected) in [
+            (MirrorState::Current, 10_000, 29_000, "current"),
+            (MirrorState::Current, 10_000, 31_000, "silent"),
+            (MirrorState::Waiting, 10_000, 31_000, "silent"),
+            (MirrorState::Current, 120_000, 130_000, "current"),
+            // `--once` promises no further poll.
+            (MirrorState::Current, 0, 130_000, "current"),
+            (MirrorState::Failing, 10_000, 60_000, "failing"),
+        ] {
+            let mut look = admin_v2::Look::default();
+            look.set_state(state);
+            look.interval_ms = interval_ms;
+            let mut mirror = admin_v2::Mirror::default();
+            mirror.look = Some(look);
+            mirror.look_age_ms = Some(age_ms);
+            assert_eq!(Mirror::from(mirror).state, expected, "{state:?} after {age_ms} ms");
+        }
     }
 }

@@ -46,7 +46,7 @@ pub use meridian_proto::admin::node::Service as ServiceState;
 pub use network::acceptor::AddressFilter;
 pub use network::drill::{Drill, DrillError};
 pub use network::tls::{Authorities, PeerTls, TlsError, peer_name};
-pub use no_room::NoRoom;
+pub use no_room::{HistorySize, NoRoom};
 pub use options::{Founder, Join, Options, Profile, Timing};
 pub use reads::barrier::BarrierError;
 pub use reads::catalog::Catalog;

@@ -13,12 +13,14 @@ pub struct NoRoom {
     pub(crate) histories: Vec<HistorySize>,
 }
 
+/// The stored documents of one environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HistorySize {
+#[non_exhaustive]
+pub struct HistorySize {
     /// `None` if the client may not know the name.
-    pub(crate) at: Option<EnvironmentRef>,
-    pub(crate) is_deleted: bool,
-    pub(crate) bytes: u64,
+    pub at: Option<EnvironmentRef>,
+    pub is_deleted: bool,
+    pub bytes: u64,
 }
 
 impl NoRoom {

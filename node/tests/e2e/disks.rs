@@ -153,6 +153,9 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     let refused =
         run(&format!("publish pay/live {} --format json --token {}", large.path().display(), team.trim()));
     assert!(!refused.fails(exit::BUSY.into(), &["this token does not read"]).contains("shop/live"));
+    until("doctor names the history", || run("doctor").stdout.contains("env set shop/live --keep-releases"));
+    let of_team = run(&format!("doctor --token {}", team.trim())).stdout;
+    assert!(of_team.contains("disk") && !of_team.contains("shop/live"), "{of_team}");
 
     // Another program takes what growth has left.
     let ballast = |disk: &SmallDisk| {

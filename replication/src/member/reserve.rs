@@ -14,6 +14,7 @@ use meridian_proto::raft::SpareRoom;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::Handle;
 use crate::member::MemberState;
 use crate::no_room::{HistorySize, NoRoom};
 use crate::platform::offload;
@@ -82,6 +83,13 @@ fn full_voters(voters: usize, answers: impl Iterator<Item = (u64, bool)> + Clone
         return Vec::new();
     }
     answers.filter(|(_, has_room)| !has_room).map(|(id, _)| id).collect()
+}
+
+impl Handle {
+    /// The largest first.
+    pub async fn largest_histories(&self) -> Vec<HistorySize> {
+        largest_histories(&self.state).await
+    }
 }
 
 async fn largest_histories(state: &Arc<MemberState>) -> Vec<HistorySize> {

@@ -16,6 +16,7 @@ use crate::rollout;
 
 mod cluster_checks;
 mod facts;
+mod history_checks;
 mod links;
 mod member_checks;
 mod policy_checks;
@@ -27,9 +28,9 @@ use facts::{ClusterFacts, is_current};
 /// The status before it is cut to what a caller may read, so that the consoles of all callers can share it.
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
-    without_holds: ClusterStatusResponse,
-    /// The rollouts that are held or paused.
-    holds: Vec<(EnvironmentRef, Diagnosis)>,
+    of_cluster: ClusterStatusResponse,
+    /// The rollouts that are held or paused, and the histories that fill a disk.
+    of_environments: Vec<(EnvironmentRef, Diagnosis)>,
 }
 
 /// Works on a node that is not ready too, because operators need it most then.
@@ -38,10 +39,10 @@ pub(crate) async fn cluster_status(caller: &Caller) -> ClusterStatusResponse {
 }
 
 pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStatusResponse {
-    let mut status = whole.without_holds;
+    let mut status = whole.of_cluster;
     // Not among the problems, because one held rollout must not stop a rolling restart.
-    let holds = whole.holds.into_iter().filter(|(at, _)| caller.sees_environment(at));
-    status.diagnoses.extend(holds.map(|(_, hold)| hold));
+    let visible = whole.of_environments.into_iter().filter(|(at, _)| caller.sees_environment(at));
+    status.diagnoses.extend(visible.map(|(_, diagnosis)| diagnosis));
     sort_by_severity(&mut status.diagnoses);
     status
 }
@@ -49,10 +50,11 @@ pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStat
 pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
     let handle = caller.handle();
     let freshness = caller.access().stamper.freshness();
-    let (reports, mut holds, policies) =
+    let (reports, mut of_environments, policies) =
         tokio::join!(handle.cluster(), rollout::long_holds(handle), policy_checks::diagnoses(handle));
     let view = handle.catalog().view();
-    holds.extend(rollout::pauses(&view.directory));
+    of_environments.extend(rollout::pauses(&view.directory));
+    of_environments.extend(history_checks::diagnoses(handle, &reports).await);
     let fleet = view.directory.fleet();
     let seen = ClusterFacts {
         reports: &reports,
@@ -75,7 +77,7 @@ pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
         diagnoses.extend(member_checks::diagnoses(&reports, freshness, meridian_serve::now_ms()));
         diagnoses.extend(policies);
     }
-    let without_holds = ClusterStatusResponse {
+    let of_cluster = ClusterStatusResponse {
         cluster_id: handle.cluster_id().to_owned(),
         answered_by: handle.node_id(),
         nodes: nodes(&reports, freshness),
@@ -83,7 +85,7 @@ pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
         placement: Some(fleet::placement(fleet.placement())),
         diagnoses,
     };
-    WholeStatus { without_holds, holds }
+    WholeStatus { of_cluster, of_environments }
 }
 
 /// The only diagnosis of a node that knows no members, because every other check would judge an empty list.

@@ -115,10 +115,10 @@ fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
         let Vitals { disk_free_bytes: free, data_bytes: data, .. } = *node.vitals;
         let severity = match free {
             _ if free < data.saturating_add(MIN_FREE_BYTES) => Severity::NeedsHuman,
-            _ if free < data.saturating_mul(2).saturating_add(LOW_FREE_BYTES) => Severity::Warning,
+            _ if free < wanted_free_bytes(node.vitals) => Severity::Warning,
             _ => return None,
         };
-        let wanted_mb = data.saturating_mul(2).saturating_add(LOW_FREE_BYTES).div_ceil(1_000_000);
+        let wanted_mb = wanted_free_bytes(node.vitals).div_ceil(1_000_000);
         let advice = &format!(
             "make room or a larger disk, until {wanted_mb} MB are free: a node that cannot write only serves reads. The \
              runbook names the files in data_dir that you may remove"
@@ -129,6 +129,11 @@ fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
         let least = known.iter().min_by_key(|node| node.vitals.disk_free_bytes)?;
         Some(Subject::Disk.ok(room(least)))
     })
+}
+
+/// With less free space, `doctor` warns.
+pub fn wanted_free_bytes(vitals: &Vitals) -> u64 {
+    vitals.data_bytes.saturating_mul(2).saturating_add(LOW_FREE_BYTES)
 }
 
 fn latency(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {

@@ -19,6 +19,7 @@ use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::reserve;
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::membership::{state_version, ticks};
+use crate::no_room::HistorySize;
 use crate::platform::offload;
 use crate::raft::quorum_age;
 use crate::reads::barrier::BarrierError;
@@ -84,6 +85,11 @@ impl Handle {
     pub(crate) fn new(Running { state, shutdown, runtime }: Running) -> Self {
         let proposed = Arc::new(Semaphore::new(MAX_PENDING_BYTES));
         Self { state, shutdown, proposed, large: Arc::new(Semaphore::new(1)), runtime }
+    }
+
+    /// The largest first.
+    pub async fn largest_histories(&self) -> Vec<HistorySize> {
+        reserve::largest_histories(&self.state).await
     }
 
     pub fn catalog(&self) -> &Arc<Catalog> {

@@ -14,7 +14,6 @@ use meridian_proto::raft::SpareRoom;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::Handle;
 use crate::member::MemberState;
 use crate::no_room::{HistorySize, NoRoom};
 use crate::platform::offload;
@@ -85,14 +84,7 @@ fn full_voters(voters: usize, answers: impl Iterator<Item = (u64, bool)> + Clone
     answers.filter(|(_, has_room)| !has_room).map(|(id, _)| id).collect()
 }
 
-impl Handle {
-    /// The largest first.
-    pub async fn largest_histories(&self) -> Vec<HistorySize> {
-        largest_histories(&self.state).await
-    }
-}
-
-async fn largest_histories(state: &Arc<MemberState>) -> Vec<HistorySize> {
+pub(crate) async fn largest_histories(state: &Arc<MemberState>) -> Vec<HistorySize> {
     let known = state.largest_histories.0.lock().clone();
     if let Some((_, histories)) = known.filter(|(at, _)| at.elapsed() < HISTORIES_LIFETIME) {
         return histories;

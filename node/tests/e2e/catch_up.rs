@@ -107,7 +107,7 @@ fn fixture() -> Fixture {
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     cluster.nodes[2].start_with(&behind_link.each_ref().map(|(name, value)| (*name, value.as_str())));
     cluster.nodes.iter().for_each(Node::wait_ready);
-    until("node 1 leads", || cluster.meridian(&["leader", "transfer", "--to", "1"]).code == 0);
+    cluster.transfer_leadership(1);
     cluster.meridian(&["project", "create", "shop"]).ok();
     cluster.meridian(&["env", "create", "shop/live"]).ok();
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();

@@ -61,7 +61,7 @@ fn clock_jump_affects_neither_freshness_nor_order() {
     let began_ms = now_ms();
     for by in ["+400d", "-365d"] {
         jump("+0");
-        until("node 1 leads", || cluster.meridian(&["leader", "transfer", "--to", "1"]).code == 0);
+        cluster.transfer_leadership(1);
         jump(by);
         let jumped_ms = now_ms();
         publish_and_read();

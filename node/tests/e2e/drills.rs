@@ -87,11 +87,19 @@ fn drill_fault_expires_when_command_is_killed() {
 fn drill_in_unsafe_state_is_refused() {
     let mut cluster = ManualCluster::new(3).start();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
-    cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nothing is published"]);
+    // On a busy machine, a drill is also refused for a node that answers late.
+    let expect_refusal = |line: &[&str], texts: &[&str]| {
+        until(texts[0], || {
+            let refused = cluster.meridian(line);
+            assert_eq!(refused.code, 1, "{refused:#?}");
+            texts.iter().all(|text| refused.stderr.contains(text))
+        });
+    };
+    expect_refusal(&["drill", "leader-transfer"], &["nothing is published"]);
     cluster.seed_release("1");
-    cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["no terminal", "--yes"]);
+    expect_refusal(&["drill", "leader-transfer"], &["no terminal", "--yes"]);
     let line = ["drill", "leader-transfer", "--yes", "--publish", "shop/live"];
-    cluster.meridian(&line).fails(1, &["a release that no drill published", "env create"]);
+    expect_refusal(&line, &["a release that no drill published", "env create"]);
 
     // The limit comes only now, because it also refuses the probes of the other nodes, and that spends the budget.
     let full = &cluster.nodes[0];
@@ -107,7 +115,7 @@ fn drill_in_unsafe_state_is_refused() {
         failed >= Some(10)
     });
     let line = ["drill", "leader-transfer", "--yes"];
-    cluster.meridian(&line).fails(1, &["error budget: 0 % left", "--force"]);
+    expect_refusal(&line, &["error budget: 0 % left", "--force"]);
 
     let lost = (cluster.leader() + 1) % 3;
     cluster.nodes[lost].kill();

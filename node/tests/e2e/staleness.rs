@@ -14,7 +14,7 @@ fn words(line: &str) -> Vec<&str> {
 #[test]
 fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
     let cluster = ManualCluster::seeded(3, FLAGS);
-    cluster.meridian(&words("leader transfer --to 1")).ok();
+    cluster.transfer_leadership(1);
     let [near, third, far] = &cluster.nodes[..] else { panic!("three nodes") };
     let is_stale = || far.metric(r#"meridian_member_current{node="3"}"#) == Some(0.0);
     until("node 3 is current", || !is_stale());
@@ -31,7 +31,7 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
     }
     assert_eq!(third.meridian(&["doctor"]).code, 10);
 
-    cluster.meridian(&words("leader transfer --to 2")).ok();
+    cluster.transfer_leadership(2);
     until("node 3 has the stop", || far.meridian(&words("get shop/live")).stdout.contains("false"));
 
     // Node 1 still does not reach node 3, so the new leader must count.
@@ -42,7 +42,7 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
 #[test]
 fn reads_prefer_a_current_node_to_the_cut_off_first_one() {
     let cluster = ManualCluster::seeded(3, FLAGS);
-    cluster.meridian(&words("leader transfer --to 2")).ok();
+    cluster.transfer_leadership(2);
     let cut_off = &cluster.nodes[0];
     let is_stale = || cut_off.metric(r#"meridian_member_current{node="1"}"#) == Some(0.0);
     until("node 1 is current", || !is_stale());
@@ -73,7 +73,7 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
     let mut cluster = ManualCluster::seeded(3, FLAGS);
     let mut learner = cluster.joiner(0, "r3", "learner", JOIN_TOKEN);
     learner.start_ready();
-    cluster.meridian(&words("leader transfer --to 1")).ok();
+    cluster.transfer_leadership(1);
     cluster.nodes[2].kill();
 
     let stop = cluster.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
@@ -89,7 +89,7 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
 #[test]
 fn voter_from_an_old_image_of_its_disk_is_reported_and_catches_up() {
     let mut cluster = ManualCluster::seeded(3, "1");
-    cluster.meridian(&words("leader transfer --to 1")).ok();
+    cluster.transfer_leadership(1);
     let disk = cluster.nodes[2].data_dir.clone();
     let image = disk.with_extension("image");
     cluster.nodes[2].kill();

@@ -33,7 +33,7 @@ fn new_cluster_beside_a_member_of_state_version_5_has_stops() {
     cluster.nodes[1].start();
     cluster.nodes[2].start_with(&[(MAX_STATE_VERSION, "5")]);
     run(&cluster, "status --wait healthy").ok();
-    run(&cluster, "leader transfer --to 1").ok();
+    cluster.transfer_leadership(1);
     run(&cluster, "project create shop").ok();
     cluster.wait_equal();
     assert_eq!(state_version(&cluster), 5);

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::command::{CommandOutput, meridian_with};
 use super::process::{Process, signal};
 use super::wire::http_get;
-use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, eventually, reserve_ports, stretched};
+use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, eventually, reserve_ports, stretched, until};
 
 pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
 
@@ -230,6 +230,12 @@ impl ManualCluster {
     /// Waits for a leader and returns its index in `nodes`.
     pub(crate) fn leader(&self) -> usize {
         eventually("a node leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
+    }
+
+    /// Repeats the command, because the leader refuses it while that node answers late.
+    pub(crate) fn transfer_leadership(&self, id: u64) {
+        let line = ["leader", "transfer", "--to", &id.to_string()];
+        until(&format!("node {id} leads"), || self.meridian(&line).code == 0);
     }
 
     /// Waits until all nodes report a state digest at the same index, asserts equality, and returns the

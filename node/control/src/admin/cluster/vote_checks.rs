@@ -17,8 +17,8 @@ pub(super) fn votes(reports: &[NodeReport]) -> Vec<Diagnosis> {
     if voters > 0 && voters.is_multiple_of(2) {
         findings.push(Subject::Votes.warning(
             format!(
-                "{voters} voters are an even number: they tolerate no more failures than {} do",
-                voters - 1
+                "{voters} voters are an even number: publishing stops with the loss of {}, as it does with one voter fewer",
+                voters / 2
             ),
             odd_count_advice(reports, &regions, voters),
         ));

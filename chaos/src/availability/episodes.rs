@@ -146,7 +146,8 @@ pub(crate) fn classes(
             let not_recovered = indexes.len() - recovery.count;
             Effect { bad, recovery, not_recovered }
         };
-        let gaps = indexes.iter().filter_map(|index| write_gap(&acknowledged_us, &episodes[*index]));
+        let gaps =
+            indexes.iter().filter_map(|index| write_gap(&acknowledged_us, &episodes[*index], episodes));
         Class {
             name: name.to_owned(),
             installed: indexes.len(),
@@ -158,11 +159,14 @@ pub(crate) fn classes(
     classes.into_iter().map(class).collect()
 }
 
-/// Returns the longest gap between two acknowledgements that overlaps the episode.
-fn write_gap(acknowledged_us: &[u64], episode: &Episode) -> Option<Duration> {
+/// Returns the longest gap between two acknowledgements that overlaps the episode. A gap ends for this episode where a
+/// later fault begins, and counts whole for that fault.
+fn write_gap(acknowledged_us: &[u64], episode: &Episode, all: &[Episode]) -> Option<Duration> {
+    let next = all.iter().find(|next| next.begun_us > episode.healed_us);
+    let next_us = next.map_or(u64::MAX, |next| next.begun_us);
     let gaps = acknowledged_us.windows(2).map(|pair| (pair[0], pair[1]));
     let within = gaps.filter(|(from, until)| *until > episode.begun_us && *from < episode.healed_us);
-    within.map(|(from, until)| Duration::from_micros(until - from)).max()
+    within.map(|(from, until)| Duration::from_micros(until.min(next_us) - from)).max()
 }
 
 /// Returns the time from `from_us` to the first calm period. `requests` are sorted by scheduled time.
@@ -196,8 +200,16 @@ mod tests {
     #[test]
     fn write_gap_is_longest_overlapping_gap() {
         let acknowledged_us = [8_000, 9_900, 10_800, 11_900, 15_000].map(|ms| ms * 1_000);
-        let gap_ms = |at_ms| write_gap(&acknowledged_us, &episode(at_ms)).map(|gap| gap.as_millis());
+        let gap_ms = |at_ms| write_gap(&acknowledged_us, &episode(at_ms), &[]).map(|gap| gap.as_millis());
         assert_eq!([gap_ms(10_000), gap_ms(8_500), gap_ms(15_000)], [Some(1_100), Some(1_900), None]);
+    }
+
+    #[test]
+    fn write_gap_leaves_out_the_outage_of_the_next_fault() {
+        let acknowledged_us = [10_000, 10_800, 40_000].map(|ms| ms * 1_000);
+        let all = [episode(10_000), episode(11_100)];
+        let gap_ms = |index: usize| write_gap(&acknowledged_us, &all[index], &all).map(|gap| gap.as_millis());
+        assert_eq!([gap_ms(0), gap_ms(1)], [Some(800), Some(29_200)]);
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Stops {
                     judged += 1;
                     let (late, flag) = (late("still lacked the stop", after_ms), flag_name(*flag));
                     violations.push(format!(
-                        "{late}. It had {flag} on to its end, so it may keep a flag's first value: ask the SDK at each use"
+                        "{late}. The application still had {flag} on when it ended, so it may keep a flag's first value: ask the SDK at each use"
                     ));
                 }
                 Arrival::NeverOn if *is_launched_late => {}

@@ -197,7 +197,7 @@ async fn member_forwards_once_and_only_what_it_has_admitted() {
     let metadata = [asks, ("grpc-timeout", "60S")];
     let one_too_many = async {
         until("the token has no place left", async || stand_in.writes.lock().unwrap().len() == 8).await;
-        assert_refused(&send(OPERATOR, &metadata).await, Code::ResourceExhausted, "too many");
+        assert_refused(&send(OPERATOR, &metadata).await, Code::Unavailable, "too many");
         stand_in.answers.send_replace(true);
     };
     tokio::join!(join_all((0..8).map(|_| send(OPERATOR, &metadata))), one_too_many);

@@ -27,7 +27,7 @@ use tower::ServiceExt as _;
 
 use super::{Admin, MAX_ADMIN_RESPONSE_BYTES, caller};
 use crate::forwarder::Behalf;
-use crate::status::{self, LEADER_HEADER};
+use crate::status::LEADER_HEADER;
 
 /// The calls under way for one token, one project and the node. Each holds a connection to the leader.
 const MAX_CALLS: [usize; 3] = [8, 16, 32];
@@ -77,7 +77,14 @@ impl Middleware for Forwarding {
             endpoint(response.headers(), LEADER_HEADER).filter(|named| Some(named) == asked.as_ref());
         let (Some(refusal), Some(leader)) = (refusal, leader) else { return Ok(response) };
 
-        let _place = self.take_place(&head)?;
+        let unsent = |why: &str| {
+            let text = format!("{}; this node cannot forward the command: {why}", refusal.message());
+            self.admin.explain(Status::with_metadata(Code::Unavailable, text, refusal.metadata().clone()))
+        };
+        // Not a refusal as busy, because the client would avoid this node for up to a second. The death of a leader fills
+        // the places, and this node may be the next leader.
+        let _place =
+            self.take_place(&head).ok_or_else(|| unsent("it forwards too many, so send fewer at once"))?;
         let sent = timeout_at(deadline, self.forward(&leader, head, message, deadline)).await;
         let unknown = |why: String| {
             Status::deadline_exceeded(format!(
@@ -88,14 +95,7 @@ impl Middleware for Forwarding {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(Error::MaybeDone { message })) => Err(unknown(message)),
             Err(_) => Err(unknown("no answer in time".to_owned())),
-            Ok(Err(unsent)) => {
-                let text = format!("{}; this node cannot forward the command: {unsent}", refusal.message());
-                Err(self.admin.explain(Status::with_metadata(
-                    Code::Unavailable,
-                    text,
-                    refusal.metadata().clone(),
-                )))
-            }
+            Ok(Err(error)) => Err(unsent(&error.to_string())),
         }
     }
 }
@@ -105,7 +105,7 @@ impl Forwarding {
         Self { admin, under_way: Shares::default() }
     }
 
-    fn take_place(&self, head: &Parts) -> Result<Share<Account>, Status> {
+    fn take_place(&self, head: &Parts) -> Option<Share<Account>> {
         let limits = match head.extensions.get::<Operator>() {
             None => vec![(Account::SignIns, MAX_SIGN_INS)],
             Some(operator) => {
@@ -114,8 +114,7 @@ impl Forwarding {
                 holders(operator, MAX_CALLS).map(account).collect()
             }
         };
-        let full = |_| status::busy("this node forwards too many commands: send fewer at once");
-        self.under_way.take(1, limits).map_err(full)
+        self.under_way.take(1, limits).ok()
     }
 
     /// Only after [`Error::MaybeDone`] may the call have had an effect.

@@ -47,7 +47,7 @@ fn drills_fail_no_read_and_are_journaled() {
 
     drill(&cluster, &["region-drain", "r1", "--for", "1s"]);
     assert!(cluster.status().iter().all(|node| node["service"] == "serving" && node["drill"].is_null()));
-    cluster.meridian(&["status", "--check"]).ok();
+    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
     cluster.wait_equal();
 
     let journal = cluster.meridian(&["journal"]).ok();

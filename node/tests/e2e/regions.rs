@@ -67,7 +67,7 @@ fn drain_of_unknown_or_last_node_is_refused() {
     cluster.meridian(&["drain", "7"]).fails(1, &["node 7"]);
     cluster.meridian(&["drain", "1"]).fails(1, &["--force"]);
     cluster.meridian(&["placement", "set", "nowhere"]).fails(1, &["nowhere", "a"]);
-    cluster.meridian(&["status", "--check"]).ok();
+    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
     assert!(["2", "3"].contains(&healed.as_str()), "{healed}");
     cluster.publish("4").ok();
     cluster.wait_equal();
-    cluster.meridian(&["status", "--check"]).ok();
+    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
     let healed = cluster.nodes[left[0]].http("/freshz");
     assert!(matches!(healed, Some((200, _))), "{healed:?}");
 }

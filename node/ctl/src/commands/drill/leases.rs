@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::plan::{Fault, Plan};
 use super::report::Ending;
+use crate::commands::status::POLL_INTERVAL;
 use crate::error::CommandError;
 use crate::text::millis;
 
@@ -87,7 +88,14 @@ impl Leases {
         let mut stage = self.stage.lock().await;
         // Set before the calls, because a partial success also leaves leases to end.
         *stage = next;
-        self.ask(next, &self.message).await.into_values().collect()
+        let began = Instant::now();
+        loop {
+            // All nodes are asked again, so that the other leases outlast the wait for a late node.
+            match self.ask(next, &self.message).await.into_values().collect::<Result<(), Error>>() {
+                Err(error) if error.is_retryable() && began.elapsed() < LEASE => sleep(POLL_INTERVAL).await,
+                result => return result,
+            }
+        }
     }
 
     /// Renews the leases until one is lost, and returns the reason.

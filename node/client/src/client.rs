@@ -176,6 +176,11 @@ impl Client {
         Upstream::new(self.caller.clone(), Role::Agent { id: fastrand::u64(1..) })
     }
 
+    /// Returns [`Options::attempt_timeout`].
+    pub fn attempt_timeout(&self) -> Duration {
+        self.caller.attempt_timeout
+    }
+
     /// Returns the health of each node, most preferred first. Unresolved endpoints come last.
     pub fn nodes(&self) -> Vec<NodeHealth> {
         let now = Instant::now();

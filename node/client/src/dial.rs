@@ -44,7 +44,7 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\
 pub struct Keepalive {
     /// The silence after which the client sends a ping.
     pub interval: Duration,
-    /// The time to wait for the ping's answer.
+    /// The time to wait for the ping's answer. Each step of connecting gets at least this time too.
     pub timeout: Duration,
 }
 

@@ -21,7 +21,7 @@ use crate::handshake_error::HandshakeFailure;
 use crate::health::{Circuit, Health};
 use crate::retry_policy::{AttemptError, root_cause};
 use crate::sync::lock;
-use crate::timeouts::{CONNECT_TIMEOUT, Timeouts};
+use crate::timeouts::Timeouts;
 
 /// A smaller window would cost extra round trips for a 4 MB document.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -160,7 +160,7 @@ impl Peer {
 
     /// The channel dials the target again when its connection is gone.
     async fn open(&self, mut target: Target, handshake: HandshakeFailure) -> Result<Channel, String> {
-        target.step_timeout = self.timeouts().for_connecting(CONNECT_TIMEOUT);
+        target.step_timeout = self.timeouts().for_step();
         // The first connection determines the scheme that requests carry.
         let stream = target.dial(handshake).await.map_err(|error| {
             if error.kind() == io::ErrorKind::TimedOut {

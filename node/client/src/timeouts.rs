@@ -31,6 +31,11 @@ impl Timeouts {
         if self.has_connect_expired { usual.saturating_mul(2) } else { usual }
     }
 
+    /// The timeout of one step of connecting. A step is a round trip, so it gets at least the time of a ping.
+    pub(crate) fn for_step(&self) -> Duration {
+        self.for_connecting(CONNECT_TIMEOUT.max(self.usual_ping))
+    }
+
     pub(crate) fn round_trip(&self) -> Duration {
         self.round_trip
     }

@@ -97,12 +97,16 @@ impl Global {
             name.as_ref().map(|name| Contexts::of_user()?.load(name)).transpose()?.unwrap_or_default();
         let own = context.endpoints().unwrap_or_default();
         let endpoints = if self.names_endpoints() || own.is_empty() { &self.endpoints } else { &own };
-        let options = Options {
+        let mut options = Options {
             token: self.given_token()?,
             deadline: self.deadline,
             tls: self.tls(&context)?,
             ..Options::new(endpoints.iter().cloned())
         };
+        if let Some(timeout) = self.attempt_timeout {
+            options.attempt_timeout = timeout;
+            options.keepalive.timeout = timeout;
+        }
         if self.require_tls
             && let Some(plain) = endpoints.iter().find(|endpoint| !options.speaks_tls(endpoint))
         {

@@ -55,6 +55,10 @@ pub struct Global {
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_DEADLINE", default_value = "10s", value_name = "TIME", value_parser = up_to_an_hour)]
     pub deadline: Duration,
 
+    /// Time that one node may stall before the command asks another, for overloaded machines [default: 2s, and 550ms for a ping]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_ATTEMPT_TIMEOUT", value_name = "TIME", value_parser = up_to_an_hour)]
+    pub attempt_timeout: Option<Duration>,
+
     /// Trusted CA certificates in PEM [default: those of the system]. Enables TLS for all endpoints without
     /// http://
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]

@@ -1,7 +1,5 @@
 //! Projects and their environments.
 
-use std::time::Duration;
-
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation, Name};
 use meridian_proto::admin::{
@@ -16,9 +14,6 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::caller::Caller;
-
-/// Asks each member for its version. With the commit it stays below the time of a client's attempt.
-const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn create_project(
     caller: &Caller,
@@ -42,7 +37,8 @@ pub(super) async fn create_project(
 /// A new cluster has no earlier release to go back to, so it takes the newest state version. If a member or an edge
 /// prevents that, it takes the version with stops, because an incident needs them.
 async fn raise_new_cluster(caller: &Caller) {
-    let deadline = Instant::now() + caller.time_left().min(RAISE_TIMEOUT);
+    // The rest of the time is for the way back.
+    let deadline = Instant::now() + caller.time_left() * 3 / 4;
     let time_left = || deadline.saturating_duration_since(Instant::now());
     if let Err(ProposeError::UpgradeNeeded { .. }) = caller.handle().raise_state_version(time_left()).await {
         // The project exists either way, and `doctor` reports an old state version.

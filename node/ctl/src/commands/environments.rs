@@ -22,7 +22,9 @@ use crate::names::EnvironmentName;
 use crate::text::{age, clean, counted};
 
 /// `status` and `doctor` must answer soon in a broken cluster, where pins are not what the operator looks for.
-pub(super) const GLANCE_TIME: Duration = Duration::from_secs(2);
+pub(super) fn glance_time(client: &Client) -> Duration {
+    client.attempt_timeout()
+}
 
 /// The lines of one kind in a brief view.
 const MAX_LINES: usize = 5;
@@ -138,7 +140,7 @@ pub(super) async fn list(
 
 /// The environments that have pins or queued changes. Empty if the node is old or slow, or does not answer.
 pub(super) async fn glance(client: &Client, at: Option<&EnvironmentName>) -> Vec<Environment> {
-    let Ok(Ok(listed)) = timeout(GLANCE_TIME, list(client, at)).await else { return Vec::new() };
+    let Ok(Ok(listed)) = timeout(glance_time(client), list(client, at)).await else { return Vec::new() };
     let environments = listed.environments.into_iter().map(Environment::from);
     environments.filter(|environment| environment.pin_count + environment.queued_count > 0).collect()
 }
@@ -156,7 +158,7 @@ pub(super) async fn old_state_version(client: &Client) -> Option<u32> {
         let is_old = version < STATE && client.projects().await.is_ok_and(|projects| !projects.is_empty());
         is_old.then_some(version)
     };
-    timeout(GLANCE_TIME, look).await.ok().flatten()
+    timeout(glance_time(client), look).await.ok().flatten()
 }
 
 pub(super) fn is_upgrade_needed(error: &Error) -> bool {

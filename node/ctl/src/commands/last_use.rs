@@ -1,15 +1,10 @@
 //! Adds the time of the last use to listed keys and tokens.
 
-use std::time::Duration;
-
 use meridian_client::Client;
 use meridian_client::proto::admin::GetLastUseRequest;
 use serde::Serialize;
 
 use crate::output::Output;
-
-/// Nodes of an older release lack the call, and the client would retry them until its deadline.
-const LAST_USE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
 pub(super) struct WithLastUse<T> {
@@ -40,7 +35,8 @@ pub(super) async fn add<T>(
         return Vec::new();
     }
     let call = client.last_use(GetLastUseRequest { ids: items.iter().map(id).cloned().collect() });
-    let response = tokio::time::timeout(LAST_USE_TIMEOUT, call).await.ok().and_then(Result::ok);
+    // Nodes of an older release lack the call, and the client would retry them until its deadline.
+    let response = tokio::time::timeout(client.attempt_timeout(), call).await.ok().and_then(Result::ok);
     let last_use_complete = response.as_ref().is_some_and(|response| response.missing_nodes.is_empty());
     if !last_use_complete {
         output.note("not every member reported its last uses: there may be later ones");

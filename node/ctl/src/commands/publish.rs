@@ -12,7 +12,7 @@ use meridian_client::{Accept, Client};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::environments::GLANCE_TIME;
+use super::environments::glance_time;
 use super::queue;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
@@ -203,7 +203,7 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
 
 /// Gives up soon, because the answer to an urgent write waits for it.
 async fn glance_at_queue(client: &Client, at: &EnvironmentName, output: Output) {
-    let _ = timeout(GLANCE_TIME, queue::note_if_paused(client, at, output)).await;
+    let _ = timeout(glance_time(client), queue::note_if_paused(client, at, output)).await;
 }
 
 #[derive(Serialize)]

@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use self::outlook::Outlook;
-use super::environments::{self, Environment, GLANCE_TIME};
+use super::environments::{self, Environment, glance_time};
 use super::mirror;
 use crate::error::CommandError;
 use crate::exit;
@@ -121,7 +121,7 @@ fn obstacle(status: &Result<Status, Error>) -> String {
 }
 
 async fn overview(client: &Client, status: Status) -> Overview {
-    let described = tokio::time::timeout(GLANCE_TIME, client.describe_cluster());
+    let described = tokio::time::timeout(glance_time(client), client.describe_cluster());
     let is_led = status.nodes.iter().any(|node| node.is_leader);
     let mirrors = async { if is_led { mirror::status::glance(client).await } else { Vec::new() } };
     let (environments, mirrors, described) =

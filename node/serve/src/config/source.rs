@@ -48,7 +48,8 @@ pub(super) fn old_name(key: &str) -> Option<&'static str> {
 }
 
 /// Variables of the operator commands and of the command line itself.
-const COMMAND_VARIABLES: [&str; 13] = [
+const COMMAND_VARIABLES: [&str; 14] = [
+    "ATTEMPT_TIMEOUT",
     "CA",
     "CLIENT_CERTIFICATE",
     "CLIENT_KEY",

@@ -21,7 +21,7 @@ use super::data_dir::{DataDir, SPARE_NAME};
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The variables that reach the nodes. A busy machine needs slower timers, or it never elects a leader.
-const INHERITED_PREFIXES: [&str; 2] = ["MERIDIAN_RAFT__", "MERIDIAN_LIMITS__"];
+const INHERITED_PREFIXES: [&str; 3] = ["MERIDIAN_RAFT__", "MERIDIAN_LIMITS__", "MERIDIAN_FRESHNESS__"];
 
 const LOG_TAIL_BYTES: u64 = 2_000;
 

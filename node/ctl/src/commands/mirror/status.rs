@@ -6,7 +6,7 @@ use meridian_client::proto::admin_v2::{self, ListMirrorsRequest, MirrorState};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
-use crate::commands::environments::GLANCE_TIME;
+use crate::commands::environments::glance_time;
 use crate::names::EnvironmentName;
 use crate::table::{Column, write_table};
 use crate::text::{age, clean};
@@ -110,7 +110,8 @@ pub(super) async fn list(client: &Client, at: Option<&EnvironmentName>) -> Resul
 
 /// The mirrors that are overdue or paused. Empty if the leader is old or slow.
 pub(crate) async fn glance(client: &Client) -> Vec<Mirror> {
-    let Ok(Ok(Mirrors { mut mirrors })) = tokio::time::timeout(GLANCE_TIME, list(client, None)).await else {
+    let Ok(Ok(Mirrors { mut mirrors })) = tokio::time::timeout(glance_time(client), list(client, None)).await
+    else {
         return Vec::new();
     };
     mirrors.retain(|mirror| mirror.overdue || mirror.state == state_name(MirrorState::Paused));

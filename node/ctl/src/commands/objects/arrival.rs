@@ -16,9 +16,6 @@ use crate::view::View;
 /// Streams have a stop within this time, and edges have counted their clients. So the count tells of those that hang or poll.
 const PATIENCE: Duration = Duration::from_millis(2_500);
 
-/// The stop is made, so its answer must not wait long for a count.
-const TIMEOUT: Duration = Duration::from_secs(4);
-
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Serialize)]
@@ -52,8 +49,10 @@ impl Arrival {
         names_laggards: bool,
     ) -> Self {
         let began = Instant::now();
+        // The stop is made, so its answer must not wait long for a count.
+        let deadline = began + 2 * client.attempt_timeout();
         let mut count = None;
-        while let Ok(Ok(seen)) = timeout_at(began + TIMEOUT, wait::poll(client, at, version)).await {
+        while let Ok(Ok(seen)) = timeout_at(deadline, wait::poll(client, at, version)).await {
             let is_complete = seen.progress.laggards.is_empty();
             count = Some(Count {
                 clients: seen.progress.clients,

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::commands::environments::{Environment, GLANCE_TIME, write_first};
+use crate::commands::environments::{Environment, glance_time, write_first};
 use crate::commands::pins::Mode;
 use crate::text::{age, shell_word};
 
@@ -63,7 +63,9 @@ pub(super) fn write(switches: &[Switch], now_ms: u64, to: &mut dyn Write) -> io:
 }
 
 async fn of_environment(client: Client, name: String, request: ListEnvironmentsRequest) -> Vec<Switch> {
-    let Ok(Ok(listed)) = timeout(GLANCE_TIME, client.environments(request)).await else { return Vec::new() };
+    let Ok(Ok(listed)) = timeout(glance_time(&client), client.environments(request)).await else {
+        return Vec::new();
+    };
     let state_version = listed.state_version;
     let pins = listed.environments.into_iter().flat_map(|environment| environment.pins).filter(is_unguarded);
     pins.map(|pin| Switch { environment: name.clone(), pin: pin.into(), state_version }).collect()

@@ -1,7 +1,7 @@
 //! The methods of [`Handle`] that involve other members.
 //!
 //! Status, service levels, activity, uptake and sampled traces are exchanged directly between nodes. They
-//! are neither replicated nor stored, and failed calls are not retried.
+//! are neither replicated nor stored. Only the status waits for a late member.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use meridian_proto::raft as proto;
 use meridian_proto::raft::{
     ActivityRequest, ActivityResponse, SampledRequest, ServiceLevelsRequest, ServiceLevelsResponse,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::failpoint::uptake_is_lost;
@@ -22,6 +22,7 @@ use crate::handle::Handle;
 use crate::member::NodeStatus;
 use crate::member::daemon::{ActivityHandler, SampledHandler, UptakeHandler};
 use crate::membership::change::ListedMember;
+use crate::network::failure_detector::{NoAnswer, Silence};
 use crate::network::peer::Client;
 use crate::time::{millis, now_ms};
 use crate::types::Member;
@@ -29,11 +30,11 @@ use crate::types::Member;
 mod drill;
 mod members;
 
-/// The time that each member has to respond, unless the members are far apart.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// After a longer wait for one member the others are asked again, because a drain must not rely on a voter that has died since.
+const MAX_REPORT_AGE: Duration = Duration::from_secs(1);
 
-/// Longer, because the counts of many rollouts take several round trips.
-const UPTAKE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A slower call does not measure a clock, because this process may have stalled.
+const MAX_CLOCK_CALL: Duration = Duration::from_millis(500);
 
 /// A member and its response to a status request.
 #[derive(Clone, Debug)]
@@ -52,41 +53,66 @@ impl Handle {
         &self,
         within: Duration,
         call: impl Fn(u64, Option<Client>) -> F,
-    ) -> Vec<(ListedMember, Result<T, String>)> {
-        let within = self.state.peers.round_trips.timeout(within);
+    ) -> Vec<(ListedMember, Result<T, NoAnswer>)> {
         let calls = self.members().into_iter().map(|listed| {
             let is_peer = listed.node_id != self.node_id();
             let client = is_peer.then(|| self.state.peers.control(listed.node_id, &listed.member));
-            timeout(within, call(listed.node_id, client)).map(|result| match result {
-                Ok(result) => (listed, result.map_err(|status| format!("unreachable: {}", status.message()))),
-                Err(_) => (listed, Err(format!("no answer within {within:?}"))),
-            })
+            let call = call(listed.node_id, client);
+            self.state.peers.detector.call(listed.node_id, within, call).map(|response| (listed, response))
         });
         join_all(calls).await
     }
 
-    /// Asks every member for its status.
+    fn call_timeout(&self) -> Duration {
+        self.state.peers.detector.call_timeout()
+    }
+
+    /// The silence after which the status reports a member as lost.
+    pub fn tolerated_silence(&self) -> Duration {
+        self.state.peers.detector.bound(Silence::Tolerated)
+    }
+
+    /// Asks every member for its status, and waits until each has answered or is lost.
     pub async fn cluster(&self) -> Vec<NodeReport> {
-        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |_, client| async move {
-            let (began, clock_ms) = (Instant::now(), now_ms());
-            let status = match client {
-                Some(mut client) => client.status(proto::StatusRequest {}).await?.into_inner(),
-                None => self.status(),
+        self.cluster_within(self.tolerated_silence()).await
+    }
+
+    /// Like [`Self::cluster`], but gives a late member at most `patience`.
+    pub async fn cluster_within(&self, patience: Duration) -> Vec<NodeReport> {
+        let began = Instant::now();
+        let members = self.members();
+        let mut reports = join_all(members.iter().map(|listed| self.report(listed, patience))).await;
+        if began.elapsed() > MAX_REPORT_AGE {
+            let patience = patience.saturating_sub(began.elapsed());
+            let answered = reports.iter_mut().zip(&members).filter(|(report, _)| report.status.is_ok());
+            join_all(answered.map(|(report, listed)| self.report(listed, patience).map(|new| *report = new)))
+                .await;
+        }
+        reports
+    }
+
+    async fn report(&self, listed: &ListedMember, patience: Duration) -> NodeReport {
+        let ListedMember { node_id, member, voter } = listed.clone();
+        let peers = &self.state.peers;
+        let response = peers.detector.ask(node_id, patience, || async {
+            let began = Instant::now();
+            let clock_ms = now_ms();
+            let status = match node_id == self.node_id() {
+                true => self.status(),
+                false => peers.status(node_id, &member).await?,
             };
             Ok((clock_ahead_ms(&status, clock_ms, began.elapsed()), status))
         });
-        let reports =
-            responses.await.into_iter().map(|(ListedMember { node_id, member, voter }, response)| {
-                let clock_ahead_ms = response.as_ref().ok().and_then(|(ahead_ms, _)| *ahead_ms);
-                let status = response.and_then(|(_, status)| validate(status));
-                NodeReport { node_id, member, voter, status, clock_ahead_ms }
-            });
-        reports.collect()
+        let (clock_ahead_ms, status) = match response.await {
+            Ok((ahead_ms, status)) => (ahead_ms, validate(status)),
+            Err(why) => (None, Err(why.to_string())),
+        };
+        NodeReport { node_id, member, voter, status, clock_ahead_ms }
     }
 
     /// Asks every member for the service levels that its daemon reported last.
     pub async fn service_levels(&self) -> Vec<(u64, Option<ServiceLevelsResponse>)> {
-        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |_, client| async move {
+        let responses = self.ask_every_member(self.call_timeout(), |_, client| async move {
             match client {
                 Some(mut client) => Ok(client.service_levels(ServiceLevelsRequest {}).await?.into_inner()),
                 None => Ok(self.state.daemon.service_levels.lock().clone()),
@@ -101,7 +127,7 @@ impl Handle {
         request: impl Fn(u64) -> ActivityRequest,
     ) -> Vec<(u64, Option<ActivityResponse>)> {
         let request = &request;
-        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |node_id, client| async move {
+        let responses = self.ask_every_member(self.call_timeout(), |node_id, client| async move {
             match client {
                 Some(mut client) => Ok(client.activity(request(node_id)).await?.into_inner()),
                 None => Ok(self.state.daemon.activity(request(node_id)).await),
@@ -112,7 +138,8 @@ impl Handle {
 
     /// Asks every member what its clients do. The response of a silent member is empty.
     pub async fn uptake(&self, request: &proto::UptakeRequest) -> Vec<(ListedMember, proto::UptakeResponse)> {
-        let responses = self.ask_every_member(UPTAKE_TIMEOUT, |_, client| async move {
+        let within = self.state.peers.detector.large_call_timeout();
+        let responses = self.ask_every_member(within, |_, client| async move {
             match client {
                 _ if uptake_is_lost() => Err(Status::unavailable("the call is lost")),
                 Some(mut client) => Ok(client.uptake(request.clone()).await?.into_inner()),
@@ -133,7 +160,7 @@ impl Handle {
             let Some(mut client) = client else { return Ok(()) };
             client.sampled(request.clone()).await.map(drop)
         };
-        self.ask_every_member(RESPONSE_TIMEOUT, send).await;
+        self.ask_every_member(self.call_timeout(), send).await;
     }
 
     /// Sets the handler of activity requests, once. It must do its work off Raft's thread.
@@ -174,7 +201,7 @@ impl Handle {
     }
 }
 
-fn by_id<T>(responses: Vec<(ListedMember, Result<T, String>)>) -> Vec<(u64, Option<T>)> {
+fn by_id<T>(responses: Vec<(ListedMember, Result<T, NoAnswer>)>) -> Vec<(u64, Option<T>)> {
     responses.into_iter().map(|(listed, response)| (listed.node_id, response.ok())).collect()
 }
 
@@ -186,10 +213,9 @@ fn validate(status: NodeStatus) -> Result<NodeStatus, String> {
     Ok(status)
 }
 
-/// Assumes that the peer read its clock halfway through the call. Returns `None` after a slow call, because
-/// this process may have stalled.
+/// Assumes that the peer read its clock halfway through the call.
 fn clock_ahead_ms(status: &NodeStatus, asked_ms: u64, took: Duration) -> Option<i64> {
-    if took > RESPONSE_TIMEOUT {
+    if took > MAX_CLOCK_CALL {
         return None;
     }
     let theirs = status.vitals.as_ref()?.clock_ms;

@@ -30,7 +30,7 @@ use crate::network::peer::Peers;
 use crate::network::{keepalive, read_index};
 use crate::options::{Founder, Join, Options};
 use crate::platform::{self, block_in_place};
-use crate::raft::{Engine, Raft, quorum_age};
+use crate::raft::{Engine, Raft, followers, quorum_age};
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
@@ -43,7 +43,6 @@ use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 mod catch_up;
-mod contacts;
 pub(crate) mod daemon;
 mod lateness;
 mod outage;
@@ -186,12 +185,10 @@ impl MemberState {
         let mut reported = self.daemon.status.lock().clone();
         let vitals = reported.vitals.get_or_insert_default();
         vitals.clock_ms = now_ms();
-        vitals.round_trips = self.peers.round_trips.shortest();
+        vitals.round_trips = self.peers.detector.round_trips();
         reported.read_only = self.raft.read_only().unwrap_or_default();
         reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
         reported.sync_ms = millis(self.store.flushes.latency());
-        reported.reached = self.reached();
-        reported.followers = self.followers();
         reported.spare_room = self.store.spare_room();
         self.raft.with_metrics(|metrics| NodeStatus {
             node_id: self.identity.node_id,
@@ -208,6 +205,8 @@ impl MemberState {
             state_index,
             staleness_ms: self.prover.staleness().map(millis),
             quorum_age_ms: quorum_age(metrics).map(millis),
+            reached: self.peers.detector.heard(metrics),
+            followers: followers(metrics),
             drill: self.peers.drills.now(),
             ..reported
         })
@@ -387,7 +386,7 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
     let catch_up = CatchUp::new(publisher.clone());
 
     let identity = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
-    let peers = Peers::new(identity.clone(), tls);
+    let peers = Peers::new(identity.clone(), tls, timing);
     let engine = if let Some(fault) = fault {
         raft.suspend(fault.with_cause());
         None

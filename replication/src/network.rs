@@ -10,6 +10,7 @@ pub(crate) mod acceptor;
 pub(crate) mod certificate;
 mod dial;
 pub(crate) mod drill;
+pub(crate) mod failure_detector;
 pub(crate) mod identify;
 pub(crate) mod identity;
 pub(crate) mod keepalive;
@@ -18,7 +19,6 @@ mod piggyback;
 pub(crate) mod read_index;
 mod reversion;
 mod route;
-pub(crate) mod rtt;
 pub(crate) mod snapshot;
 pub(crate) mod tls;
 

@@ -171,6 +171,12 @@ impl Raft {
     }
 }
 
+/// Empty unless this node leads.
+pub(crate) fn followers(metrics: &RaftMetrics<TypeConfig>) -> Vec<u64> {
+    let members = metrics.replication.iter().flatten().map(|(node_id, _)| *node_id);
+    members.filter(|node_id| *node_id != metrics.id).collect()
+}
+
 /// Returns how long ago this leader sent the newest message that a majority acknowledged. A leader commits
 /// nothing while this exceeds an election timeout.
 pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {

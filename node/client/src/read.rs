@@ -29,6 +29,8 @@ pub(crate) enum ReadMode {
     /// Like `Plain`, and first the node that took this client's last change. That is the leader if the client reaches it,
     /// and only the leader is sure to reach all current nodes.
     AfterChange,
+    /// Like `Plain`, with twice the time for an attempt, because the node waits for its late peers.
+    Status,
     /// One node at a time, and each may take as long as the call.
     Patient,
     /// Like `Patient`, and a node may take longer while it makes progress.
@@ -86,6 +88,7 @@ impl Caller {
             ReadMode::Plain | ReadMode::AfterChange => {
                 Call::new(&self.pool, self.deadline, self.attempt_timeout)
             }
+            ReadMode::Status => Call::new(&self.pool, self.deadline, self.attempt_timeout.saturating_mul(2)),
             ReadMode::Patient | ReadMode::Lengthy => Call::new(&self.pool, self.deadline, self.deadline),
             ReadMode::Hedged { .. } => {
                 self.hedges.earn();
@@ -99,10 +102,8 @@ impl Caller {
             let mut peers = round.peers;
             match (mode, mode.max_staleness()) {
                 (_, Some(max_staleness)) => put_stale_behind(&mut peers, max_staleness),
-                (ReadMode::Plain | ReadMode::AfterChange | ReadMode::Patient | ReadMode::Lengthy, None) => {
-                    put_stale_behind(&mut peers, Duration::ZERO)
-                }
                 (ReadMode::Hedged { .. }, None) => {}
+                (_, None) => put_stale_behind(&mut peers, Duration::ZERO),
             }
             if mode == ReadMode::AfterChange
                 && let Some(leader) = self.pool.leader().filter(|leader| leader.is_healthy(Instant::now()))

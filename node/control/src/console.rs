@@ -47,6 +47,9 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const FAST_POLL_PERIOD: Duration = Duration::from_secs(2);
 
+/// Bounds the wait for a late member under slow timers, because all pages stand still meanwhile.
+const STATUS_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The interval of the cheap local check for changes.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -187,7 +190,8 @@ impl Console {
             return last.clone();
         }
         let asked = Instant::now();
-        let (status, traffic) = tokio::join!(whole_status(caller), Survey::of_traffic(caller.handle()));
+        let (status, traffic) =
+            tokio::join!(whole_status(caller, STATUS_PATIENCE), Survey::of_traffic(caller.handle()));
         let refused = refused_on_older_members(caller, &traffic).await;
         let cluster = Arc::new(Cluster { asked, status, traffic, refused });
         *last = Some(cluster.clone());

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use meridian_proto::raft as proto;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{MemberState, NodeStatus};
 use crate::error::{Leader, ProposeError};
+use crate::network::failure_detector::Silence;
 use crate::raft::quorum_age;
 use crate::time::ticker;
 
@@ -18,11 +18,6 @@ const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A node that takes part asks only every so many rounds, so that it adds no load to an ordinary election.
 const ELECTION_ROUNDS: u64 = 4;
-
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// A follower doubts its leader after four missed proofs. Raft names a dead leader until another one is elected.
-const LEADER_SILENT: Duration = Duration::from_secs(2);
 
 /// Bounds a refusal, because it travels in a header.
 const MAX_NAMED_NODES: usize = 3;
@@ -41,14 +36,8 @@ pub(super) async fn survey(state: Arc<MemberState>) {
         let asked: Vec<u64> =
             raft.membership().voter_ids().filter(|id| !has_leader && *id != raft.id).collect();
         let calls = asked.into_iter().map(|id| async move {
-            let mut client = peers.control(id, &raft.member(id)?);
-            Some(
-                timeout(STATUS_TIMEOUT, client.status(proto::StatusRequest {}))
-                    .await
-                    .ok()?
-                    .ok()?
-                    .into_inner(),
-            )
+            let member = raft.member(id)?;
+            peers.detector.call(id, peers.detector.call_timeout(), peers.status(id, &member)).await.ok()
         });
         let asked_at = Instant::now();
         let responses: Vec<NodeStatus> = join_all(calls).await.into_iter().flatten().collect();
@@ -59,10 +48,11 @@ pub(super) async fn survey(state: Arc<MemberState>) {
 
 impl MemberState {
     fn has_working_leader(&self) -> bool {
-        let lease = Duration::from_millis(self.raft.config().election_timeout_max);
-        let is_fresh = self.prover.staleness().is_some_and(|staleness| staleness < LEADER_SILENT);
+        // Raft names a dead leader until another one is elected, so a follower goes by its proofs.
+        let max_silence = self.peers.detector.bound(Silence::Usual);
+        let is_fresh = self.prover.staleness().is_some_and(|staleness| staleness < max_silence);
         self.raft.with_metrics(|metrics| match metrics.state.is_leader() {
-            true => quorum_age(metrics).is_some_and(|age| age < lease),
+            true => quorum_age(metrics).is_some_and(|age| age < self.raft.lease()),
             false => metrics.current_leader.is_some() && is_fresh,
         })
     }

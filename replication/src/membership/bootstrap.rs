@@ -14,7 +14,6 @@ use openraft::errors::{InitializeError, RaftError};
 
 use super::join::{LocalNode, identify_peers};
 use crate::error::FatalError;
-use crate::network::identify::IDENTIFY_TIMEOUT;
 use crate::network::peer::member_of;
 use crate::options::Founder;
 use crate::storable::{self, Proposal};
@@ -70,11 +69,12 @@ pub(crate) async fn run(
 type Answers = BTreeMap<u64, Result<proto::IdentifyResponse, String>>;
 
 async fn ask(node: &LocalNode, founders: &BTreeMap<u64, Founder>) -> Answers {
+    let within = node.cluster.peers.detector.first_call_timeout();
     let others = founders.iter().filter(|(id, _)| **id != node.id);
     let questions = others.map(|(id, founder)| async move {
         let mut client = node.cluster.peers.by_address(*id, &founder.peer_address);
         let request = client.identify(proto::IdentifyRequest {});
-        let answer = match tokio::time::timeout(IDENTIFY_TIMEOUT, request).await {
+        let answer = match tokio::time::timeout(within, request).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(format!("{} at {}", status.message(), founder.peer_address)),
             Err(_) => Err(format!("no answer at {}", founder.peer_address)),

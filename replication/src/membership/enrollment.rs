@@ -18,6 +18,7 @@ use super::execute::{self, Actor, CLUSTER, ChangeLock, ChangeRequest, Step};
 use super::roster::Roster;
 use super::{Coordinator, region_drain};
 use crate::network::certificate::cannot_vote;
+use crate::network::failure_detector::Silence;
 use crate::network::identify::{IdentifyError, identify_peer, may_vote};
 use crate::network::identity::Caller;
 use crate::storage::snapshot::MAX_MEMBERSHIP_BYTES;
@@ -29,9 +30,6 @@ use crate::{raft, storable};
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A leader whose majority is silent for so long decides no joins. Spans many heartbeats.
-const MAX_QUORUM_AGE: Duration = Duration::from_secs(2);
 
 /// A DNS name of 253 bytes, and a port.
 const MAX_ADDRESS_BYTES: usize = 260;
@@ -122,7 +120,8 @@ async fn admit(
 
 /// A partitioned leader may have outdated state, and its refusal would be final.
 fn majority_answers(cluster: &Coordinator) -> bool {
-    cluster.raft.with_metrics(raft::quorum_age).is_some_and(|age| age < MAX_QUORUM_AGE)
+    let max_silence = cluster.peers.detector.bound(Silence::Usual);
+    cluster.raft.with_metrics(raft::quorum_age).is_some_and(|age| age < max_silence)
 }
 
 /// Adds the node at an address, for an operator.

@@ -21,6 +21,7 @@ use super::rules::{self, Goal, RuleError};
 use super::shared_settings::{self, Comparison};
 use super::{Coordinator, enrollment, leadership, list_ids};
 use crate::network::certificate::cannot_vote;
+use crate::network::failure_detector::Silence;
 use crate::network::identify::may_vote;
 use crate::raft::Engine;
 use crate::storable::{self, Proposal};
@@ -28,9 +29,6 @@ use crate::types::{LogId, Member, Membership, MembershipEdit, TypeConfig};
 
 /// About one round trip.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Bounds the transfer from a leader that loses its vote. An election takes about as long.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The change is valid even if its journal note times out.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,9 +95,13 @@ pub(crate) async fn change(
     if let MembershipChange::Add { peer_address } = &change {
         return enrollment::add(cluster, peer_address, validate_only, by, deadline).await;
     }
-    let lock = begin(cluster, deadline).await?;
+    let mut lock = begin(cluster, deadline).await?;
     let retired = |node| cluster.retired_at_ms(node).is_some();
     let goal = rules::goal(&lock.roster, retired, &change).map_err(refused)?;
+    let voters = lock.roster.voters();
+    if goal.voters != voters {
+        cluster.confirm(&mut lock.roster, &(&voters | &goal.voters), within / 2).await;
+    }
     let mut overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
     check_certificates(cluster, &lock.roster, &goal).await?;
     overridden.extend(check_settings(cluster, &lock.roster, &goal, force).await?);
@@ -108,7 +110,7 @@ pub(crate) async fn change(
         return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });
     }
     let own_id = cluster.raft.id;
-    if lock.roster.voters().contains(&own_id)
+    if voters.contains(&own_id)
         && !goal.voters.contains(&own_id)
         && let Some(successor) = successor(&lock.roster, &goal)
     {
@@ -232,7 +234,12 @@ fn successor(roster: &Roster, goal: &Goal) -> Option<u64> {
 
 /// Transfers leadership, and returns the error that redirects the caller.
 async fn step_down(cluster: &Coordinator, successor: u64, deadline: Instant) -> ChangeError {
-    let within = HANDOVER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
+    // An election takes about as long.
+    let within = cluster
+        .peers
+        .detector
+        .bound(Silence::Tolerated)
+        .min(deadline.saturating_duration_since(Instant::now()));
     match leadership::transfer_to(cluster, successor, within).await {
         Ok(_) => not_leader(cluster),
         Err(error) => ChangeError::Refused(vec![format!(

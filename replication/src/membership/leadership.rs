@@ -7,16 +7,14 @@
 use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
-use meridian_proto::raft as proto;
 
 use super::roster::Roster;
 use super::{Coordinator, list_ids, placement};
 use crate::error::Leader;
+use crate::network::failure_detector::Silence;
 
 /// Bounds the transfer before a stop, unless two leases are longer. An election would take about as long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
@@ -42,7 +40,8 @@ pub(crate) async fn transfer(
     if to == Some(own_id) {
         return Ok(own_id);
     }
-    let roster = cluster.roster();
+    // A target that the operator names may be late, because the probe waits for it.
+    let roster = cluster.roster_within(if to.is_some() { Silence::Tolerated } else { Silence::Usual });
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
     let to = match to {
@@ -78,7 +77,7 @@ fn ineligible(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
 }
 
 /// Transfers leadership to an eligible voter, and waits until another node leads. Probes the voter first,
-/// because the roster may be two seconds old.
+/// because it may have died since its last heartbeat, and because it ignores a leader that it does not follow.
 pub(crate) async fn transfer_to(
     cluster: &Coordinator,
     to: NodeId,
@@ -86,7 +85,7 @@ pub(crate) async fn transfer_to(
 ) -> Result<NodeId, TransferError> {
     let own_id = cluster.raft.id;
     let deadline = Instant::now() + timeout;
-    follows(cluster, to).await.map_err(TransferError::Refused)?;
+    cluster.probe(to, timeout / 2).await.map_err(TransferError::Refused)?;
     let engine = cluster.raft.engine().map_err(|_| TransferError::NotLeader { leader: None })?;
     if let Err(error) = engine.trigger().transfer_leader(to).await {
         tracing::warn!(%error, "leadership not handed over");
@@ -102,25 +101,6 @@ pub(crate) async fn transfer_to(
     let leader = metrics.current_leader.ok_or(TransferError::TimedOut)?;
     tracing::info!(to, leader, "leadership handed over");
     Ok(leader)
-}
-
-/// Checks that a voter follows this leader, because it would otherwise ignore the transfer.
-async fn follows(cluster: &Coordinator, to: NodeId) -> Result<(), String> {
-    let term = cluster.raft.with_metrics(|metrics| metrics.current_term);
-    let member = cluster.raft.member(to).ok_or_else(|| format!("node {to} is no longer a member"))?;
-    let mut client = cluster.peers.control(to, &member);
-    let within = cluster.peers.round_trips.timeout(PROBE_TIMEOUT);
-    match tokio::time::timeout(within, client.status(proto::StatusRequest {})).await {
-        Err(_) => Err(format!("node {to} does not answer")),
-        Ok(Err(status)) => Err(format!("node {to} does not answer: {}", status.message())),
-        Ok(Ok(answer)) => {
-            let answer = answer.into_inner();
-            match (answer.leader, answer.term) == (cluster.raft.id, term) {
-                true => Ok(()),
-                false => Err(format!("node {to} does not follow this leader yet: ask again")),
-            }
-        }
-    }
 }
 
 /// Transfers leadership before a stop: to the voter that the placement prefers, or else to the one with the

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use futures::future::join_all;
 use meridian_model::Fleet;
-use openraft::Instant as _;
 
 use super::Coordinator;
 use super::change::ListedMember;
+use crate::network::failure_detector::{NoAnswer, Silence};
 use crate::types::{LogId, Member};
-
-/// Spans many heartbeats in every timing profile.
-const MAX_SILENCE: Duration = Duration::from_secs(2);
 
 /// Less than a second of writes, so that a quorum that needs a promoted learner does not wait.
 const MAX_LAG_ENTRIES: u64 = 1_000;
@@ -35,7 +33,7 @@ pub(crate) struct Roster {
 pub struct Progress {
     pub member: Member,
     pub voter: bool,
-    /// Whether it answered within the last two seconds.
+    /// Whether it has just acknowledged a heartbeat.
     pub answers: bool,
     pub behind: Lag,
 }
@@ -62,6 +60,34 @@ impl fmt::Display for Lag {
 impl Coordinator {
     /// Returns the members as this node sees them now. On a follower, no member counts as answering.
     pub(crate) fn roster(&self) -> Roster {
+        self.roster_within(Silence::Usual)
+    }
+
+    /// Counts a member as answering only if it answers a new call, because it may have died since its last heartbeat.
+    pub(super) async fn confirm(&self, roster: &mut Roster, nodes: &BTreeSet<u64>, patience: Duration) {
+        let peers = roster.members.iter_mut().filter(|(id, _)| nodes.contains(id) && **id != self.raft.id);
+        let probes = peers.map(|(id, progress)| async move {
+            let acknowledges =
+                |metrics: &_| self.peers.detector.acknowledges(metrics, *id, Silence::Tolerated);
+            progress.answers =
+                self.raft.with_metrics(acknowledges) && self.probe(*id, patience).await.is_ok();
+        });
+        join_all(probes).await;
+    }
+
+    /// Checks by a new call that a member follows this leader, and waits for a late one.
+    pub(super) async fn probe(&self, id: u64, patience: Duration) -> Result<(), String> {
+        let term = self.raft.with_metrics(|metrics| metrics.current_term);
+        let member = self.raft.member(id).ok_or_else(|| format!("node {id} is no longer a member"))?;
+        match self.peers.detector.ask(id, patience, || self.peers.status(id, &member)).await {
+            Ok(status) if status.leader == self.raft.id && status.term == term => Ok(()),
+            Ok(_) => Err(format!("node {id} does not follow this leader yet: ask again")),
+            Err(NoAnswer::TimedOut) => Err(format!("node {id} does not answer")),
+            Err(NoAnswer::Failed(why)) => Err(format!("node {id} does not answer: {why}")),
+        }
+    }
+
+    pub(super) fn roster_within(&self, silence: Silence) -> Roster {
         self.raft.with_metrics(|metrics| {
             let config = &metrics.membership_config;
             let voters: BTreeSet<u64> = config.voter_ids().collect();
@@ -70,12 +96,12 @@ impl Coordinator {
                 let (answers, behind) = if *node_id == self.raft.id {
                     (metrics.state.is_leader(), Lag::default())
                 } else {
-                    let answered = metrics.heartbeat.as_ref().and_then(|answers| *answers.get(node_id)?);
+                    let answers = self.peers.detector.acknowledges(metrics, *node_id, silence);
                     let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(node_id)?);
                     let matched = matched.map_or(0, |log_id| log_id.index);
                     let entries = last.saturating_sub(matched);
                     let bytes = if entries == 0 { 0 } else { self.log.bytes_since(matched) };
-                    (answered.is_some_and(|at| at.elapsed() < MAX_SILENCE), Lag { entries, bytes })
+                    (answers, Lag { entries, bytes })
                 };
                 let voter = voters.contains(node_id);
                 (*node_id, Progress { member: member.clone(), voter, answers, behind })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use meridian_model::bounds::EXPIRY_HOLD_MS;
 use meridian_model::{Command, Mutation, wire};
-use meridian_proto::raft::{SpareRoom, StatusRequest};
+use meridian_proto::raft::SpareRoom;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Coordinator, state_version};
@@ -103,8 +103,9 @@ async fn ask(cluster: &Coordinator, node_id: u64) -> Option<Answer> {
     let (clock_ms, room) = if node_id == cluster.raft.id {
         (now_ms(), None)
     } else {
-        let mut client = cluster.peers.control(node_id, &cluster.raft.member(node_id)?);
-        let status = timeout(TICK_INTERVAL, client.status(StatusRequest {})).await.ok()?.ok()?.into_inner();
+        let member = cluster.raft.member(node_id)?;
+        let status = cluster.peers.status(node_id, &member);
+        let status = cluster.peers.detector.call(node_id, TICK_INTERVAL, status).await.ok()?;
         (status.vitals?.clock_ms, status.spare_room)
     };
     // The answer outlives its timeout if this process has stalled.

@@ -66,6 +66,8 @@ pub(super) struct Dialler {
     /// The nodes that must show the certificate of a voter.
     pub(super) voters: Arc<Mutex<BTreeSet<u64>>>,
     pub(super) routes: Routes,
+    /// A ping gets at least this time, so that no connection ends in a pause that Raft's timers allow.
+    pub(super) lease: Duration,
 }
 
 impl Dialler {
@@ -76,7 +78,7 @@ impl Dialler {
             .unwrap_or_else(|_| Endpoint::from_static("http://malformed-peer-address.invalid"));
         let endpoint = endpoint
             .http2_keep_alive_interval(silence)
-            .keep_alive_timeout(ping)
+            .keep_alive_timeout(ping.max(self.lease))
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);

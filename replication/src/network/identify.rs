@@ -1,15 +1,10 @@
 //! Identifies the node at an address. This is the only call that needs no node id.
 
-use std::time::Duration;
-
 use meridian_proto::raft as proto;
 use tonic::Code;
 
 use super::certificate::Certificate;
 use super::peer::Peers;
-
-/// Includes connecting, so it covers four round trips.
-pub(crate) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum IdentifyError {
@@ -44,7 +39,8 @@ async fn identify(
 ) -> Result<(proto::IdentifyResponse, Option<Certificate>), IdentifyError> {
     let (mut client, shown) = peers.unidentified(address);
     let address = address.to_owned();
-    match tokio::time::timeout(IDENTIFY_TIMEOUT, client.identify(proto::IdentifyRequest {})).await {
+    let within = peers.detector.first_call_timeout();
+    match tokio::time::timeout(within, client.identify(proto::IdentifyRequest {})).await {
         Ok(Ok(answer)) => {
             let answer = answer.into_inner();
             match shown.certificate().map_or(Ok(()), |shown| shown.check(peers.cluster_id(), answer.node_id))
@@ -57,8 +53,6 @@ async fn identify(
             Err(IdentifyError::Refused { address, why: status.message().to_owned() })
         }
         Ok(Err(status)) => Err(IdentifyError::Silent { address, why: status.message().to_owned() }),
-        Err(_) => {
-            Err(IdentifyError::Silent { address, why: format!("no answer within {IDENTIFY_TIMEOUT:?}") })
-        }
+        Err(_) => Err(IdentifyError::Silent { address, why: format!("no answer within {within:?}") }),
     }
 }

@@ -1,8 +1,8 @@
 //! Keeps the control and append connections between voters open.
 //!
 //! Followers do not talk to each other before an election, and connecting then would add round trips to the
-//! failover. Each voter therefore calls `Identify` on both connections periodically, which also measures the
-//! round-trip time. Failure detection is left to openraft.
+//! failover. Each voter therefore calls `Identify` on both connections periodically, which also feeds the
+//! failure detector.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use meridian_proto::raft as proto;
 use tokio::time::{Instant, timeout};
+use tonic::Status;
 
 use super::peer::{Client, Peers};
 use crate::raft::Raft;
@@ -38,9 +39,10 @@ pub(crate) async fn run(raft: Raft, peers: Peers) {
         }
         let others = membership.nodes().filter(|(node_id, _)| voters.contains(node_id));
         let calls = others.map(|(node_id, member)| async move {
-            let (control, append) = (peers.control(*node_id, member), peers.append(*node_id, member));
-            if let (Some(took), _) = join(ping(control), ping(append)).await {
-                peers.round_trips.note(*node_id, took);
+            let control = peers.detector.call(*node_id, PING_INTERVAL, ping(peers.control(*node_id, member)));
+            let append = timeout(PING_INTERVAL, ping(peers.append(*node_id, member)));
+            if let (Ok(took), _) = join(control, append).await {
+                peers.detector.note_round_trip(*node_id, took);
             }
         });
         join_all(calls).await;
@@ -48,9 +50,8 @@ pub(crate) async fn run(raft: Raft, peers: Peers) {
 }
 
 /// Connects if necessary, and returns the duration of a successful call.
-async fn ping(mut client: Client) -> Option<Duration> {
+async fn ping(mut client: Client) -> Result<Duration, Status> {
     let began = Instant::now();
-    let answer = timeout(PING_INTERVAL, client.identify(proto::IdentifyRequest {})).await;
-    answer.ok()?.ok()?;
-    Some(began.elapsed())
+    client.identify(proto::IdentifyRequest {}).await?;
+    Ok(began.elapsed())
 }

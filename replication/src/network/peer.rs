@@ -24,14 +24,15 @@ use tonic::{Code, Status};
 use super::MAX_MESSAGE_BYTES;
 use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
+use super::failure_detector::FailureDetector;
 use super::identity::{IdentityInterceptor, LocalIdentity};
 use super::piggyback::piggyback_commits;
 use super::reversion::ReversionLog;
 use super::route::Routes;
-use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
 use crate::failpoint::planted;
+use crate::options::Timing;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::types::{Member, TypeConfig, Vote};
 use crate::wire::{MalformedError, Wire, heartbeat_result};
@@ -44,7 +45,7 @@ type RpcError = RPCError<TypeConfig>;
 /// peer, and resending would not help a peer whose disk is stuck.
 const OPEN_STREAM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asking a node to take over must not hang on a dead one.
+/// Asking a node to take over must not hang on a dead one. Slow timers lengthen it to a lease.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All connections to other nodes, kept open between uses. Cheap to clone.
@@ -56,7 +57,7 @@ pub(crate) struct Peers {
     links: Arc<Mutex<HashMap<u64, Arc<Link>>>>,
     pub(crate) sending: Sending,
     pub(crate) drills: Drills,
-    pub(crate) round_trips: Arc<RoundTrips>,
+    pub(crate) detector: Arc<FailureDetector>,
 }
 
 /// The connections to one peer. Holders of a link follow the peer to a new address.
@@ -78,9 +79,10 @@ struct Connections {
 }
 
 impl Peers {
-    pub(crate) fn new(identity: LocalIdentity, tls: Option<PeerTls>) -> Self {
+    pub(crate) fn new(identity: LocalIdentity, tls: Option<PeerTls>, timing: Timing) -> Self {
         let cluster_id = identity.cluster_id.clone();
-        let dialler = Dialler { cluster_id, tls, voters: Arc::default(), routes: Routes::default() };
+        let lease = Duration::from_millis(timing.election_timeout_max_ms);
+        let dialler = Dialler { cluster_id, tls, voters: Arc::default(), routes: Routes::default(), lease };
         let drills = Drills::new(identity.node_id);
         Self {
             identity,
@@ -88,7 +90,7 @@ impl Peers {
             links: Arc::default(),
             sending: Sending::default(),
             drills,
-            round_trips: Arc::default(),
+            detector: Arc::new(FailureDetector::new(timing)),
         }
     }
 
@@ -113,12 +115,21 @@ impl Peers {
         self.link(node_id, member).connections.lock().control.clone()
     }
 
+    pub(crate) async fn status(
+        &self,
+        node_id: u64,
+        member: &Member,
+    ) -> Result<proto::StatusResponse, Status> {
+        Ok(self.control(node_id, member).status(proto::StatusRequest {}).await?.into_inner())
+    }
+
     pub(super) fn append(&self, node_id: u64, member: &Member) -> Client {
         self.link(node_id, member).connections.lock().append.clone()
     }
 
     /// Applies address changes and drops the links to former members. A connection closes with its last user.
     pub(super) fn update<'m>(&self, member: impl Fn(u64) -> Option<&'m Member>) {
+        self.detector.retain(|node_id| member(node_id).is_some());
         let mut links = self.links.lock();
         links.retain(|node_id, link| match member(*node_id) {
             Some(member) if member.incarnation == link.incarnation => {
@@ -322,7 +333,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let mut client = self.link.connections.lock().control.clone();
-        let answer = within(TRANSFER_TIMEOUT, client.transfer_leader(request.into_message())).await?;
+        let answer =
+            within(TRANSFER_TIMEOUT.max(self.lease), client.transfer_leader(request.into_message())).await?;
         match answer.refused {
             refused if refused.is_empty() => Ok(Ok(())),
             refused => Err(RPCError::Network(NetworkError::from_string(refused))),

@@ -56,7 +56,7 @@ async fn ask_leader(raft: &Raft, peers: &Peers, confirm: bool) -> Result<Proof, 
         Ok(response) if response.refused.is_empty() => {
             // A confirmation takes longer than the round trip to the leader.
             if !confirm {
-                peers.round_trips.note(leader, began.elapsed());
+                peers.detector.note_round_trip(leader, began.elapsed());
             }
             return Ok(proof(response.index, response.clock_ms));
         }

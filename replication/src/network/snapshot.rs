@@ -256,7 +256,7 @@ mod tests {
         let file = file_at(at(3, 7), temp.path());
         let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
         // Port 1 is closed.
-        let client = Peers::new(identity, None).by_address(2, "127.0.0.1:1");
+        let client = Peers::new(identity, None, Default::default()).by_address(2, "127.0.0.1:1");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
         let snapshot = file.into_raft().unwrap();
         let sending = Sending::default();

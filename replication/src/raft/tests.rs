@@ -86,7 +86,7 @@ impl Node {
         let began = Instant::now();
         let handle = crate::start(options, listener).unwrap();
         let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
-        let client = Peers::new(identity, None).control(1, &own);
+        let client = Peers::new(identity, None, Default::default()).control(1, &own);
         Self { handle, client, began, _silent: silent, _dir: dir }
     }
 

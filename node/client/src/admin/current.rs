@@ -77,10 +77,7 @@ impl Caller {
     ) -> Result<AnyResponse, Error> {
         let Answered { response, peer, others, time } = self.ask_in_order(mode, request.clone()).await?;
         let mut best = Opinion::of_peer(&peer, response);
-        if let Some(doubt) = &best.doubt {
-            // The majority's nodes answer late, because each waits for the node that is cut off.
-            let patience = if doubt.reaches_no_majority { 2 } else { 1 };
-            let time = AttemptTime { timeout: time.timeout.saturating_mul(patience), ..time };
+        if best.doubt.is_some() {
             // A patient read is costly, so it goes to one node at a time.
             let at_once = if matches!(mode, ReadMode::Patient | ReadMode::Lengthy) { 1 } else { usize::MAX };
             let asked = Vec::from_iter(worth_asking(others).map(|peer| self.opinion(peer, time, &request)));

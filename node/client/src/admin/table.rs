@@ -62,7 +62,7 @@ macro_rules! send {
             .await
     };
     (status_read, $caller:expr, $message:ident, $rpc:ident) => {
-        $caller.read_judged(ReadMode::Plain, $message, $rpc, Doubt::of_status).await
+        $caller.read_judged(ReadMode::Status, $message, $rpc, Doubt::of_status).await
     };
     // The call is about the node itself, so its staleness does not matter.
     (ask_node, $caller:expr, $message:ident, $rpc:ident) => {

@@ -35,7 +35,8 @@ pub(crate) struct WholeStatus {
 
 /// Works on a node that is not ready too, because operators need it most then.
 pub(crate) async fn cluster_status(caller: &Caller) -> ClusterStatusResponse {
-    visible_status(caller, whole_status(caller).await)
+    // The rest of the time is for the checks, and for the way back.
+    visible_status(caller, whole_status(caller, caller.time_left() * 3 / 4).await)
 }
 
 pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStatusResponse {
@@ -47,11 +48,15 @@ pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStat
     status
 }
 
-pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
+/// Gives a late member at most `patience`.
+pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeStatus {
     let handle = caller.handle();
     let freshness = caller.access().stamper.freshness();
-    let (reports, mut of_environments, policies) =
-        tokio::join!(handle.cluster(), rollout::long_holds(handle), policy_checks::diagnoses(handle));
+    let (reports, mut of_environments, policies) = tokio::join!(
+        handle.cluster_within(patience),
+        rollout::long_holds(handle),
+        policy_checks::diagnoses(handle)
+    );
     let view = handle.catalog().view();
     of_environments.extend(rollout::pauses(&view.directory));
     of_environments.extend(history_checks::diagnoses(handle, &reports).await);
@@ -63,6 +68,7 @@ pub(crate) async fn whole_status(caller: &Caller) -> WholeStatus {
         drained: fleet.drained().collect(),
         preferred_regions: &fleet.placement().regions,
         freshness,
+        tolerated_silence: handle.tolerated_silence(),
     };
     let has_members = !reports.is_empty();
     let mut diagnoses = match has_members {
@@ -216,6 +222,7 @@ mod tests {
             drained: [].into(),
             preferred_regions: &[],
             freshness: Freshness::default(),
+            tolerated_silence: Duration::from_secs(2),
         }
     }
 

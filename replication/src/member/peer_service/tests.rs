@@ -36,7 +36,7 @@ async fn commit_of_a_later_leader_commits_no_entry_of_an_earlier_one() {
     let handle = crate::start(options, listener).unwrap();
     let leader = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
     let member = Member::founding(&own, handle.state.identity.incarnation);
-    let mut client = Peers::new(leader, None).control(1, &member);
+    let mut client = Peers::new(leader, None, Default::default()).control(1, &member);
     let test = async {
         for commit in [id(1, 1), id(3, 3)] {
             client.append(append(commit).into_message()).await.unwrap();

@@ -66,7 +66,7 @@ async fn assert_closed(mut stream: TcpStream) {
 
 fn node_2(tls: Option<PeerTls>) -> Peers {
     let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
-    Peers::new(identity, tls)
+    Peers::new(identity, tls, Default::default())
 }
 
 /// Waits until so many connections were refused.
@@ -306,7 +306,8 @@ async fn learner_certificate_acting_as_voter_is_refused() {
 
     let mut learner = node_2(signed(&learners, 2)).by_address(1, &address);
     let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
-    let mut with_voter_id = Peers::new(identity, signed(&learners, 1)).by_address(1, &address);
+    let mut with_voter_id =
+        Peers::new(identity, signed(&learners, 1), Default::default()).by_address(1, &address);
     let (misissued, caller) = (Member::start(signed(&learners, 1), None), node_2(signed(&voters, 2)));
     caller.set_voters([1].into_iter());
     let refusals = [

@@ -6,12 +6,12 @@ use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus};
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 
-use super::facts::{ClusterFacts, without_majority_for};
+use super::facts::ClusterFacts;
 use super::vote_checks::votes;
 use super::{links, staleness_checks};
 
 /// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
-/// half of the status timeout.
+/// at most 250 ms.
 const MAX_CLOCK_SKEW_MS: u64 = 1_000;
 
 /// From this skew on, credentials and certificates expire at noticeably wrong times.
@@ -176,7 +176,7 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         return vec![Subject::Leader.needs_human(seen, LOOK)];
     };
     let id = leader.node_id;
-    vec![if let Some(age) = without_majority_for(leader) {
+    vec![if let Some(age) = seen.without_majority_for(leader) {
         let seen = format!(
             "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
             age.as_secs()

@@ -7,10 +7,6 @@ use meridian_model::Name;
 use meridian_replication::{NodeReport, NodeStatus};
 use meridian_serve::config::Freshness;
 
-/// A leader that has not heard from a majority for this long cannot commit. It exceeds any sensible election
-/// timeout.
-const MAX_QUORUM_AGE: Duration = Duration::from_secs(2);
-
 pub(super) struct ClusterFacts<'a> {
     pub(super) reports: &'a [NodeReport],
     /// The node that has collected the reports.
@@ -22,15 +18,11 @@ pub(super) struct ClusterFacts<'a> {
     /// Where the leader belongs, best first.
     pub(super) preferred_regions: &'a [Name],
     pub(super) freshness: Freshness,
+    pub(super) tolerated_silence: Duration,
 }
 
 pub(super) fn is_current(status: &NodeStatus, freshness: Freshness) -> bool {
     freshness.is_current(status.staleness_ms.map(Duration::from_millis))
-}
-
-/// For how long no majority has answered this leader, if that stops its commits.
-pub(super) fn without_majority_for(leader: &NodeStatus) -> Option<Duration> {
-    leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > MAX_QUORUM_AGE)
 }
 
 impl<'a> ClusterFacts<'a> {
@@ -44,7 +36,12 @@ impl<'a> ClusterFacts<'a> {
     }
 
     pub(super) fn working_leader(&self) -> Option<&'a NodeStatus> {
-        self.leader.filter(|leader| without_majority_for(leader).is_none())
+        self.leader.filter(|leader| self.without_majority_for(leader).is_none())
+    }
+
+    /// For how long no majority has answered this leader, if that is more than a pause.
+    pub(super) fn without_majority_for(&self, leader: &NodeStatus) -> Option<Duration> {
+        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > self.tolerated_silence)
     }
 
     /// The leader, also if only a current follower tells of it.

@@ -9,6 +9,7 @@ mod record;
 mod scenario;
 mod since_0_2_0;
 mod since_0_3_0;
+mod since_0_4_0;
 mod workbench;
 
 use std::collections::BTreeSet;

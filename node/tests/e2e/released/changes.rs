@@ -134,6 +134,21 @@ const COMMANDS_SINCE_0_3_0: &[(&str, i32)] = &[
     ("flag enable maps/stopped cart", 0),
 ];
 
+/// Like [`COMMANDS`], for what 0.4.0 added.
+const COMMANDS_SINCE_0_4_0: &[(&str, i32)] = &[
+    ("env create maps/nested", 0),
+    ("env set maps/nested --keep-releases 10", 0),
+    ("env list maps", 0),
+    ("publish maps/nested {dir}/nested.json --format json", 0),
+    ("flag stop maps/nested features.cart --now --reason why", 0),
+    ("pin list maps/nested", 0),
+    ("flag resume maps/nested features.cart --wait", 0),
+    ("rollout use maps/nested slow", 0),
+    ("flag stop maps/nested features.cart", 0),
+    ("rollout pause maps/nested --reason why", 0),
+    ("status", 0),
+];
+
 impl Interface {
     pub(super) fn record_changes(&mut self) {
         let mut bench = Workbench::new();
@@ -158,7 +173,10 @@ impl Interface {
         self.record_routes(&bench);
         let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
         bench.write("flags.json", json!({"flags": {"cart": flag}}));
-        for (line, code) in COMMANDS_SINCE_0_2_0.iter().chain(COMMANDS_SINCE_0_3_0) {
+        bench.write("nested.json", json!({"features": {"cart": true}}));
+        for (line, code) in
+            COMMANDS_SINCE_0_2_0.iter().chain(COMMANDS_SINCE_0_3_0).chain(COMMANDS_SINCE_0_4_0)
+        {
             self.ask(&bench, line, *code);
         }
         self.command(&["login"], &bench.login(&json!({"aud": "maps"})));

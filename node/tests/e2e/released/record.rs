@@ -37,6 +37,7 @@ const PASSING: &[&str] = &[
     "result",
     "revision",
     "staleness_ms",
+    "traffic",
 ];
 
 /// Fields of a mirror that describe its last look, which only the leader's memory has.

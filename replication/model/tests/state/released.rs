@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use meridian_model::queue::ObjectChange;
 use meridian_model::state::{Directory, State, Tally};
 use meridian_model::{KeyKind, RequestId, wire};
 use meridian_proto::formats;
@@ -11,10 +12,12 @@ use proptest::test_runner::TestRunner;
 
 use crate::commands;
 
-/// Commands per file. A file has the state's digest (16 bytes), its row count, and then the length-prefixed
-/// commands. Numbers are big-endian `u64`.
-const COMMANDS: usize = 2_000;
+/// A log grows beyond the minimum until each of the [`FEATURES`] has occurred.
+const MIN_COMMANDS: usize = 2_000;
+const MAX_COMMANDS: usize = 50_000;
 
+/// A file has the state's digest (16 bytes), its row count, and then the length-prefixed commands. Numbers are
+/// big-endian `u64`.
 fn file(version: u32) -> String {
     format!("{}/tests/released/state-{version}.zst", env!("CARGO_MANIFEST_DIR"))
 }
@@ -35,6 +38,17 @@ const FEATURES: &[Feature] = &[
     (4, "a token for one environment", |it| it.operators().any(|token| !token.narrowing.is_empty())),
     (4, "a deleted environment", |it| it.all_deleted(None).any(|(owner, _)| owner.at().is_some())),
     (6, "state version 6", |it| it.state_version() >= 6),
+    (6, "a shortened history", |it| it.environments().any(|(_, it)| it.kept_releases.is_some())),
+    (6, "a stop that knows how its flag is published", |it| {
+        it.environments().any(|(at, _)| it.pins(at).any(|(_, pin)| pin.published_at(it.head(at)).is_some()))
+    }),
+    (6, "a queued resume", |it| {
+        let mut queued = it.environments().flat_map(|(at, _)| it.queue(at));
+        queued.any(|(_, queued)| queued.objects.iter().any(|object| object.change == ObjectChange::Resume))
+    }),
+    (6, "a rollout that has lost clients", |it| {
+        it.environments().any(|(at, _)| it.last_rollout(at).is_some_and(|last| !last.losses.is_empty()))
+    }),
 ];
 
 /// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.
@@ -86,7 +100,12 @@ fn write_the_log_of_this_version() {
         1 => commands::deletions::command(),
         2 => commands::issuers::command(),
     ];
-    for nth in 0..COMMANDS {
+    let mut missing = FEATURES.to_vec();
+    for nth in 0..MAX_COMMANDS {
+        missing.retain(|(.., is_in)| !is_in(state.directory()));
+        if nth >= MIN_COMMANDS && missing.is_empty() {
+            break;
+        }
         let mut command = strategy.new_tree(&mut runner).unwrap().current();
         // Every tenth command reuses the previous request id.
         let id = (nth - usize::from(nth % 10 == 9)) as u128;

@@ -5,6 +5,7 @@ use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectE
 use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::pin::{Cause, Field, Pin, PinMode, Pinned, StopValue};
+use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
@@ -54,11 +55,18 @@ fn pin() -> impl Strategy<Value = Pin> {
     )
 }
 
+fn publication() -> impl Strategy<Value = Publication> {
+    let published = || select(&Published::ALL[..]);
+    (select(&IDS[..]), prop::option::of(published()), published())
+        .prop_map(|(id, settled, newest)| Publication { flag: flag_hash(id), settled, newest })
+}
+
 fn facts() -> impl Strategy<Value = Facts> {
     let numbers = |most| prop::collection::vec(1..12u64, 0..=most);
     let pins = prop::collection::vec(pin(), 0..3);
-    (select(&Origin::ALL[..]), pins, numbers(2), 0..8u64, select(&ObjectEdit::ALL[..])).prop_map(
-        |(origin, new_pins, ended_pins, n, edit)| Facts {
+    let publications = prop::collection::vec(publication(), 0..3);
+    (select(&Origin::ALL[..]), pins, numbers(2), 0..8u64, select(&ObjectEdit::ALL[..]), publications)
+        .prop_map(|(origin, new_pins, ended_pins, n, edit, publications)| Facts {
             changed: Some(ChangedIds::new(n, &[ChangedId { id: IDS[0].into(), edit }])),
             seen: (n == 0).then_some(Seen { counter: 3, rollout: None }),
             new_pins,
@@ -71,9 +79,10 @@ fn facts() -> impl Strategy<Value = Facts> {
             pauses_mirror: n == 4,
             kept_stops: Vec::from_iter((n == 5).then_some(2)),
             fingerprint: (n == 6).then_some([6; 8]),
+            publications,
+            leaving_pins: Vec::from_iter((n == 7).then_some(0)),
             ..Facts::new(origin, format!("operator {}", n % 2))
-        },
-    )
+        })
 }
 
 fn queued() -> impl Strategy<Value = QueuedChange> {
@@ -151,10 +160,11 @@ pub fn command() -> impl Strategy<Value = Command> {
     })
 }
 
-/// Points the facts at the queue, because a random number would nearly always be stale.
+/// Points the facts at the queue and the pins, because a random number would nearly always be stale.
 pub fn aim(command: &mut Command, state: &State) {
     let Some(facts) = &mut command.facts else { return };
     let first = state.directory().queue(&at()).next().map_or(0, |(number, _)| number);
     facts.takes.fill(first);
     facts.drops.iter_mut().for_each(|dropped| dropped.number = first);
+    facts.leaving_pins.fill(state.directory().pins(&at()).next().map_or(0, |(number, _)| number));
 }

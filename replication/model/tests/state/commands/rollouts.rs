@@ -1,6 +1,6 @@
 //! Proptest strategies for histories in which rollouts get far.
 
-use meridian_model::rollout::{GuardMode, Guards, Limits, Overrides, Pace, Policy, Signal, Step};
+use meridian_model::rollout::{GuardMode, Guards, Limits, Loss, Overrides, Pace, Policy, Signal, Step};
 use meridian_model::{Command, EnvironmentRef, Mutation, Name, State};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -53,6 +53,16 @@ fn overrides() -> impl Strategy<Value = Overrides> {
     })
 }
 
+fn loss() -> impl Strategy<Value = Loss> {
+    (select(&REGIONS[..]), 0..3u64, 1..9u32).prop_map(|(region, key, clients)| Loss {
+        version: 1,
+        region: region.parse().unwrap(),
+        key,
+        clients,
+        is_canary: key == 0,
+    })
+}
+
 /// A step is about version 0 and stage 0, until [`aim`] changes that.
 pub fn mutation() -> impl Strategy<Value = Mutation> {
     let pace = prop_oneof![
@@ -68,6 +78,7 @@ pub fn mutation() -> impl Strategy<Value = Mutation> {
         1 => Just(Step::Abort),
         1 => select(&Signal::ALL[..]).prop_map(Step::Revert),
         1 => select(&Signal::ALL[..]).prop_map(Step::Verdict),
+        2 => loss().prop_map(Step::Lost),
     ];
     prop_oneof![
         9 => Just(Mutation::Tick),

@@ -126,6 +126,10 @@ impl Admission {
         }))
     }
 
+    pub(crate) fn limiter(&self) -> &limiter::Limiter<Name, KeyId> {
+        &self.0.limits
+    }
+
     pub fn traffic(&self) -> &Arc<Traffic> {
         &self.0.traffic
     }

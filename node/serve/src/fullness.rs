@@ -90,7 +90,7 @@ mod tests {
         let streams = Streams::register(admission.clone(), &mut Registry::default());
         let fullness = Fullness::new(ConnectionLimits::new(8, 8), streams.clone(), admission.clone());
         assert_eq!(fullness.measure(), 0.0);
-        let _stream = streams.open(Claimant::Token(KeyId([1; 8])), None).unwrap();
+        let _stream = streams.claim(Claimant::Token(KeyId([1; 8])), None).unwrap();
         assert_eq!(fullness.measure(), 0.25);
         let _document = admission.deliver_copy(&"shop".parse().unwrap(), 4 << 20).await.unwrap();
         assert_eq!(fullness.measure(), 0.5);
@@ -103,7 +103,7 @@ mod tests {
         let admission = Admission::new(&Limits { streams: 100, streams_per_key: 4, ..Limits::default() });
         let streams = Streams::register(admission.clone(), &mut Registry::default());
         let fullness = Fullness::new(ConnectionLimits::new(8, 8), streams.clone(), admission);
-        let _open = [1, 1, 2].map(|key| streams.open(Claimant::Token(KeyId([key; 8])), None).unwrap());
+        let _open = [1, 1, 2].map(|key| streams.claim(Claimant::Token(KeyId([key; 8])), None).unwrap());
         assert_eq!(fullness.measure(), 0.5);
     }
 

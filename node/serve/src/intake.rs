@@ -194,7 +194,7 @@ impl Intake {
                 let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
                 let instance = session_id.as_deref();
                 let received = Received { at: &at, sender, instance, batch, json };
-                outboxes.iter().try_for_each(|outbox| outbox.put(&received))?;
+                outboxes.iter().try_for_each(|outbox| outbox.store(&received))?;
                 malformed += batch.malformed_count();
                 if !is_counted {
                     events.received(&at, batch, instance);

@@ -6,6 +6,7 @@
 //!
 //! | module | role |
 //! |---|---|
+//! | `deprecated` | released items that the program no longer uses; their old modules only re-export them |
 //! | [`protocols`] | the protocols of foreign SDKs |
 //! | [`http`] | HTTP routes for configs, events and health |
 //! | [`grpc`] | the native API, and the services for edges and agents |
@@ -38,6 +39,7 @@ pub mod auth;
 mod claimant;
 pub mod config;
 pub mod counters;
+mod deprecated;
 pub mod events;
 pub mod fullness;
 pub mod grpc;

@@ -206,7 +206,7 @@ impl Countries {
 }
 
 impl EventSpool {
-    pub(super) const DEFAULT: Self = Self { bytes: 256 << 20, is_for_upstream: false };
+    pub(crate) const DEFAULT: Self = Self { bytes: 256 << 20, is_for_upstream: false };
 
     pub(super) fn read(events: &mut Table<'_>) -> Self {
         Self {

@@ -85,11 +85,11 @@ pub struct Batch<'a> {
     /// The well-formed events, in the order in which they happened.
     pub events: Vec<Event<'a>>,
     /// The same events as the SDK wrote them.
-    pub(super) texts: Vec<&'a RawValue>,
+    pub(crate) texts: Vec<&'a RawValue>,
     /// The number of dropped events, and the fault of the first.
     pub(super) malformed: Option<(u64, serde_json::Error)>,
     /// Describes the SDK and its device.
-    pub(super) metadata: Option<&'a RawValue>,
+    pub(crate) metadata: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]

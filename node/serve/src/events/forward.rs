@@ -18,6 +18,8 @@ use super::Received;
 use super::metrics::{DropReason, Metrics, Recipient};
 pub use super::spool::NoRoom;
 use super::spool::{Chunk, Party, Spool};
+#[allow(deprecated)]
+pub use crate::deprecated::spawn;
 use crate::observability::telemetry::with_causes;
 use crate::outbound;
 
@@ -111,7 +113,7 @@ struct Forwarder<D> {
 }
 
 /// Starts a forwarder's thread.
-pub(super) fn spawn<D: Destination>(
+pub(super) fn start<D: Destination>(
     destination: D,
     directory: &Path,
     spool_bytes: u64,
@@ -144,7 +146,7 @@ pub(super) fn spawn<D: Destination>(
 
 impl Outbox {
     /// Blocks on the disk.
-    pub(crate) fn put(&self, received: &Received<'_>) -> Result<(), NoRoom> {
+    pub(crate) fn store(&self, received: &Received<'_>) -> Result<(), NoRoom> {
         let party = Party::of(&received.at.project, received.sender);
         for chunk in (self.chunks)(received).into_iter().filter(|chunk| chunk.events > 0) {
             self.spool.lock().put(party, chunk)?;

@@ -60,7 +60,7 @@ pub fn spawn(
     metrics: &Metrics,
 ) -> Result<(Outbox, Forwarding), ForwardError> {
     let client = outbound::client([&*settings.url], RESPONSE_TIMEOUT)?;
-    forward::spawn(Sink { settings, resource, client }, directory, spool_bytes, metrics)
+    forward::start(Sink { settings, resource, client }, directory, spool_bytes, metrics)
 }
 
 impl Destination for Sink {

@@ -27,7 +27,7 @@ pub fn spawn(
     let client = outbound::client([&*relay.url], RESPONSE_TIMEOUT)?;
     let at = &relay.environment;
     let directory = directory.join(at.project.as_str()).join(at.environment.as_str());
-    forward::spawn(Statsig { relay: relay.clone(), client }, &directory, spool_bytes, metrics)
+    forward::start(Statsig { relay: relay.clone(), client }, &directory, spool_bytes, metrics)
 }
 
 impl Destination for Statsig {

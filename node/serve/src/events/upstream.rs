@@ -89,7 +89,7 @@ impl Upstream {
         spool_bytes: u64,
         metrics: &Metrics,
     ) -> Result<(Outbox, Forwarding), ForwardError> {
-        forward::spawn(self.clone(), directory, spool_bytes, metrics)
+        forward::start(self.clone(), directory, spool_bytes, metrics)
     }
 }
 

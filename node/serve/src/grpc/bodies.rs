@@ -21,6 +21,8 @@ use tower::ServiceExt as _;
 use super::middleware::{Around, GrpcService, Middleware};
 use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
+#[allow(deprecated)]
+pub use crate::deprecated::Admitted;
 use crate::grpc::operators_only::authenticate;
 use crate::grpc::response::PREFIX_BYTES;
 use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, status};

@@ -61,7 +61,7 @@ impl RelayService for EdgeService {
                 catalog.region()
             )));
         }
-        let open = self.access.streams.open(Claimant::Token(operator.id()), auth::origin(&extensions))?;
+        let open = self.access.streams.claim(Claimant::Token(operator.id()), auth::origin(&extensions))?;
         telemetry::set_project(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
         let replica = &self.access.replica;

@@ -146,7 +146,7 @@ impl Access {
     }
 
     pub fn open_stream(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, LimitError> {
-        let open = self.streams.open(reader.claimant(), from);
+        let open = self.streams.claim(reader.claimant(), from);
         let open = open.inspect_err(|refused| self.count_refused_stream(reader, from, refused));
         open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
     }

@@ -30,11 +30,11 @@ type StreamSlots = Slots<Party, CancellationToken>;
 /// Counts open streams. Checks and counts under one lock, so that a burst cannot exceed a limit.
 #[derive(Debug)]
 pub struct Streams {
-    slots: Mutex<StreamSlots>,
-    admission: Admission,
+    pub(crate) slots: Mutex<StreamSlots>,
+    pub(crate) admission: Admission,
     /// Includes displaced streams until they have ended.
     open: Gauge,
-    refused: CounterBy<StreamBound>,
+    pub(crate) refused: CounterBy<StreamBound>,
     displaced: Counter,
     push_seconds: Histogram,
 }
@@ -77,11 +77,11 @@ impl Streams {
     }
 
     /// The streams of a credential, from all addresses.
-    pub(crate) fn held_by(&self, claimant: Claimant<'_>) -> usize {
+    pub(crate) fn claimed_by(&self, claimant: Claimant<'_>) -> usize {
         self.slots.lock().held(credential(&claimant.path(Peer::Unknown)))
     }
 
-    pub(crate) fn open(
+    pub(crate) fn claim(
         self: &Arc<Self>,
         claimant: Claimant<'_>,
         from: Option<SocketAddr>,
@@ -202,7 +202,7 @@ mod tests {
 
     fn open(streams: &Arc<Streams>, key: u8, host: u8) -> Result<StreamPermit, LimitError> {
         let at = EnvironmentRef::parse("shop", "live").unwrap();
-        streams.open(Claimant::Server(&at, KeyId([key; 8])), Some(([192, 0, 2, host], 1).into()))
+        streams.claim(Claimant::Server(&at, KeyId([key; 8])), Some(([192, 0, 2, host], 1).into()))
     }
 
     fn refused(streams: &Arc<Streams>, key: u8, host: u8) -> (Limit, Demand) {

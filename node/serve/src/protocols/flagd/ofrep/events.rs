@@ -55,7 +55,7 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let open = access.open_stream(&reader, call.from)?;
     let streams = access.streams.clone();
     let own = reader.clone();
-    let streams_of_key = move || streams.held_by(own.claimant());
+    let streams_of_key = move || streams.claimed_by(own.claimant());
     let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::NotBegun);
     let state = (watch, streams_of_key, Reminder::default());
     let events = stream::unfold(state, |(mut watch, streams_of_key, mut reminder)| async move {

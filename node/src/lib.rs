@@ -1,6 +1,7 @@
 //! The `meridian` program: [`server`] starts and stops members, edges and agents, and [`commands`] has the local tools.
 //!
 //! This crate is internal: applications use `meridian-client`. The re-exports keep its released paths.
+//! `.ci/api.sh` fails if they lose an item or gain one, and `docs/releasing.md` says what to do then.
 //!
 //! Each commit compiles this crate again, because it embeds the commit and the manual. Keep it small.
 

@@ -16,14 +16,16 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, InvalidMessage};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(any(test, feature = "simulation")))]
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
-#[cfg(feature = "simulation")]
+#[cfg(all(not(test), feature = "simulation"))]
 use turmoil::net::TcpStream;
 
 use crate::Endpoint;
+#[cfg(test)]
+use crate::cluster::network::TcpStream;
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
 use crate::sync::lock;
@@ -305,11 +307,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
-    use tokio::net::TcpListener;
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
     use tokio::sync::mpsc;
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::cluster::network::listen;
 
     /// A node's reaction to the first bytes of a client.
     #[derive(Clone, Copy, PartialEq)]
@@ -327,10 +330,7 @@ mod tests {
     /// Connects without a scheme. Returns the result, and the first bytes that the node got on each
     /// connection.
     async fn dial(node: Node) -> (Result<Scheme, String>, Vec<Vec<u8>>) {
-        // Loads the system's certificates first, because that would count against the connect timeout.
-        tls::system_config();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let (mut listener, address) = listen();
         let (heard, mut hears) = mpsc::unbounded_channel();
         let serving = tokio::spawn(async move {
             let made = rcgen::generate_simple_self_signed(["node.test".to_owned()]).unwrap();
@@ -342,13 +342,12 @@ mod tests {
             let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
             let mut open = Vec::new();
             loop {
-                let (mut socket, _) = listener.accept().await.unwrap();
+                let mut socket = BufReader::new(listener.recv().await.unwrap());
                 if node == Node::Plaintext {
                     socket.write_all(&HTTP2_PREFACE[24..]).await.unwrap();
                 }
-                let mut first = [0; 4096];
-                let length = socket.peek(&mut first).await.unwrap();
-                heard.send(first[..length].to_vec()).unwrap();
+                let first = socket.fill_buf().await.unwrap().to_vec();
+                heard.send(first.clone()).unwrap();
                 match node {
                     Node::Tls => drop(acceptor.accept(socket).await),
                     Node::Strict if first.starts_with(b"PRI") => {
@@ -369,7 +368,7 @@ mod tests {
         (opened.map_err(|error| error.to_string()), connections)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn dial_plaintext_node_falls_back() {
         for node in [Node::Plaintext, Node::Strict] {
             let (opened, heard) = dial(node).await;
@@ -378,7 +377,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn dial_tls_node_never_sends_plaintext() {
         let (opened, heard) = dial(Node::Tls).await;
         let why = opened.err().unwrap();
@@ -386,14 +385,14 @@ mod tests {
         assert_eq!(heard.len(), 1);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn dial_closing_node_sends_no_request() {
         let (opened, heard) = dial(Node::HangsUp).await;
         assert!(opened.is_err());
         assert_eq!(heard[1..], [HTTP2_PREFACE]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn dial_silent_node_times_out_once() {
         let began = Instant::now();
         let (opened, heard) = dial(Node::Silent).await;

@@ -357,8 +357,8 @@ pub(crate) fn too_stale(reason: String) -> AttemptError {
 mod tests {
     use super::*;
 
-    #[test]
-    fn failback_waits_longer_while_the_preferred_node_flaps() {
+    #[tokio::test(start_paused = true)]
+    async fn failback_waits_longer_while_the_preferred_node_flaps() {
         let mut failback = Failback::new();
         let mut now = Instant::now();
         failback.moved(Reason::Stale, now);

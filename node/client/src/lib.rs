@@ -152,6 +152,12 @@ pub mod tls;
 mod upstream;
 mod watch;
 
+#[cfg(test)]
+extern crate self as meridian_client;
+#[cfg(test)]
+#[path = "../tests/cluster/mod.rs"]
+mod cluster;
+
 /// Whether this bug is planted, to see whether a simulation notices.
 #[cfg(feature = "simulation")]
 fn planted(bug: &str) -> bool {

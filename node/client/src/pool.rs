@@ -261,8 +261,8 @@ mod tests {
         assert!(firsts.len() > 4, "{firsts:?}");
     }
 
-    #[test]
-    fn order_puts_failed_nodes_last_until_trial() {
+    #[tokio::test(start_paused = true)]
+    async fn order_puts_failed_nodes_last_until_trial() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -281,8 +281,8 @@ mod tests {
         assert_eq!(ports(&pool, after(60_000)), [1, 3, 2], "a better one serves: no reason to try");
     }
 
-    #[test]
-    fn order_puts_silent_node_after_healthy() {
+    #[tokio::test(start_paused = true)]
+    async fn order_puts_silent_node_after_healthy() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -294,8 +294,8 @@ mod tests {
         assert_eq!(ports(&pool, later), [1, 2, 3]);
     }
 
-    #[test]
-    fn order_omits_paused_nodes() {
+    #[tokio::test(start_paused = true)]
+    async fn order_omits_paused_nodes() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -311,8 +311,8 @@ mod tests {
         assert_eq!(ports(&pool, after(200)), [1, 2]);
     }
 
-    #[test]
-    fn failback_finds_healthy_preferred_node() {
+    #[tokio::test(start_paused = true)]
+    async fn failback_finds_healthy_preferred_node() {
         let pool = pool(&["a=127.0.0.1:1", "b=127.0.0.1:2", "b=127.0.0.1:3"], None);
         let home = pool.peers().next().unwrap();
         let better = |rank| pool.better_than(rank).map(|peer| peer.endpoint.to_string());

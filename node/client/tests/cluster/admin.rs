@@ -7,16 +7,16 @@ use meridian_client::proto::admin::{
 use meridian_client::{Error, Outcome};
 use tonic::{Code, Status};
 
-use crate::fake::{Act, Node, client, dying, refused};
+use super::support::{Act, Node, client, dying, refused};
 
 fn calls(node: &Node) -> Vec<&'static str> {
     node.asked().into_iter().map(|asked| asked.call).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cluster_calls_read_anywhere_and_change_at_leader() {
-    let leader = Node::start(Act::Serve).await;
-    let follower = Node::start(Act::Serve).await;
+    let leader = Node::start(Act::Serve);
+    let follower = Node::start(Act::Serve);
     let client = client([follower.endpoint.clone()]);
     client.placement().await.unwrap();
     assert_eq!(client.events(10).await.unwrap().len(), 1);
@@ -43,10 +43,10 @@ async fn cluster_calls_read_anywhere_and_change_at_leader() {
     assert_eq!(follower.asked().len(), before + 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn access_calls_read_anywhere_and_change_at_leader() {
-    let leader = Node::start(Act::Serve).await;
-    let follower = Node::start(Act::Serve).await;
+    let leader = Node::start(Act::Serve);
+    let follower = Node::start(Act::Serve);
     let client = client([follower.endpoint.clone()]);
     client.who_am_i().await.unwrap();
     client.operators().await.unwrap();
@@ -69,11 +69,11 @@ async fn access_calls_read_anywhere_and_change_at_leader() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn verify_audit_calls_only_named_node() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let client = client([node.endpoint.clone()]);
-    let gone = crate::fake::closed_port().await;
+    let gone = super::support::closed_port();
     let error = client.verify_audit(&gone, 0).await.unwrap_err();
     assert!(
         matches!(&error, Error::Unavailable { message } if message.contains(&gone.to_string())),
@@ -82,55 +82,55 @@ async fn verify_audit_calls_only_named_node() {
     assert!(node.asked().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn member_change_retries_after_broken_connection() {
-    let survivor = Node::start(Act::Serve).await;
-    let client = client([dying().await, survivor.endpoint.clone()]);
+    let survivor = Node::start(Act::Serve);
+    let client = client([dying(), survivor.endpoint.clone()]);
     client.change_members(ChangeMembersRequest::default()).await.unwrap();
     assert_eq!(survivor.asked().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ambiguous_change_without_id_is_maybe_done() {
-    let error = client([dying().await]).change_members(ChangeMembersRequest::default()).await.unwrap_err();
+    let error = client([dying()]).change_members(ChangeMembersRequest::default()).await.unwrap_err();
     assert!(matches!(error, Error::MaybeDone { .. }), "{error:?}");
-    let error = client([dying().await]).transfer_leader(1).await.unwrap_err();
+    let error = client([dying()]).transfer_leader(1).await.unwrap_err();
     assert!(matches!(error, Error::MaybeDone { .. }), "{error:?}");
     let dry_run = ChangeMembersRequest { validate_only: true, ..ChangeMembersRequest::default() };
-    let error = client([dying().await]).change_members(dry_run).await.unwrap_err();
+    let error = client([dying()]).change_members(dry_run).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    let error = client([dying().await]).drain(DrainRequest::default()).await.unwrap_err();
+    let error = client([dying()]).drain(DrainRequest::default()).await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "a drain has an id: {error:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refused_retry_without_id_stays_maybe_done() {
     for answer in [
         refused(Code::Aborted, "change-under-way"),
         refused(Code::FailedPrecondition, "member-rules"),
         Status::not_found("no such node"),
     ] {
-        let node = Node::start(Act::Say(answer.clone())).await;
-        let endpoints = [dying().await, node.endpoint.clone()];
+        let node = Node::start(Act::Say(answer.clone()));
+        let endpoints = [dying(), node.endpoint.clone()];
         let error = client(endpoints).change_members(ChangeMembersRequest::default()).await.unwrap_err();
         assert!(matches!(error, Error::MaybeDone { .. }), "{answer:?} became {error:?}");
         assert_eq!(node.asked().len(), 1);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leader_transfer_without_target_is_not_retried() {
     for (to, times) in [(0, 0), (2, 1)] {
-        let node = Node::start(Act::Serve).await;
-        let answer = client([dying().await, node.endpoint.clone()]).transfer_leader(to).await;
+        let node = Node::start(Act::Serve);
+        let answer = client([dying(), node.endpoint.clone()]).transfer_leader(to).await;
         assert_eq!(node.asked().len(), times, "to {to}: {answer:?}");
         assert_eq!(matches!(answer, Err(Error::MaybeDone { .. })), to == 0, "to {to}: {answer:?}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn member_change_slow_is_not_retried() {
-    let slow = Node::start(Act::Late(std::time::Duration::from_millis(700))).await;
+    let slow = Node::start(Act::Late(std::time::Duration::from_millis(700)));
     // The delay is over twice the client's normal attempt timeout.
     client([slow.endpoint.clone()]).change_members(ChangeMembersRequest::default()).await.unwrap();
     assert_eq!(slow.asked().len(), 1);
@@ -146,7 +146,7 @@ fn chunk(bytes: &'static [u8]) -> Result<BackupPart, Status> {
 }
 
 async fn back_up(parts: Vec<Result<BackupPart, Status>>) -> Result<Vec<Bytes>, Error> {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.sends_backup(parts);
     let mut backup = client([node.endpoint.clone()]).backup().await?;
     assert_eq!(backup.header().cluster_id, "c");
@@ -157,7 +157,7 @@ async fn back_up(parts: Vec<Result<BackupPart, Status>>) -> Result<Vec<Bytes>, E
     Ok(chunks)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn backup_incomplete_is_an_error() {
     assert_eq!(back_up(vec![header(5), chunk(b"ab"), chunk(b"cde")]).await.unwrap(), ["ab", "cde"]);
     for (parts, received) in [
@@ -175,9 +175,9 @@ async fn backup_incomplete_is_an_error() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn live_events_resume_after_break() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let mut events = client([node.endpoint.clone()]).live_events("shop");
     for reported in 1..=2 {
         assert_eq!(events.next().await.unwrap().next[0].next, reported);

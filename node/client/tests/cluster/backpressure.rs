@@ -1,14 +1,15 @@
 //! The client honours retry-after.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_client::proto::admin::CreateProjectRequest;
 use meridian_client::subscription::Source;
 use meridian_client::{Client, Error, Event, Options, UpstreamEvent};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::fake::{Act, Node, client, closed_port, eventually, limited, pushed};
+use super::support::{Act, Node, client, closed_port, eventually, limited, pushed};
 
 const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(600);
@@ -24,8 +25,8 @@ const REASONS: [&str; 8] = [
     "LIMIT_KEY",
 ];
 
-async fn pair(act: Act) -> (Node, Node, Client) {
-    let (first, second) = (Node::start(act).await, Node::start(Act::Serve).await);
+fn pair(act: Act) -> (Node, Node, Client) {
+    let (first, second) = (Node::start(act), Node::start(Act::Serve));
     let client = client([first.endpoint.clone(), second.endpoint.clone()]);
     (first, second, client)
 }
@@ -37,10 +38,10 @@ fn assert_busy(error: &Error, reported: Duration) {
     assert!(message.contains("no room: LIMIT_"), "{message}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_skips_overloaded_node() {
     for reason in REASONS {
-        let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
+        let (first, second, client) = pair(Act::Say(limited(reason, LONG)));
         for _ in 0..3 {
             client.projects().await.unwrap();
         }
@@ -49,10 +50,10 @@ async fn read_skips_overloaded_node() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn quota_exhausted_at_all_nodes_pauses_all_calls() {
     for reason in ["LIMIT_PROJECT", "LIMIT_KEY"] {
-        let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
+        let (first, second, client) = pair(Act::Say(limited(reason, LONG)));
         second.will(Act::Say(limited(reason, LONG)));
         let begun = Instant::now();
         for _ in 0..3 {
@@ -67,11 +68,11 @@ async fn quota_exhausted_at_all_nodes_pauses_all_calls() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_succeed_after_retry_after() {
     for reason in ["LIMIT_TOTAL", "LIMIT_KEY"] {
-        let node = Node::start(Act::Say(limited(reason, SHORT))).await;
-        let client = client([node.endpoint.clone(), closed_port().await]);
+        let node = Node::start(Act::Say(limited(reason, SHORT)));
+        let client = client([node.endpoint.clone(), closed_port()]);
         let begun = Instant::now();
         let healed = node.serve_after(1);
         let (read, change, ()) =
@@ -83,10 +84,10 @@ async fn calls_succeed_after_retry_after() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn retry_after_past_deadline_fails_at_once() {
     for reason in REASONS {
-        let node = Node::start(Act::Say(limited(reason, LONG))).await;
+        let node = Node::start(Act::Say(limited(reason, LONG)));
         let client = client([node.endpoint.clone()]);
         let begun = Instant::now();
         assert_busy(&client.projects().await.unwrap_err(), LONG);
@@ -96,10 +97,10 @@ async fn retry_after_past_deadline_fails_at_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_waits_for_overloaded_leader() {
-    let leader = Node::start(Act::Serve).await;
-    let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string()))).await;
+    let leader = Node::start(Act::Serve);
+    let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string())));
     let client = client([follower.endpoint.clone()]);
     client.create_project(CreateProjectRequest::default()).await.unwrap();
     leader.will(Act::Say(limited("LIMIT_PRESSURE", SHORT)));
@@ -109,10 +110,10 @@ async fn change_waits_for_overloaded_leader() {
     assert_eq!(leader.asked().len(), 3, "{:?}", leader.asked());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_honours_retry_after() {
     for reason in ["LIMIT_STREAMS", "LIMIT_KEY"] {
-        let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
+        let (first, second, client) = pair(Act::Say(limited(reason, LONG)));
         second.pushes(&[1]);
         let mut watch = client.watch("shop", "live", 0);
         let Event::Disconnected { retry_in, .. } = watch.next().await.unwrap() else { panic!("connected") };
@@ -121,7 +122,7 @@ async fn watch_honours_retry_after() {
         assert_eq!(first.asked().len(), 1);
     }
     // Without another node, the watch waits too.
-    let node = Node::start(Act::Say(limited("LIMIT_STREAMS", LONG))).await;
+    let node = Node::start(Act::Say(limited("LIMIT_STREAMS", LONG)));
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     watch.next().await.unwrap();
     let Event::Disconnected { retry_in, .. } = watch.next().await.unwrap() else { panic!("connected") };
@@ -129,9 +130,9 @@ async fn watch_honours_retry_after() {
     assert_eq!(node.asked().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_keeps_serving_while_paused() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let stream = node.pushes(&[1]);
     let client = Client::new(Options {
         deadline: Duration::from_millis(300),
@@ -152,9 +153,9 @@ async fn subscription_keeps_serving_while_paused() {
     assert_eq!(node.asked().len(), asked + 1, "{:?}", node.asked());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn aged_stream_reopens_at_same_node() {
-    let (first, second, client) = pair(Act::Serve).await;
+    let (first, second, client) = pair(Act::Serve);
     let (stream, rest) = (first.next_stream(), first.next_stream());
     stream.send(pushed(1)).await.unwrap();
     let reason = ErrorDetails::with_error_info("STREAM_AGE", "meridian", []);

@@ -7,7 +7,7 @@ use meridian_client::bundle::{Bundle, PublicKey, Signer};
 use meridian_client::subscription::{Builder, Source};
 use meridian_client::{Config, Endpoint, Subscription};
 
-use crate::fake::{Act, Node, client, closed_port, eventually, pushed, stamp};
+use super::support::{Act, Node, client, closed_port, eventually, pushed, stamp};
 
 const OURS: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIP3KBTpUmCOhvg7GXJAn1kXYopi37ZqY4oqIvOClpVSD\n-----END PRIVATE KEY-----\n";
 const THEIRS: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIEwCQB8r/0AkVNY/CgJxLTQJf+7T9JvzbOS2zdT1KRyU\n-----END PRIVATE KEY-----\n";
@@ -38,13 +38,13 @@ fn version(subscription: &Subscription) -> i64 {
     subscription.get_or("version", 0)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bundle_if_newest_sets_version_floor() {
     let directory = tempfile::tempdir().unwrap();
     let (cache, keys) = (directory.path().join("shop.cache"), [signer(OURS).public_key()]);
     let bundle = write(&directory, 5, OURS);
     let alone = async |bundle: &Path| {
-        let builder = subscribe(closed_port().await, "live", bundle, &keys).cache_file(&cache);
+        let builder = subscribe(closed_port(), "live", bundle, &keys).cache_file(&cache);
         builder.wait(Duration::ZERO).init().await
     };
     let (config, source) = alone(&bundle).await;
@@ -57,7 +57,7 @@ async fn bundle_if_newest_sets_version_floor() {
     let (config, source) = alone(&write(&directory, 6, OURS)).await;
     assert_eq!((source, version(&config)), (Source::Bundled, 6));
 
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let stream = node.next_stream();
     let bundle = write(&directory, 7, OURS);
     let builder = subscribe(node.endpoint.clone(), "live", &bundle, &keys).wait(Duration::ZERO);
@@ -71,12 +71,12 @@ async fn bundle_if_newest_sets_version_floor() {
     assert_eq!(config.status().source, Source::Live);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bundle_invalid_is_reported_and_unused() {
     let directory = tempfile::tempdir().unwrap();
     let (ours, theirs) = (signer(OURS).public_key(), signer(THEIRS).public_key());
     let start = async |environment: &str, bundle: &Path, keys: &[PublicKey]| {
-        let builder = subscribe(closed_port().await, environment, bundle, keys).wait(Duration::ZERO);
+        let builder = subscribe(closed_port(), environment, bundle, keys).wait(Duration::ZERO);
         let (config, source) = builder.init().await;
         (source, config.status().bundle_problem.unwrap_or_default())
     };

@@ -7,17 +7,17 @@ use meridian_client::proto::admin::{ChangeObjectsRequest, CreateProjectRequest, 
 use meridian_client::{Client, Endpoint, Error, Keepalive, Options, forward};
 use tonic::{Code, Status};
 
-use crate::fake::{Act, Node, client, closed_port, dying, refused};
-use crate::proxy::Proxy;
+use super::proxy::Proxy;
+use super::support::{Act, Node, client, closed_port, dying, refused};
 
 fn message() -> PublishRequest {
     PublishRequest { project: "shop".into(), environment: "live".into(), ..PublishRequest::default() }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_follows_hint_to_unlisted_leader() {
-    let leader = Node::start(Act::Serve).await;
-    let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string()))).await;
+    let leader = Node::start(Act::Serve);
+    let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string())));
     let client = client([follower.endpoint.clone()]);
 
     let published = client.publish(message()).await.unwrap();
@@ -30,27 +30,27 @@ async fn change_follows_hint_to_unlisted_leader() {
     assert_ne!(leader.asked()[0].request_id, leader.asked()[1].request_id, "another change, another id");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_goes_through_a_member_only_if_the_leader_is_out_of_reach() {
-    let leader = Node::start(Act::Serve).await;
-    let member = Node::start(Act::Forward(leader.endpoint.to_string())).await;
-    client([closed_port().await, member.endpoint.clone()]).publish(message()).await.unwrap();
+    let leader = Node::start(Act::Serve);
+    let member = Node::start(Act::Forward(leader.endpoint.to_string()));
+    client([closed_port(), member.endpoint.clone()]).publish(message()).await.unwrap();
     assert_eq!((member.asked().len(), leader.asked().len()), (1, 1));
 
-    for leader in [closed_port().await, dying().await] {
-        let older = Node::start(Act::Follow(Some(leader.to_string()))).await;
-        let member = Node::start(Act::Forward(leader.to_string())).await;
+    for leader in [closed_port(), dying()] {
+        let older = Node::start(Act::Follow(Some(leader.to_string())));
+        let member = Node::start(Act::Forward(leader.to_string()));
         client([older.endpoint.clone(), member.endpoint.clone()]).publish(message()).await.unwrap();
         assert_eq!(member.asked().pop().unwrap().request_id, older.asked()[0].request_id);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_does_not_wait_for_each_node_of_a_lost_region() {
-    let follower = Node::start(Act::Follow(None)).await;
-    let region = join_all((0..3).map(|_| Proxy::to(follower.address))).await;
-    let leader = Node::start(Act::Serve).await;
-    let way_to_leader = Proxy::to(leader.address).await;
+    let follower = Node::start(Act::Follow(None));
+    let region = [(); 3].map(|()| Proxy::to(follower.address));
+    let leader = Node::start(Act::Serve);
+    let way_to_leader = Proxy::to(leader.address);
     let endpoints = region.iter().chain([&way_to_leader]).map(|proxy| proxy.address.into());
     // No ping ends a connection, so three attempts of 2, 4 and 8 s would outlast the deadline.
     let keepalive = Keepalive { timeout: Duration::from_secs(60), ..Keepalive::default() };
@@ -64,11 +64,11 @@ async fn change_does_not_wait_for_each_node_of_a_lost_region() {
     assert_eq!(leader.asked().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_passes_over_a_silent_node_after_the_failure_of_another_call() {
-    let node = Node::start(Act::Follow(None)).await;
-    let paused = Proxy::to(node.address).await;
-    let endpoints = [paused.address.into(), closed_port().await, node.endpoint.clone()];
+    let node = Node::start(Act::Follow(None));
+    let paused = Proxy::to(node.address);
+    let endpoints = [paused.address.into(), closed_port(), node.endpoint.clone()];
     // One attempt at the paused node would take the whole deadline.
     let deadline = Duration::from_secs(3);
     let keepalive = Keepalive { timeout: Duration::from_secs(60), ..Keepalive::default() };
@@ -83,17 +83,17 @@ async fn change_passes_over_a_silent_node_after_the_failure_of_another_call() {
     client.publish(message()).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_of_a_member_asks_no_other_to_forward() {
-    let member = Node::start(Act::Forward(closed_port().await.to_string())).await;
+    let member = Node::start(Act::Forward(closed_port().to_string()));
     let options = Options { deadline: Duration::from_millis(500), ..Options::new([member.endpoint.clone()]) };
     assert!(forward::client(options, None).unwrap().publish(message()).await.is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_with_circular_hints_backs_off() {
-    let first = Node::start(Act::Serve).await;
-    let second = Node::start(Act::Follow(Some(first.endpoint.to_string()))).await;
+    let first = Node::start(Act::Serve);
+    let second = Node::start(Act::Follow(Some(first.endpoint.to_string())));
     first.will(Act::Follow(Some(second.endpoint.to_string())));
     let error = client([first.endpoint.clone()]).publish(message()).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
@@ -103,7 +103,7 @@ async fn change_with_circular_hints_backs_off() {
 
 /// Publishes through `first` and a follower that then becomes leader. Returns the given and the received id.
 async fn change_after(first: Endpoint) -> (String, String) {
-    let survivor = Node::start(Act::Follow(None)).await;
+    let survivor = Node::start(Act::Follow(None));
     let client = client([first, survivor.endpoint.clone()]);
     let id = "11111111-2222-4333-8444-555555555555".to_owned();
     let change = client.publish(PublishRequest { request_id: id.clone(), ..message() });
@@ -111,20 +111,20 @@ async fn change_after(first: Endpoint) -> (String, String) {
     (id, survivor.asked().pop().unwrap().request_id)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_retries_with_same_request_id() {
-    let hanging = Node::start(Act::Hang).await;
-    for first in [closed_port().await, dying().await, hanging.endpoint.clone()] {
+    let hanging = Node::start(Act::Hang);
+    for first in [closed_port(), dying(), hanging.endpoint.clone()] {
         let (given, sent) = change_after(first).await;
         assert_eq!(given, sent);
     }
     assert_eq!(hanging.asked()[0].request_id, "11111111-2222-4333-8444-555555555555");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_survives_leader_death() {
-    let mut old = Node::start(Act::Serve).await;
-    let survivor = Node::start(Act::Follow(Some(old.endpoint.to_string()))).await;
+    let mut old = Node::start(Act::Serve);
+    let survivor = Node::start(Act::Follow(Some(old.endpoint.to_string())));
     let client = client([survivor.endpoint.clone()]);
     client.publish(message()).await.unwrap();
     old.kill();
@@ -132,9 +132,9 @@ async fn change_survives_leader_death() {
     tokio::join!(client.publish(message()), survivor.serve_after(3)).0.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn callers_timing_out_share_connections() {
-    let node = Node::start(Act::Hang).await;
+    let node = Node::start(Act::Hang);
     let client = client([node.endpoint.clone()]);
     assert!(join_all((0..100).map(|_| client.publish(message()))).await.iter().all(Result::is_err));
     // Attempts of 300, 600 and the remaining ms: as many connections as rounds, not as callers.
@@ -148,18 +148,17 @@ async fn endings(endpoints: Vec<Endpoint>) -> Vec<Error> {
     join_all(endpoints.into_iter().map(publish)).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn outcome_is_unknown_only_after_unanswered_request() {
-    let follower = Node::start(Act::Follow(None)).await;
-    for error in endings(vec![closed_port().await, follower.endpoint.clone()]).await {
+    let follower = Node::start(Act::Follow(None));
+    for error in endings(vec![closed_port(), follower.endpoint.clone()]).await {
         assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     }
 
-    let hanging = Node::start(Act::Hang).await;
-    let broken = Node::start(Act::Say(Status::internal("it broke"))).await;
-    let late = Node::start(Act::Say(Status::deadline_exceeded("not committed in time"))).await;
-    let endpoints =
-        vec![hanging.endpoint.clone(), late.endpoint.clone(), dying().await, broken.endpoint.clone()];
+    let hanging = Node::start(Act::Hang);
+    let broken = Node::start(Act::Say(Status::internal("it broke")));
+    let late = Node::start(Act::Say(Status::deadline_exceeded("not committed in time")));
+    let endpoints = vec![hanging.endpoint.clone(), late.endpoint.clone(), dying(), broken.endpoint.clone()];
     let mut last_id = String::new();
     for (error, endpoint) in endings(endpoints.clone()).await.into_iter().zip(endpoints) {
         assert!(error.is_retryable());
@@ -171,7 +170,7 @@ async fn outcome_is_unknown_only_after_unanswered_request() {
     assert!(broken.asked().iter().all(|asked| asked.request_id == last_id), "{:?}", broken.asked());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn outcome_stays_unknown_until_log_decides() {
     for (answer, is_decided) in [
         (Status::unauthenticated("who are you"), false),
@@ -183,8 +182,8 @@ async fn outcome_stays_unknown_until_log_decides() {
         (refused(Code::FailedPrecondition, "version-conflict"), true),
         (refused(Code::Aborted, "abandoned"), true),
     ] {
-        let node = Node::start(Act::Say(answer.clone())).await;
-        let error = client([dying().await, node.endpoint.clone()]).publish(message()).await.unwrap_err();
+        let node = Node::start(Act::Say(answer.clone()));
+        let error = client([dying(), node.endpoint.clone()]).publish(message()).await.unwrap_err();
         let found = match &error {
             Error::Unknown { .. } => false,
             Error::Refused { .. } => true,
@@ -194,24 +193,24 @@ async fn outcome_stays_unknown_until_log_decides() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_in_doubt_retries_busy_node() {
-    let busy = Node::start(Act::Say(Status::resource_exhausted("too many"))).await;
-    let client = client([dying().await, busy.endpoint.clone()]);
+    let busy = Node::start(Act::Say(Status::resource_exhausted("too many")));
+    let client = client([dying(), busy.endpoint.clone()]);
     tokio::join!(client.publish(message()), busy.serve_after(2)).0.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dry_run_timeout_is_unavailable() {
-    let hanging = Node::start(Act::Hang).await;
+    let hanging = Node::start(Act::Hang);
     let dry_run = PublishRequest { validate_only: true, ..message() };
     let error = client([hanging.endpoint.clone()]).publish(dry_run).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn response_without_release_is_malformed() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let client = client([node.endpoint.clone()]);
     assert!(client.create_project(CreateProjectRequest::default()).await.is_ok());
     let error = client.rollback(Default::default()).await.unwrap_err();
@@ -229,9 +228,9 @@ fn options_invalid_are_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn overtaken_object_change_repeats_under_the_same_new_ids() {
-    let node = Node::start(Act::Say(refused(Code::FailedPrecondition, "version-conflict"))).await;
+    let node = Node::start(Act::Say(refused(Code::FailedPrecondition, "version-conflict")));
     let message = ChangeObjectsRequest { request_id: uuid::Uuid::new_v4().to_string(), ..Default::default() };
     for _ in 0..2 {
         let error = client([node.endpoint.clone()]).change_objects(message.clone()).await.unwrap_err();
@@ -242,13 +241,13 @@ async fn overtaken_object_change_repeats_under_the_same_new_ids() {
     assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 6);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_change_says_quorum_lost_only_if_all_endpoints_allow_it() {
     const VIEW: &str = "node 1 reaches 1 of 3 voters";
-    let alone = Node::start(Act::Say(Status::unavailable(format!("{}{VIEW}", Error::QUORUM_LOST)))).await;
-    let electing = Node::start(Act::Follow(None)).await;
-    let hung = Node::start(Act::Hang).await;
-    let closed = closed_port().await;
+    let alone = Node::start(Act::Say(Status::unavailable(format!("{}{VIEW}", Error::QUORUM_LOST))));
+    let electing = Node::start(Act::Follow(None));
+    let hung = Node::start(Act::Hang);
+    let closed = closed_port();
     // The hung node uses up the deadline, so the call never tries the endpoint after it.
     for (others, is_lost) in [
         (vec![closed.clone()], true),

@@ -6,8 +6,8 @@ use meridian_client::{Event, Watch};
 use meridian_proto::config::{Freshness, WatchConfigResponse};
 use tokio::time::timeout;
 
-use crate::fake::{Act, Node, Push, client, eventually, pushed, stale, stamp};
-use crate::proxy::Proxy;
+use super::proxy::Proxy;
+use super::support::{Act, Node, Push, client, eventually, pushed, stale, stamp};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -24,12 +24,12 @@ async fn next(watch: &mut Watch) -> String {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_at_stale_node_moves_to_fresh_one_without_going_back() {
-    let own = Node::start(Act::Serve).await;
-    let also_stale = Node::start(Act::Say(stale(5))).await;
-    let frozen = Node::start(Act::Hang).await;
-    let fresh = Node::start(Act::Serve).await;
+    let own = Node::start(Act::Serve);
+    let also_stale = Node::start(Act::Say(stale(5)));
+    let frozen = Node::start(Act::Hang);
+    let fresh = Node::start(Act::Serve);
     let (stream, _rest) = (own.pushes(&[5]), fresh.pushes(&[4, 6]));
     let endpoints = [&own, &also_stale, &frozen, &fresh].map(|node| node.endpoint.clone());
     let mut watch = client(endpoints).watch("shop", "live", 0);
@@ -42,11 +42,11 @@ async fn watch_at_stale_node_moves_to_fresh_one_without_going_back() {
     assert_eq!(watch.stale_alarm().current(), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_behind_balancer_dials_anew_to_leave_stale_node() {
-    let (own, fresh) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (own, fresh) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (stream, _rest) = (own.pushes(&[5]), fresh.pushes(&[6]));
-    let balancer = Proxy::balancing(vec![own.address, fresh.address]).await;
+    let balancer = Proxy::balancing(vec![own.address, fresh.address]);
     let mut watch = client([balancer.address.into()]).watch("shop", "live", 0);
     while next(&mut watch).await != "5" {}
 
@@ -56,9 +56,9 @@ async fn watch_behind_balancer_dials_anew_to_leave_stale_node() {
     assert_eq!((own.since(), fresh.since()), (vec![0], vec![5]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_without_fresh_node_stays_and_raises_alarm() {
-    let (own, other) = (Node::start(Act::Serve).await, Node::start(Act::Say(stale(1))).await);
+    let (own, other) = (Node::start(Act::Serve), Node::start(Act::Say(stale(1))));
     let stream = own.pushes(&[1]);
     let client = client([own.endpoint.clone(), other.endpoint.clone()]);
     let (config, _) = client.subscribe("shop", "live").wait(PATIENCE).init().await;

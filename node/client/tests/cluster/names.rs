@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use meridian_client::{Client, Endpoint, Error, Options, Resolver};
 
-use crate::fake::{Act, Node, closed_port, eventually};
+use super::support::{Act, Node, closed_port, eventually};
 
 /// Changeable DNS records.
 #[derive(Clone, Default)]
@@ -46,9 +46,9 @@ impl Records {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn name_resolves_to_one_node_per_address() {
-    let (mut first, mut second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (mut first, mut second) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let records = Records::of([first.address, second.address, first.address]);
     let client = records.client(&["a=nodes.test:7400"]);
     assert!(client.projects().await.is_ok());
@@ -61,10 +61,10 @@ async fn name_resolves_to_one_node_per_address() {
     assert_eq!(other.asked().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn name_resolves_again_after_failure() {
-    let node = Node::start(Act::Serve).await;
-    let gone = closed_port().await;
+    let node = Node::start(Act::Serve);
+    let gone = closed_port();
     let records = Records::of([gone.to_string().parse().unwrap()]);
     let client = records.client(&["nodes.test:7400"]);
     let error = client.projects().await.unwrap_err();
@@ -86,9 +86,9 @@ async fn name_resolves_again_after_failure() {
     assert_eq!(records.asked(), asked, "all is well: not at each call");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn name_unresolved_leaves_other_endpoints_usable() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let records = Records::of([]);
     let client = records.client(&["nodes.test:7400", &node.endpoint.to_string()]);
     assert!(client.projects().await.is_ok());
@@ -107,9 +107,9 @@ async fn name_unresolved_leaves_other_endpoints_usable() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn resolver_hang_does_not_block_calls() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let resolver = Resolver::new(|_, _| std::future::pending());
     let endpoints: [Endpoint; 2] = ["hangs.test:1".parse().unwrap(), node.endpoint.clone()];
     let client = Client::new(Options { resolver, ..Options::new(endpoints) }).unwrap();
@@ -120,9 +120,9 @@ async fn resolver_hang_does_not_block_calls() {
     assert_eq!(unresolved.last_failure.as_deref(), Some("its name has not been looked up yet"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn resolver_defaults_to_operating_system() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let endpoint: Endpoint = format!("localhost:{}", node.address.port()).parse().unwrap();
     assert!(Client::new(Options::new([endpoint])).unwrap().projects().await.is_ok());
 }

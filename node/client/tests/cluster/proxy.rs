@@ -3,12 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::sync::watch;
 
-use crate::fake::listen;
+use super::network::{TcpStream, listen};
 
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
@@ -16,30 +14,30 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    pub(crate) async fn to(node: SocketAddr) -> Self {
-        Self::delaying(node, Duration::ZERO).await
+    pub(crate) fn to(node: SocketAddr) -> Self {
+        Self::delaying(node, Duration::ZERO)
     }
 
     /// Holds back what it reads for this long, in each direction.
-    pub(crate) async fn delaying(node: SocketAddr, delay: Duration) -> Self {
-        Self::start(vec![node], delay).await
+    pub(crate) fn delaying(node: SocketAddr, delay: Duration) -> Self {
+        Self::start(vec![node], delay)
     }
 
     /// Takes turns among the nodes.
-    pub(crate) async fn balancing(nodes: Vec<SocketAddr>) -> Self {
-        Self::start(nodes, Duration::ZERO).await
+    pub(crate) fn balancing(nodes: Vec<SocketAddr>) -> Self {
+        Self::start(nodes, Duration::ZERO)
     }
 
-    async fn start(nodes: Vec<SocketAddr>, delay: Duration) -> Self {
-        let (listener, address) = listen().await;
+    fn start(nodes: Vec<SocketAddr>, delay: Duration) -> Self {
+        let (mut listener, address) = listen();
         let passes = watch::Sender::new(true);
         let watched = passes.subscribe();
         tokio::spawn(async move {
             for node in nodes.into_iter().cycle() {
-                let Ok((near, _)) = listener.accept().await else { return };
+                let Some(near) = listener.recv().await else { return };
                 let Ok(far) = TcpStream::connect(node).await else { continue };
-                let (near_reads, near_writes) = near.into_split();
-                let (far_reads, far_writes) = far.into_split();
+                let (near_reads, near_writes) = split(near);
+                let (far_reads, far_writes) = split(far);
                 tokio::spawn(carry(near_reads, far_writes, delay, watched.clone()));
                 tokio::spawn(carry(far_reads, near_writes, delay, watched.clone()));
             }
@@ -57,8 +55,8 @@ impl Proxy {
 }
 
 async fn carry(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
     delay: Duration,
     mut passes: watch::Receiver<bool>,
 ) {
@@ -68,7 +66,8 @@ async fn carry(
             tokio::time::sleep(delay).await;
         }
         if passes.wait_for(|passes| *passes).await.is_err() || to.write_all(&bytes[..count]).await.is_err() {
-            return;
+            break;
         }
     }
+    let _ = to.shutdown().await;
 }

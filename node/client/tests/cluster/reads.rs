@@ -1,38 +1,39 @@
 //! Reads go on to the next node until one gives a definite answer.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Endpoint, Error, Fetched};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use crate::fake::{Act, Node, client, closed_port, document, dying, listen, stale};
+use super::support::{Act, Node, client, closed_port, document, dying, listen, stale};
 
 /// A read over this endpoint and then a healthy node; says how often the healthy one was asked.
 async fn read_with_first(first: Endpoint) -> usize {
-    let healthy = Node::start(Act::Serve).await;
+    let healthy = Node::start(Act::Serve);
     let client = client([first, healthy.endpoint.clone()]);
     assert_eq!(client.projects().await.unwrap().len(), 1);
     healthy.asked().len()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_fails_over_to_next_node() {
-    assert_eq!(read_with_first(closed_port().await).await, 1, "the port is closed");
-    assert_eq!(read_with_first(dying().await).await, 1, "the connection breaks");
-    let (silent, address) = listen().await;
+    assert_eq!(read_with_first(closed_port()).await, 1, "the port is closed");
+    assert_eq!(read_with_first(dying()).await, 1, "the connection breaks");
+    let (silent, address) = listen();
     assert_eq!(read_with_first(address.into()).await, 1, "the process is stopped");
     drop(silent);
     for act in
         [Act::Hang, Act::Follow(None), Act::Say(Status::internal("")), Act::Say(Status::unimplemented(""))]
     {
-        let node = Node::start(act).await;
+        let node = Node::start(act);
         assert_eq!(read_with_first(node.endpoint.clone()).await, 1);
         assert_eq!(node.asked().len(), 1);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_stops_at_definite_response() {
     for (code, check) in [
         (Code::NotFound, (|e| matches!(e, Error::NotFound { .. })) as fn(&Error) -> bool),
@@ -41,18 +42,18 @@ async fn read_stops_at_definite_response() {
         (Code::Unauthenticated, |e| matches!(e, Error::Unauthenticated { .. })),
         (Code::ResourceExhausted, |e| matches!(e, Error::Busy { .. })),
     ] {
-        let first = Node::start(Act::Say(Status::new(code, "said so"))).await;
-        let second = Node::start(Act::Serve).await;
+        let first = Node::start(Act::Say(Status::new(code, "said so")));
+        let second = Node::start(Act::Serve);
         let error = client([first.endpoint.clone(), second.endpoint.clone()]).projects().await.unwrap_err();
         assert!(check(&error), "{code:?} became {error:?}");
         assert!(second.asked().is_empty(), "{code:?} went on");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_tries_failed_node_last() {
-    let hanging = Node::start(Act::Hang).await;
-    let healthy = Node::start(Act::Serve).await;
+    let hanging = Node::start(Act::Hang);
+    let healthy = Node::start(Act::Serve);
     let client = client([hanging.endpoint.clone(), healthy.endpoint.clone()]);
     for _ in 0..3 {
         client.projects().await.unwrap();
@@ -61,17 +62,17 @@ async fn read_tries_failed_node_last() {
     assert_eq!(healthy.asked().len(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_retries_unready_node() {
-    let node = Node::start(Act::Follow(None)).await;
+    let node = Node::start(Act::Follow(None));
     let client = client([node.endpoint.clone()]);
     let (answer, ()) = tokio::join!(client.projects(), node.serve_after(2));
     assert_eq!(answer.unwrap().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_without_listeners_fails_at_once() {
-    let endpoints = [closed_port().await, closed_port().await];
+    let endpoints = [closed_port(), closed_port()];
     let began = Instant::now();
     let error = client(endpoints.clone()).projects().await.unwrap_err();
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
@@ -81,18 +82,18 @@ async fn read_without_listeners_fails_at_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_ends_at_deadline() {
-    let nodes = [Node::start(Act::Hang).await, Node::start(Act::Hang).await];
+    let nodes = [Node::start(Act::Hang), Node::start(Act::Hang)];
     let began = Instant::now();
     let error = client(nodes.iter().map(|node| node.endpoint.clone())).projects().await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(began.elapsed() <= Duration::from_millis(1_500), "{:?}", began.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_sends_token_and_takes_large_document() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     // Larger than the 4 MB at which gRPC libraries stop by default.
     node.serves(1, vec![b'x'; 5 << 20]);
     let fetched = client([node.endpoint.clone()]).get_config(GetConfigRequest::default()).await.unwrap();
@@ -101,12 +102,12 @@ async fn read_sends_token_and_takes_large_document() {
     assert_eq!(node.asked()[0].authorization.as_deref(), Some("Bearer operator-token"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn consistent_read_tries_next_node_after_denial() {
     let demanding = GetConfigRequest { demand: Some(Demand::default()), ..GetConfigRequest::default() };
     for code in [Code::NotFound, Code::PermissionDenied, Code::Unauthenticated] {
-        let behind = Node::start(Act::Say(Status::new(code, "never heard of it"))).await;
-        let second = Node::start(Act::Serve).await;
+        let behind = Node::start(Act::Say(Status::new(code, "never heard of it")));
+        let second = Node::start(Act::Serve);
         // A client of its own each time: it remembers who failed.
         let client = || client([behind.endpoint.clone(), second.endpoint.clone()]);
         assert!(client().get_config(demanding.clone()).await.is_ok(), "{code:?}");
@@ -122,9 +123,9 @@ async fn consistent_read_tries_next_node_after_denial() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_with_bad_patch_fetches_whole_document() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let client = client([node.endpoint.clone()]);
     let reader = client.reader("shop", "live");
     reader.read().await.unwrap();

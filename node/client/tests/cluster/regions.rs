@@ -1,13 +1,14 @@
 //! Failover between regions, and failback.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options, Resolver};
+use tokio::time::Instant;
 
-use crate::fake::{Act, Node, client, closed_port, cut_off, dying, eventually, listen, stale};
-use crate::proxy::Proxy;
+use super::proxy::Proxy;
+use super::support::{Act, Node, client, closed_port, cut_off, dying, eventually, listen, stale};
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
     Client::new(Options { region: Some(region.to_owned()), ..Options::new(endpoints) }).unwrap()
@@ -33,12 +34,10 @@ async fn until_region(client: &Client, wanted: &str) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_fail_over_and_back_to_own_region() {
-    let (a, mut b, c) =
-        (Node::start(Act::Serve).await, Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (a, mut b, c) = (Node::start(Act::Serve), Node::start(Act::Serve), Node::start(Act::Serve));
     let client = client_in("b", [a.in_region("a"), b.in_region("b"), c.in_region("c")]);
-    // Calls that are not hedged, so that a busy machine does not look like a slow region.
     for _ in 0..20 {
         client.projects().await.unwrap();
     }
@@ -49,7 +48,7 @@ async fn reads_fail_over_and_back_to_own_region() {
     }
     assert_eq!((a.asked().len(), c.asked().len()), (20, 0), "the next one given");
 
-    let b = Node::start_at(b.address, Act::Serve).await;
+    let b = Node::start_at(b.address, Act::Serve);
     let deadline = Instant::now() + Duration::from_secs(20);
     while b.asked().is_empty() {
         assert!(Instant::now() < deadline, "it is never asked again: {:?}", client.nodes());
@@ -61,9 +60,9 @@ async fn reads_fail_over_and_back_to_own_region() {
     assert_eq!((a.asked().len(), b.asked().len()), (before, 2), "all goes home");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn circuit_opens_on_failure_and_closes_on_recovery() {
-    let (a, b) = (Node::start(Act::Follow(None)).await, Node::start(Act::Serve).await);
+    let (a, b) = (Node::start(Act::Follow(None)), Node::start(Act::Serve));
     let client = client_in("a", [a.in_region("a"), b.in_region("b")]);
     let began = Instant::now();
     for _ in 0..100 {
@@ -82,11 +81,11 @@ async fn circuit_opens_on_failure_and_closes_on_recovery() {
     assert_eq!(client.nodes()[0].circuit, Circuit::Closed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn silent_region_fails_no_read() {
-    let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (a, b) = (Node::start(Act::Serve), Node::start(Act::Serve));
     a.in_region("a");
-    let proxy = Proxy::to(a.address).await;
+    let proxy = Proxy::to(a.address);
     let far = format!("a={}", proxy.address).parse().unwrap();
     let client = client_in("a", [far, b.in_region("b")]);
     until_region(&client, "a").await;
@@ -105,36 +104,30 @@ async fn silent_region_fails_no_read() {
 }
 
 /// There are more reads than hedges, and a read has no time to try each node of its own region.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn silent_region_with_many_nodes_fails_no_read() {
     const READS: usize = 100;
-    let lost = join_all([(); 4].map(|()| Node::start(Act::Hang))).await;
-    let far = Node::start(Act::Serve).await;
+    let lost = [(); 4].map(|()| Node::start(Act::Hang));
+    let far = Node::start(Act::Serve);
     let client = client_in("a", lost.iter().map(|node| node.in_region("a")).chain([far.in_region("b")]));
     assert_eq!(join_all((0..READS).map(|_| region(&client))).await, ["b"; READS]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_is_silent_while_its_connection_hangs() {
     // The listener accepts no connection, so a TLS handshake gets no answer.
-    let (_listener, address) = listen().await;
+    let (_listener, address) = listen();
     let client = Client::new(Options::new([format!("https://{address}").parse().unwrap()])).unwrap();
-    // The client forgets the silence when the connection fails. A busy machine can miss that moment.
-    let reading = async {
-        loop {
-            read(&client).await.unwrap_err();
-        }
-    };
     tokio::select! {
         () = eventually("it is silent", || client.nodes()[0].is_silent) => {}
-        () = reading => {}
+        ended = read(&client) => panic!("the read ends first: {ended:?}"),
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_detects_silent_partition() {
-    let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let proxy = Proxy::to(a.address).await;
+    let (a, b) = (Node::start(Act::Serve), Node::start(Act::Serve));
+    let proxy = Proxy::to(a.address);
     let (_stream, _rest) = (a.pushes(&[1]), b.next_stream());
     let mut watch = client([proxy.address.into(), b.endpoint.clone()]).watch("shop", "live", 0);
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}
@@ -142,15 +135,14 @@ async fn watch_detects_silent_partition() {
     proxy.silence();
     let began = Instant::now();
     let Event::Disconnected { why, .. } = watch.next().await.unwrap() else { panic!("not noticed") };
-    // 900 ms by design; the rest is for a machine that is busy with other tests.
-    assert!(began.elapsed() < Duration::from_millis(2_500), "after {:?}: {why}", began.elapsed());
+    assert!(began.elapsed() <= Duration::from_millis(900), "after {:?}: {why}", began.elapsed());
     assert!(matches!(watch.next().await.unwrap(), Event::Connected { endpoint } if endpoint == b.endpoint));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_detects_silence_after_read_drops_connection() {
-    let node = Node::start(Act::Serve).await;
-    let proxy = Proxy::to(node.address).await;
+    let node = Node::start(Act::Serve);
+    let proxy = Proxy::to(node.address);
     let _stream = node.pushes(&[1]);
     let client = client([proxy.address.into()]);
     let mut watch = client.watch("shop", "live", 0);
@@ -162,10 +154,10 @@ async fn watch_detects_silence_after_read_drops_connection() {
     assert!(matches!(noticed.expect("it is noticed").unwrap(), Event::Disconnected { .. }));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn live_events_detect_silence() {
-    let node = Node::start(Act::Serve).await;
-    let proxy = Proxy::to(node.address).await;
+    let node = Node::start(Act::Serve);
+    let proxy = Proxy::to(node.address);
     let client = client([proxy.address.into()]);
     let mut events = client.live_events("quiet");
     events.next().await.unwrap();
@@ -176,9 +168,9 @@ async fn live_events_detect_silence() {
     assert!(noticed.expect("it is noticed").unwrap_err().is_retryable());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unavailable_error_names_each_endpoint() {
-    let wrong = [closed_port().await, dying().await, "no-such-host.invalid:7400".parse().unwrap()];
+    let wrong = [closed_port(), dying(), "no-such-host.invalid:7400".parse().unwrap()];
     let resolver = Resolver::new(|_, _| async { Err(std::io::Error::other("no such name")) });
     let options = Options { resolver, deadline: Duration::from_millis(1_500), ..Options::new(wrong.clone()) };
     let error = read(&Client::new(options).unwrap()).await.unwrap_err();
@@ -189,9 +181,9 @@ async fn unavailable_error_names_each_endpoint() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn consistent_read_skips_stale_node() {
-    let (a, b) = (Node::start(Act::Say(stale(3))).await, Node::start(Act::Serve).await);
+    let (a, b) = (Node::start(Act::Say(stale(3))), Node::start(Act::Serve));
     let client = client([a.endpoint.clone(), b.endpoint.clone()]);
     let demand = Demand { max_staleness_ms: Some(500), at_least_version: 4, linearizable: true };
     let message = GetConfigRequest { demand: Some(demand), ..GetConfigRequest::default() };
@@ -207,9 +199,9 @@ async fn consistent_read_skips_stale_node() {
     assert_eq!(message, format!("{}: only at 3; {}: only at 5", a.endpoint, b.endpoint));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_beyond_the_retry_budget_pass_a_cut_off_node() {
-    let (own, other) = (Node::start(Act::Say(cut_off(6_000))).await, Node::start(Act::Serve).await);
+    let (own, other) = (Node::start(Act::Say(cut_off(6_000))), Node::start(Act::Serve));
     let client = client([own.endpoint.clone(), other.endpoint.clone()]);
     let read = |max_staleness_ms| {
         let demand = Demand { max_staleness_ms: Some(max_staleness_ms), ..Demand::default() };
@@ -227,10 +219,10 @@ async fn reads_beyond_the_retry_budget_pass_a_cut_off_node() {
         .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_that_demand_freshness_leave_plain_reads_their_retries() {
-    let own = Node::start(Act::Say(cut_off(6_000))).await;
-    let other = Node::start(Act::Say(cut_off(6_000))).await;
+    let own = Node::start(Act::Say(cut_off(6_000)));
+    let other = Node::start(Act::Say(cut_off(6_000)));
     let client = client([own.endpoint.clone(), other.endpoint.clone()]);
     let demand = Some(Demand { max_staleness_ms: Some(5_000), ..Demand::default() });
     let in_vain =
@@ -247,9 +239,9 @@ async fn reads_that_demand_freshness_leave_plain_reads_their_retries() {
     assert_eq!(client.counts().held_back, held_back);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn consistent_watch_skips_stale_node() {
-    let (a, b) = (Node::start(Act::Say(stale(3))).await, Node::start(Act::Serve).await);
+    let (a, b) = (Node::start(Act::Say(stale(3))), Node::start(Act::Serve));
     b.pushes(&[4]);
     let demand = Demand { max_staleness_ms: Some(500), ..Demand::default() };
     let mut watch = client([a.endpoint.clone(), b.endpoint.clone()]).watch("shop", "live", 0).demand(demand);
@@ -259,9 +251,9 @@ async fn consistent_watch_skips_stale_node() {
     assert_eq!(b.demands(), [demand]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reader_version_never_decreases() {
-    let (mut a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (mut a, b) = (Node::start(Act::Serve), Node::start(Act::Serve));
     a.serves(5, "five");
     b.serves(3, "three");
     let reader = client([a.endpoint.clone(), b.endpoint.clone()]).reader("shop", "live");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_client::proto::config::WatchConfigResponse;
 use meridian_client::{Event, Watch};
 
-use crate::fake::{Act, Node, Push, client, pushed};
+use super::support::{Act, Node, Push, client, pushed};
 
 fn release(version: u64, document: &'static str) -> Push {
     Ok(WatchConfigResponse { document: document.into(), ..pushed(version)? })
@@ -28,9 +28,9 @@ async fn expect(node: &Node, expected: &[u64]) {
     assert!(reasons.iter().all(Option::is_some), "{reasons:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn manual_rejection_is_repeated_on_next_stream() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let (first, second) = (node.next_stream(), node.next_stream());
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     let reporter = watch.manual_reports();
@@ -45,9 +45,9 @@ async fn manual_rejection_is_repeated_on_next_stream() {
     expect(&node, &[1, 1]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_rejects_new_mismatch_and_broken_document() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let stream = node.next_stream();
     stream.send(release(1, r#"{"port":"x"}"#)).await.unwrap();
     let (config, _) = client([node.endpoint.clone()]).subscribe("shop", "live").init().await;

@@ -5,14 +5,14 @@ use std::time::Duration;
 use meridian_client::proto::admin::PublishRequest;
 use meridian_client::{Client, Keepalive, Options};
 
-use crate::fake::{Act, Node};
-use crate::proxy::Proxy;
+use super::proxy::Proxy;
+use super::support::{Act, Node};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_succeeds_although_the_round_trip_exceeds_the_ping_timeout() {
     let ms = Duration::from_millis;
-    let node = Node::start(Act::Serve).await;
-    let proxy = Proxy::delaying(node.address, ms(150)).await;
+    let node = Node::start(Act::Serve);
+    let proxy = Proxy::delaying(node.address, ms(150));
     let keepalive = Keepalive { interval: ms(20), timeout: ms(100) };
     let client = Client::new(Options { keepalive, ..Options::new([proxy.address.into()]) }).unwrap();
     client.publish(PublishRequest::default()).await.unwrap();

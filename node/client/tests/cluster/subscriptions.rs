@@ -11,7 +11,7 @@ use meridian_client::{Endpoint, Subscription};
 use serde_json::json;
 use tonic::Status;
 
-use crate::fake::{Act, Node, client, closed_port, document, eventually, pushed, release, stamp};
+use super::support::{Act, Node, client, closed_port, document, eventually, pushed, release, stamp};
 
 fn subscribe(endpoints: impl IntoIterator<Item = Endpoint>) -> Builder {
     client(endpoints).subscribe("shop", "live").defaults(json!({"version": -1, "only": "here"}))
@@ -19,7 +19,7 @@ fn subscribe(endpoints: impl IntoIterator<Item = Endpoint>) -> Builder {
 
 /// A start that does not wait for nodes which will not come.
 async fn start_alone(file: &Path) -> (Subscription, Source) {
-    let builder = subscribe([closed_port().await]).cache_file(file);
+    let builder = subscribe([closed_port()]).cache_file(file);
     builder.wait(Duration::ZERO).init().await
 }
 
@@ -33,9 +33,9 @@ fn cache_file() -> (tempfile::TempDir, PathBuf) {
     (directory, file)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_without_nodes_serves_defaults() {
-    let endpoints = [closed_port().await, closed_port().await];
+    let endpoints = [closed_port(), closed_port()];
     let (config, source) = subscribe(endpoints.clone()).wait(Duration::from_millis(300)).init().await;
     assert_eq!(source, Source::Defaults);
     assert_eq!((version(&config), config.get_or("nowhere", 7)), (-1, 7));
@@ -46,9 +46,9 @@ async fn subscription_without_nodes_serves_defaults() {
     assert!(endpoints.iter().any(|endpoint| problem.contains(&endpoint.to_string())), "{problem}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_delivers_pushed_configs() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let stream = node.pushes(&[1]);
     let (config, source) = subscribe([node.endpoint.clone()]).init().await;
     assert_eq!((source, version(&config)), (Source::Live, 1));
@@ -83,10 +83,10 @@ async fn subscription_delivers_pushed_configs() {
     eventually("the stream is closed", || stream.is_closed()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_polls_until_stream_returns() {
     // No stream is scripted: each is refused.
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let builder = subscribe([node.endpoint.clone()]).poll_every(Duration::from_millis(100));
     let (config, source) = builder.wait(Duration::from_secs(20)).init().await;
     assert_eq!((source, version(&config)), (Source::Live, 1));
@@ -100,10 +100,10 @@ async fn subscription_polls_until_stream_returns() {
     assert_eq!(config.status().link, Link::Streaming);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_starts_from_cache_as_version_floor() {
     let (_directory, file) = cache_file();
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[5]);
     let (config, source) = subscribe([node.endpoint.clone()]).cache_file(&file).init().await;
     assert_eq!((source, config.status().cache_problem), (Source::Live, None));
@@ -115,7 +115,7 @@ async fn subscription_starts_from_cache_as_version_floor() {
     assert_eq!(config.status().staleness, None, "no stopwatch was running");
     drop(config);
 
-    let behind = Node::start(Act::Serve).await;
+    let behind = Node::start(Act::Serve);
     let stream = behind.pushes(&[4]);
     let builder = subscribe([behind.endpoint.clone()]).cache_file(&file);
     let (config, source) = builder.wait(Duration::from_millis(300)).init().await;
@@ -134,10 +134,10 @@ async fn subscription_starts_from_cache_as_version_floor() {
     assert_eq!(version(&start_alone(&file).await.0), 6);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_replaces_damaged_cache() {
     let (_directory, file) = cache_file();
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[5]);
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);
     let mut bytes = std::fs::read(&file).unwrap();
@@ -157,10 +157,10 @@ async fn subscription_replaces_damaged_cache() {
     assert_eq!(version(&start_alone(&file).await.0), 6);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_leaves_foreign_cache_untouched() {
     let (_directory, file) = cache_file();
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[5]);
     node.pushes(&[5]);
     let client = client([node.endpoint.clone()]);
@@ -175,14 +175,19 @@ async fn subscription_leaves_foreign_cache_untouched() {
 
 /// The file is a FIFO without a writer, so opening it blocks like a hanging disk.
 #[cfg(unix)]
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_starts_beside_a_hanging_cache() {
     let (_directory, file) = cache_file();
     assert!(std::process::Command::new("mkfifo").arg(&file).status().unwrap().success());
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[5]);
     let builder = subscribe([node.endpoint.clone()]).cache_file(&file).wait(Duration::from_secs(30));
-    let (config, source) = builder.init().await;
+    let starting = tokio::spawn(builder.init());
+    // tokio does not move its clock while a blocking task runs.
+    while !starting.is_finished() {
+        tokio::time::advance(Duration::from_millis(1)).await;
+    }
+    let (config, source) = starting.await.unwrap();
     let problem = config.status().cache_problem;
 
     // Ends the reads that hang, because the runtime waits for them.
@@ -193,11 +198,11 @@ async fn subscription_starts_beside_a_hanging_cache() {
     assert!(problem.unwrap().contains("the disk"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_survives_unwritable_cache() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("file"), "not a directory").unwrap();
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[1]);
     let builder = subscribe([node.endpoint.clone()]).cache_file(directory.path().join("file/below"));
     let (config, source) = builder.init().await;
@@ -206,14 +211,14 @@ async fn subscription_survives_unwritable_cache() {
 }
 
 /// Nodes push versions in any order, streams break, and the application restarts.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn versions_only_rise_across_failover_and_restart() {
     let (_directory, file) = cache_file();
     let seed = fastrand::u64(..);
     let mut random = fastrand::Rng::with_seed(seed);
     let mut newest = 0;
     for round in 0..10 {
-        let node = Node::start(Act::Serve).await;
+        let node = Node::start(Act::Serve);
         let builder = subscribe([node.endpoint.clone()]).cache_file(&file).wait(Duration::ZERO);
         let (config, source) = builder.init().await;
         assert_eq!(source == Source::Cached, newest > 0, "seed {seed}, round {round}");
@@ -240,9 +245,9 @@ async fn versions_only_rise_across_failover_and_restart() {
     assert!(newest > 10, "seed {seed}: {newest}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_leaves_stream_without_heartbeats() {
-    let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (first, second) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (stream, _rest) = (first.pushes(&[1]), second.pushes(&[2]));
     stream.send(stamp(0)).await.unwrap();
     let (config, _) = subscribe([first.endpoint.clone(), second.endpoint.clone()]).init().await;
@@ -251,10 +256,10 @@ async fn subscription_leaves_stream_without_heartbeats() {
     assert_eq!(config.status().endpoint, Some(second.endpoint.clone()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn poll_of_lagging_node_does_not_confirm_cache() {
     let (_directory, file) = cache_file();
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[5]);
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);
 
@@ -267,9 +272,9 @@ async fn poll_of_lagging_node_does_not_confirm_cache() {
     eventually("the node has it", || config.status().source == Source::Live).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subscription_leaves_stream_without_first_message() {
-    let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (first, second) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (silent, _rest) = (first.next_stream(), second.pushes(&[2]));
     let (config, source) = subscribe([first.endpoint.clone(), second.endpoint.clone()]).init().await;
     assert_eq!((source, version(&config)), (Source::Live, 2));

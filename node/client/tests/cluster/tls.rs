@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_client::proto::admin::CreateProjectRequest;
 use meridian_client::tls::{Identity, Tls};
@@ -12,10 +12,11 @@ use rustls::RootCertStore;
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
-use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-use crate::fake::{Act, Node, listen};
+use super::network::TcpStream;
+use super::support::{Act, Node, listen};
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -58,7 +59,7 @@ impl Authority {
 }
 
 /// Starts a TLS proxy for a node. With `clients` it requires a client certificate from that authority.
-async fn in_front_of(node: &Node, pair: Pair, clients: Option<&Authority>) -> SocketAddr {
+fn in_front_of(node: &Node, pair: Pair, clients: Option<&Authority>) -> SocketAddr {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider.clone());
     let config = config.with_safe_default_protocol_versions().unwrap();
@@ -75,9 +76,9 @@ async fn in_front_of(node: &Node, pair: Pair, clients: Option<&Authority>) -> So
     let mut config = config.with_single_cert(vec![pair.certificate.der().clone()], key).unwrap();
     config.alpn_protocols = vec![b"h2".to_vec()];
     let acceptor = TlsAcceptor::from(Arc::new(config));
-    let ((listener, address), node) = (listen().await, node.address);
+    let ((mut listener, address), node) = (listen(), node.address);
     tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
+        while let Some(socket) = listener.recv().await {
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
                 let Ok(mut near) = acceptor.accept(socket).await else { return };
@@ -120,11 +121,11 @@ async fn check_handshake_error(endpoint: &str, tls: Option<Tls>, reported: &str)
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_verifies_address_name_and_override() {
-    let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve).await);
-    let by_address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None).await;
-    let by_name = in_front_of(&node, authority.issue("nodes.test", |_| {}), None).await;
+    let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve));
+    let by_address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None);
+    let by_name = in_front_of(&node, authority.issue("nodes.test", |_| {}), None);
     let tls = authority.trusted();
     for endpoint in [format!("https://{by_address}"), by_address.to_string()] {
         client(&endpoint, Some(tls.clone())).projects().await.unwrap();
@@ -142,10 +143,10 @@ async fn tls_verifies_address_name_and_override() {
     assert!(matches!(watch.next().await, Ok(Event::Config(_))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_invalid_certificate_fails_handshake() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let long_ago = |params: &mut CertificateParams| params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let not_yet = |params: &mut CertificateParams| params.not_before = rcgen::date_time_ymd(2999, 1, 1);
     for (pair, reported) in [
@@ -154,29 +155,29 @@ async fn tls_invalid_certificate_fails_handshake() {
         (authority.issue("127.0.0.1", not_yet), "not valid yet"),
         (authority.issue("127.0.0.2", |_| {}), "for another name"),
     ] {
-        let address = in_front_of(&node, pair, None).await;
+        let address = in_front_of(&node, pair, None);
         check_handshake_error(&format!("https://{address}"), Some(authority.trusted()), reported).await;
     }
     assert!(node.asked().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_against_plaintext_fails_handshake() {
-    let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve).await);
+    let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve));
     let plain = format!("https://{}", node.address);
     check_handshake_error(&plain, Some(authority.trusted()), "does not speak TLS").await;
-    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None).await;
+    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None);
     check_handshake_error(&format!("http://{address}"), Some(authority.trusted()), "speaks TLS at this port")
         .await;
     check_handshake_error(&address.to_string(), None, "write https://").await;
     assert!(node.asked().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_presents_client_certificate() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
-    let node = Node::start(Act::Serve).await;
-    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority)).await;
+    let node = Node::start(Act::Serve);
+    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority));
     let endpoint = format!("https://{address}");
     let known = Tls { identity: Some(authority.client()), ..authority.trusted() };
     client(&endpoint, Some(known)).projects().await.unwrap();
@@ -188,11 +189,11 @@ async fn tls_presents_client_certificate() {
     assert_eq!(node.asked().len(), asked);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_refused_client_connects_with_replaced_certificates() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
-    let node = Node::start(Act::Serve).await;
-    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority)).await;
+    let node = Node::start(Act::Serve);
+    let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority));
     let signed_by = |issuer: &Authority| Tls { identity: Some(issuer.client()), ..authority.trusted() };
     let client = client(&format!("https://{address}"), Some(signed_by(&stranger)));
     client.projects().await.unwrap_err();
@@ -202,24 +203,24 @@ async fn tls_refused_client_connects_with_replaced_certificates() {
     client.projects().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_applies_to_leader_hint() {
     let authority = Authority::new("ours");
-    let leader = Node::start(Act::Serve).await;
-    let leads = in_front_of(&leader, authority.issue("127.0.0.1", |_| {}), None).await;
-    let follower = Node::start(Act::Follow(Some(leads.to_string()))).await;
-    let follows = in_front_of(&follower, authority.issue("127.0.0.1", |_| {}), None).await;
+    let leader = Node::start(Act::Serve);
+    let leads = in_front_of(&leader, authority.issue("127.0.0.1", |_| {}), None);
+    let follower = Node::start(Act::Follow(Some(leads.to_string())));
+    let follows = in_front_of(&follower, authority.issue("127.0.0.1", |_| {}), None);
     let client = client(&format!("https://{follows}"), Some(authority.trusted()));
     client.create_project(CreateProjectRequest::default()).await.unwrap();
     assert_eq!((follower.asked().len(), leader.asked().len()), (1, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_failure_at_one_node_fails_over() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
-    let node = Node::start(Act::Serve).await;
-    let strange = in_front_of(&node, stranger.issue("127.0.0.1", |_| {}), None).await;
-    let good = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None).await;
+    let node = Node::start(Act::Serve);
+    let strange = in_front_of(&node, stranger.issue("127.0.0.1", |_| {}), None);
+    let good = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None);
     let endpoints = [strange, good].map(|address| format!("https://{address}").parse().unwrap());
     let tls = Some(authority.trusted());
     let client = Client::new(Options { tls, ..Options::new(endpoints) }).unwrap();

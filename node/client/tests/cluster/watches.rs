@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_client::{Error, Event, Watch};
 use tonic::Status;
 
-use crate::fake::{Act, Node, client, closed_port, document, pushed};
+use super::support::{Act, Node, client, closed_port, document, pushed};
 
 /// Versions handed out until this one, and the connections and losses on the way.
 async fn until(watch: &mut Watch, version: u64) -> (Vec<u64>, Vec<&'static str>) {
@@ -26,13 +26,13 @@ async fn until(watch: &mut Watch, version: u64) -> (Vec<u64>, Vec<&'static str>)
     (versions, links)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_resumes_at_next_node() {
-    let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (first, second) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (stream, _rest) = (first.pushes(&[1, 2]), second.pushes(&[3]));
     stream.send(Err(Status::unavailable("draining"))).await.unwrap();
 
-    let endpoints = [closed_port().await, first.endpoint.clone(), second.endpoint.clone()];
+    let endpoints = [closed_port(), first.endpoint.clone(), second.endpoint.clone()];
     let mut watch = client(endpoints).watch("shop", "live", 0);
     let (versions, links) = until(&mut watch, 3).await;
     assert_eq!(versions, [1, 2, 3]);
@@ -40,9 +40,9 @@ async fn watch_resumes_at_next_node() {
     assert_eq!((first.since(), second.since()), (vec![0], vec![2]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_version_never_decreases() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     node.pushes(&[6, 5, 7, 7, 6, 8]);
     // The node that takes over is behind, and sends what it was not asked for.
     let _behind = node.pushes(&[4, 8, 9]);
@@ -53,9 +53,9 @@ async fn watch_version_never_decreases() {
     assert_eq!(node.since(), [5, 8]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_survives_node_death() {
-    let (mut first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
+    let (mut first, second) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (_stream, rest) = (first.pushes(&[1]), second.next_stream());
     let mut watch = client([first.endpoint.clone(), second.endpoint.clone()]).watch("shop", "live", 0);
     until(&mut watch, 1).await;
@@ -65,9 +65,9 @@ async fn watch_survives_node_death() {
     assert_eq!(versions, [2]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_next_is_cancel_safe() {
-    let node = Node::start(Act::Serve).await;
+    let node = Node::start(Act::Serve);
     let stream = node.next_stream();
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
@@ -81,9 +81,9 @@ async fn watch_next_is_cancel_safe() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_continues_after_definite_error() {
-    let node = Node::start(Act::Say(Status::not_found("no such environment"))).await;
+    let node = Node::start(Act::Say(Status::not_found("no such environment")));
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     for _ in 0..2 {
         assert!(matches!(watch.next().await, Err(Error::NotFound { .. })));

@@ -10,10 +10,11 @@ use meridian_client::proto::admin_v2::{
 };
 use meridian_client::proto::config::Format;
 use meridian_client::{Endpoint, Error};
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Response, Status};
 
-use crate::fake::{Act, Node, client, listen, refused};
+use super::support::{Act, Node, client, listen, refused};
 
 const ID: &str = "11111111-2222-4333-8444-555555555555";
 
@@ -32,11 +33,11 @@ impl AdminService for NewNode {
     }
 }
 
-async fn new_node(failures: Vec<Status>) -> (Arc<NewNode>, Endpoint) {
+fn new_node(failures: Vec<Status>) -> (Arc<NewNode>, Endpoint) {
     let node = Arc::new(NewNode { failures: failures.into(), ..NewNode::default() });
-    let (listener, address) = listen().await;
+    let (listener, address) = listen();
     let server = tonic::transport::Server::builder().add_service(AdminServiceServer::from_arc(node.clone()));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    tokio::spawn(server.serve_with_incoming(UnboundedReceiverStream::new(listener).map(std::io::Result::Ok)));
     (node, address.into())
 }
 
@@ -64,9 +65,9 @@ fn list(delete: bool) -> What {
     What::List(list)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_announces_its_revision_and_its_dry_run() {
-    let (node, endpoint) = new_node(Vec::new()).await;
+    let (node, endpoint) = new_node(Vec::new());
     let client = client([endpoint]);
     for (mode, is_dry_run) in [(Mode::Unspecified, false), (Mode::DryRun, true), (Mode::Plan, true)] {
         let mut request = request(document(), |options| options.set_mode(mode));
@@ -79,10 +80,10 @@ async fn write_announces_its_revision_and_its_dry_run() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_repeats_only_an_overtaken_change_of_objects() {
     let overtaken = || vec![refused(Code::FailedPrecondition, "version-conflict")];
-    let (node, endpoint) = new_node(overtaken()).await;
+    let (node, endpoint) = new_node(overtaken());
     let client = client([endpoint]);
     client.write(request(objects(), |_| {})).await.unwrap();
     let ids =
@@ -93,7 +94,7 @@ async fn write_repeats_only_an_overtaken_change_of_objects() {
     assert!(matches!(client.write(request(document(), |_| {})).await, Err(Error::Refused { .. })));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_on_old_node_keeps_its_request_id() {
     for (what, call) in [
         (document(), "publish"),
@@ -103,7 +104,7 @@ async fn write_on_old_node_keeps_its_request_id() {
         (list(false), "change_id_list"),
         (list(true), "delete_id_list"),
     ] {
-        let old = Node::start(Act::Serve).await;
+        let old = Node::start(Act::Serve);
         let about_pins = |options: &mut Options| {
             options.set_origin(Origin::Apply);
             options.over = vec!["flag/a".to_owned()];
@@ -115,10 +116,10 @@ async fn write_on_old_node_keeps_its_request_id() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_follows_old_follower_to_new_leader() {
-    let (leader, endpoint) = new_node(Vec::new()).await;
-    let old = Node::start(Act::Follow(Some(endpoint.to_string()))).await;
+    let (leader, endpoint) = new_node(Vec::new());
+    let old = Node::start(Act::Follow(Some(endpoint.to_string())));
     client([old.endpoint.clone()])
         .write(request(document(), |options| options.over = vec!["flag/a".to_owned()]))
         .await
@@ -127,18 +128,18 @@ async fn write_follows_old_follower_to_new_leader() {
     assert!(sent.request_id == ID && sent.options.unwrap().over == ["flag/a"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keep_pins_is_refused_by_old_node() {
-    let old = Node::start(Act::Serve).await;
+    let old = Node::start(Act::Serve);
     let request = request(document(), |options| options.keep_pins = true);
     let error = client([old.endpoint.clone()]).write(request).await.unwrap_err();
     assert!(matches!(&error, Error::Refused { reason, .. } if reason == "upgrade-needed"), "{error}");
     assert!(old.asked().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn publish_on_old_node_has_headers_for_options_and_fields_for_warnings() {
-    let old = Node::start(Act::Serve).await;
+    let old = Node::start(Act::Serve);
     old.warns(&["change/none", "rollout/schedule", "flagd/no-flags", "rollout/no-policy"]);
     let request = request(document(), |options| {
         options.pace = Some(Pace::Now(true));
@@ -165,9 +166,9 @@ async fn publish_on_old_node_has_headers_for_options_and_fields_for_warnings() {
     assert!(metadata.contains_key("meridian-dry-run"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn old_node_gets_nothing_that_it_would_misread() {
-    let old = Node::start(Act::Serve).await;
+    let old = Node::start(Act::Serve);
     let client = client([old.endpoint.clone()]);
     let dry_run = |options: &mut Options| options.set_mode(Mode::DryRun);
     for error in [
@@ -192,12 +193,12 @@ async fn old_node_gets_nothing_that_it_would_misread() {
     assert_eq!(Vec::from_iter(old.asked().iter().map(|asked| asked.call)), ["list_rollouts"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn upgrade_needed_does_not_settle_an_earlier_attempt() {
-    let old = Node::start(Act::Serve).await;
+    let old = Node::start(Act::Serve);
     let mut follows = Status::unavailable("this node does not lead");
     follows.metadata_mut().insert("meridian-leader", old.endpoint.to_string().parse().unwrap());
-    let (_node, endpoint) = new_node([vec![follows; 20], vec![Status::internal("lost")]].concat()).await;
+    let (_node, endpoint) = new_node([vec![follows; 20], vec![Status::internal("lost")]].concat());
     let queued = request(objects(), |options| options.set_when_busy(WhenBusy::Queue));
     let error = client([endpoint]).write(queued).await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");

@@ -35,8 +35,6 @@ mod daemon;
 #[allow(dead_code)]
 #[path = "services/node.rs"]
 mod node;
-#[path = "../../replication/tests/cluster/patience.rs"]
-mod patience;
 
 use client::GrpcServer as _;
 use node::{KEY, Node};

@@ -17,7 +17,7 @@ pub(crate) fn rollback(to_version: u64) -> RollbackRequest {
     RollbackRequest { project: shop(), environment: live(), to_version, ..Default::default() }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn admin_api_requires_operator_token() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -32,7 +32,7 @@ async fn admin_api_requires_operator_token() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn release_is_published_listed_and_rolled_back() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -69,7 +69,7 @@ async fn release_is_published_listed_and_rolled_back() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn retried_change_gets_first_response() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -99,7 +99,7 @@ async fn retried_change_gets_first_response() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn default_rollback_skips_rolled_back_releases() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -118,7 +118,7 @@ async fn default_rollback_skips_rolled_back_releases() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn format_change_requires_accept_metadata() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -140,7 +140,7 @@ async fn format_change_requires_accept_metadata() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn dry_run_predicts_publish_and_changes_nothing() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -158,7 +158,7 @@ async fn dry_run_predicts_publish_and_changes_nothing() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_change_is_refused_with_reason() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -190,7 +190,7 @@ async fn invalid_change_is_refused_with_reason() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn keys_are_made_listed_and_revoked() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -218,7 +218,7 @@ async fn keys_are_made_listed_and_revoked() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn cluster_status_describes_single_node() {
     let node = Node::start().await;
     let status = node.admin().cluster_status(operator(ClusterStatusRequest {})).await.unwrap().into_inner();

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian::config::Limits;
 use meridian_proto::admin::{
-    ListProjectsRequest, PublishRequest, Quota, SetLimitRequest, set_limit_request::Target,
+    ListLimitsRequest, ListProjectsRequest, PublishRequest, Quota, SetLimitRequest, set_limit_request::Target,
 };
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
@@ -20,7 +21,6 @@ use tonic_types::StatusExt as _;
 use crate::client::*;
 use crate::daemon::{Cluster, until};
 use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, limits, next, operator, publish};
-use crate::patience::stretched;
 
 /// A second key of `shop/live`.
 const OTHER_KEY: &str = "another-abcdefghijklmnop";
@@ -66,10 +66,10 @@ pub(crate) fn scraped(node: &Node, name: &str) -> f64 {
     node.scraped(name).unwrap_or_else(|| panic!("there is no {name}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn hot_key_is_rejected_without_affecting_others() {
     let quota = |rate, burst| meridian_ratelimit::Quota::new(rate, burst).ok();
-    let limits = Limits { key: quota(0.1, 20), project: quota(100.0, 60), ..limits() };
+    let limits = Limits { key: quota(0.001, 20), project: quota(100.0, 60), ..limits() };
     let node = two_tenants(&limits).await;
     let mut client = node.config();
     let mut served = 0;
@@ -82,7 +82,7 @@ async fn hot_key_is_rejected_without_affecting_others() {
     assert_eq!(served, 20);
     let (reason, retry_after) = limit(&refused);
     assert_eq!(reason, "LIMIT_KEY");
-    assert!((1..=20).contains(&retry_after.as_secs()), "one comes free each ten seconds: {retry_after:?}");
+    assert!((100..=2_000).contains(&retry_after.as_secs()), "one comes free in 1,000 s: {retry_after:?}");
     for _ in 0..100 {
         let again = client.get_config(fetch(KEY)).await.unwrap_err();
         assert_eq!(limit(&again).0, "LIMIT_KEY");
@@ -107,7 +107,7 @@ async fn hot_key_is_rejected_without_affecting_others() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn light_key_waits_for_the_quota_that_another_has_used_up() {
     let limits = Limits { project: meridian_ratelimit::Quota::new(1.0, 10).ok(), ..limits() };
     let node = two_tenants(&limits).await;
@@ -117,9 +117,9 @@ async fn light_key_waits_for_the_quota_that_another_has_used_up() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unknown_keys_charge_peer_and_are_not_tracked() {
-    let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..limits() };
+    let limits = Limits { peer: meridian_ratelimit::Quota::new(0.01, 300).ok(), ..limits() };
     let node = Node::limited(&limits).await;
     let tracked_keys =
         |limit: &str| scraped(&node, &format!("meridian_admission_remembered{{limit=\"{limit}\"}}"));
@@ -143,7 +143,7 @@ async fn unknown_keys_charge_peer_and_are_not_tracked() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn overloaded_node_serves_operators_and_health_checks() {
     let node = two_tenants(&Limits::default()).await;
     let mut client = node.config();
@@ -194,7 +194,7 @@ async fn overloaded_node_serves_operators_and_health_checks() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn stream_past_cap_gets_retry_delay() {
     let limits = Limits { streams: 3, streams_per_key: 2, ..limits() };
     let node = two_tenants(&limits).await;
@@ -217,7 +217,7 @@ async fn stream_past_cap_gets_retry_delay() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn aged_stream_ends_and_resumes_without_document() {
     let limits = Limits { stream_age: Duration::from_secs(1), ..limits() };
     let node = Node::limited(&limits).await;
@@ -249,7 +249,7 @@ async fn unread(node: &Node, key: &str) -> Streaming<WatchConfigResponse> {
     slow(node).await.watch_config(watch(key, 0)).await.unwrap().into_inner()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn byte_budget_delays_only_full_documents() {
     let limits = Limits { delivery_bytes: 4 << 20, delivery_queue: 2, ..limits() };
     let node = two_tenants(&limits).await;
@@ -292,7 +292,7 @@ async fn byte_budget_delays_only_full_documents() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn healthy_client_does_not_wait_for_hung_ones() {
     let limits = Limits { delivery_bytes: 4 << 20, ..limits() };
     let node = two_tenants(&limits).await;
@@ -315,7 +315,7 @@ async fn healthy_client_does_not_wait_for_hung_ones() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn idle_stream_holds_no_budget() {
     let limits = Limits { delivery_bytes: 4 << 20, ..limits() };
     let node = two_tenants(&limits).await;
@@ -329,7 +329,7 @@ async fn idle_stream_holds_no_budget() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn quota_applies_on_every_node_and_protocol() {
     let cluster = Cluster::serving(&["us-east", "eu-west", "ap-south"], "{}").await;
     for node in &cluster.nodes {
@@ -339,13 +339,20 @@ async fn quota_applies_on_every_node_and_protocol() {
         let target = Target::Project("shop".to_owned());
         let request = SetLimitRequest { target: Some(target), quota, ..Default::default() };
         cluster.leader_node().await.admin().set_limit(operator(request)).await.unwrap();
-        Instant::now()
     };
-    let since = set(Some(Quota { requests_per_second: 0.1, burst: 1 })).await;
+    set(Some(Quota { requests_per_second: 0.1, burst: 1 })).await;
+    for node in &cluster.nodes {
+        until("the node has the quota", async || {
+            let listed = node.admin().list_limits(operator(ListLimitsRequest {})).await.unwrap();
+            !listed.into_inner().limits.is_empty()
+        })
+        .await;
+    }
+    let since = Instant::now();
     for node in &cluster.nodes {
         until("it is refused", async || node.fetch(&[]).await.status == 429).await;
     }
-    assert!(since.elapsed() < stretched(Duration::from_secs(2)), "{:?}", since.elapsed());
+    assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
     for node in &cluster.nodes {
         let refused = node.fetch(&[]).await;
         assert_eq!(refused.header("ratelimit-policy"), Some(r#""project";q=1;w=10"#));

@@ -10,7 +10,7 @@ use crate::node::KEY;
 
 const PATH: &str = "/v1/projects/shop/environments/live/bundle";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn bundle_is_signed_for_authorized_reader() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("bundle-key.pem");
@@ -55,7 +55,7 @@ async fn bundle_is_signed_for_authorized_reader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn bundle_without_signing_key_explains_setup() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let bearer = format!("Bearer {KEY}");

@@ -50,7 +50,7 @@ async fn first_refusal(
     (Status::from_header_map(select_all(responses).await.0.unwrap().headers()).unwrap(), bodies)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn role_and_size_are_refused_before_body() {
     let node = Node::start().await;
     for (role, method, code, says) in [
@@ -65,7 +65,7 @@ async fn role_and_size_are_refused_before_body() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unfinished_dry_runs_hold_only_their_share() {
     let node = Node::start().await;
     let [ann, bob, eve] = ["token-of-reader-ann", "token-of-reader-bob", "token-of-reader-eve"];
@@ -91,7 +91,7 @@ async fn unfinished_dry_runs_hold_only_their_share() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unread_responses_hold_only_their_share() {
     let node = Node::start().await;
     let [ann, bob] = ["token-of-reader-ann", "token-of-reader-bob"];
@@ -119,7 +119,7 @@ async fn unread_responses_hold_only_their_share() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn message_of_countless_items_is_refused_undecoded() {
     let node = Node::start().await;
     let request =
@@ -129,7 +129,7 @@ async fn message_of_countless_items_is_refused_undecoded() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn health_watch_ends_with_its_age() {
     let node = Node::limited(&Limits { stream_age: Duration::from_millis(300), ..limits() }).await;
     let watch = HealthClient::new(node.channel()).watch(HealthCheckRequest::default()).await;

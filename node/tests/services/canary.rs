@@ -62,7 +62,7 @@ async fn version(node: &impl GrpcServer, key: &str) -> u64 {
     node.read(key).await.map_or(0, |read| read.release.unwrap().version)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn canary_keys_get_the_head_from_members_until_the_rollout_ends() {
     let mut cluster = Cluster::start(&["a"], &[("http.shared_cache", "true")]).await;
     let node = cluster.leader_node().await;
@@ -114,7 +114,7 @@ async fn canary_keys_get_the_head_from_members_until_the_rollout_ends() {
     change(node, Action::Advance).await;
     drop((streams, service));
     cluster.nodes[0].stop().await;
-    cluster.nodes[0].start_again().await;
+    cluster.nodes[0].start();
     let node = cluster.leader_node().await;
     until("the node has its state", async || version(node, WHOLE).await == 2).await;
     assert_eq!([version(node, BOUND).await, version(node, KEY).await], [2, 1]);
@@ -124,7 +124,7 @@ async fn canary_keys_get_the_head_from_members_until_the_rollout_ends() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_stream_of_a_canary_key_gets_the_head_and_its_abort() {
     let node = Node::start().await;
     node.publish(Format::Flagd, &flag_set(0, 0)).await;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use meridian_client::{Keepalive, Options};
 use meridian_model::KeyHash;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::*;
@@ -12,6 +13,7 @@ use meridian_proto::config::{
 use meridian_proto::statsig::ConfigSpecRequest;
 use meridian_proto::statsig::config_spec_request::ApiVersion;
 use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyClient;
+use meridian_testing::DEADLINE;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
@@ -92,6 +94,17 @@ pub(crate) trait GrpcServer {
     async fn watch(&self, credential: &str) -> Streaming<WatchConfigResponse> {
         let request = WatchConfigRequest { project: shop(), environment: live(), ..Default::default() };
         self.config().watch_config(bearing(request, credential)).await.unwrap().into_inner()
+    }
+}
+
+/// The options of a client that waits for a slow node.
+pub(crate) fn patient(credential: &str, nodes: impl IntoIterator<Item = SocketAddr>) -> Options {
+    Options {
+        token: Some(credential.into()),
+        deadline: DEADLINE,
+        attempt_timeout: DEADLINE,
+        keepalive: Keepalive { timeout: DEADLINE, ..Keepalive::default() },
+        ..Options::new(nodes.into_iter().map(Into::into))
     }
 }
 

@@ -6,13 +6,14 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::write::GzDecoder;
 use meridian_proto::config::{Format, WatchConfigRequest, WatchConfigResponse};
 use meridian_proto::flagd::SyncFlagsRequest;
+use meridian_testing::DEADLINE;
 use prost::Message;
 use serde_json::{Value, json};
 
 use crate::client::*;
 use crate::daemon::until;
 use crate::http::unpacked;
-use crate::node::{KEY, Node, PATIENCE};
+use crate::node::{KEY, Node};
 
 const STATSIG: &str = "statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec";
 const FLAGD: &str = "flagd.sync.v1.FlagSyncService/SyncFlags";
@@ -52,7 +53,7 @@ async fn receive(node: &Node, method: &str, request: &impl Message, offered: &st
     Received { coding: coding.to_owned(), bytes: bytes.split_off(5).freeze() }
 }
 
-/// Asks again, because a busy machine may send the first messages before the compression is done.
+/// Asks again, because a node sends plain messages until the compression is done.
 async fn receive_gzip(node: &Node, method: &str, request: &impl Message) -> Received {
     until("gzip comes", async || receive(node, method, request, "gzip").await.coding == "gzip").await;
     receive(node, method, request, "identity, deflate, gzip").await
@@ -70,7 +71,7 @@ fn names() -> impl Iterator<Item = String> {
     (0..500).map(|number| format!("flag-{number}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_streams_and_polls_share_one_compression() {
     let node = Node::start().await;
     let gate = json!({"type": "feature_gate", "entity": "feature_gate", "salt": "s", "enabled": true,
@@ -93,7 +94,7 @@ async fn statsig_streams_and_polls_share_one_compression() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_and_native_streams_come_in_gzip() {
     let node = Node::start().await;
     let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
@@ -111,7 +112,7 @@ async fn flagd_and_native_streams_come_in_gzip() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unleash_stream_in_gzip_shows_each_event_and_ends_whole() {
     let node = Node::start().await;
     let document = |first: &str| {
@@ -121,7 +122,7 @@ async fn unleash_stream_in_gzip_shows_each_event_and_ends_whole() {
     };
     node.publish_unleash(document("first")).await;
     let request = reqwest::Client::new().get(format!("http://{}/api/client/streaming", node.http));
-    let request = request.header("authorization", KEY).header("accept-encoding", "gzip").timeout(PATIENCE);
+    let request = request.header("authorization", KEY).header("accept-encoding", "gzip").timeout(DEADLINE);
     let mut stream = request.send().await.unwrap();
     assert_eq!(stream.headers()["content-encoding"], "gzip");
     let mut decoder = GzDecoder::new(Vec::new());

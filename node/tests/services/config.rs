@@ -1,21 +1,19 @@
 //! `ConfigService`.
 
-use std::time::Duration;
-
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
 use crate::client::*;
-use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, limits, next, refusal};
+use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, refusal};
 
 fn get(project: &str, environment: &str, since_version: u64) -> GetConfigRequest {
     let (project, environment) = (project.to_owned(), environment.to_owned());
     GetConfigRequest { project, environment, since_version, ..Default::default() }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn fetch_returns_document_then_not_modified() {
     let node = Node::start().await;
     let mut client = node.config();
@@ -40,7 +38,7 @@ async fn fetch_returns_document_then_not_modified() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unauthorized_read_gets_reason() {
     let node = Node::start().await;
     let mut client = node.config();
@@ -68,7 +66,7 @@ async fn unauthorized_read_gets_reason() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn watch_pushes_only_newer_releases() {
     let node = Node::start().await;
     let mut client = node.config();
@@ -98,7 +96,7 @@ async fn watch_pushes_only_newer_releases() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn slow_watcher_skips_intermediate_releases() {
     const PUBLISHES: u64 = 50;
     const DOCUMENT_BYTES: usize = 50_000;
@@ -106,10 +104,7 @@ async fn slow_watcher_skips_intermediate_releases() {
     const WINDOW_BYTES: u32 = 65_535;
     /// Two messages in the window, two in the node's send buffer, one that waits, and the newest.
     const MAX_MESSAGES: usize = 2 + 2 + 1 + 1;
-    let mut limits = limits();
-    // On a busy machine the publishes outlast the default, and the node would end the slow stream.
-    limits.floor.grace = Duration::from_secs(600);
-    let node = Node::limited(&limits).await;
+    let node = Node::start().await;
     let watch = async || {
         let client = Endpoint::from_shared(format!("http://{}", node.address)).unwrap();
         let client = client.initial_stream_window_size(WINDOW_BYTES);
@@ -137,7 +132,7 @@ async fn slow_watcher_skips_intermediate_releases() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn revoking_a_key_ends_its_streams_only() {
     const OTHER: &str = "secret-of-another-service";
     let node = Node::start().await;

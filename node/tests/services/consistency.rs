@@ -16,7 +16,7 @@ fn get(demand: Demand) -> Request<GetConfigRequest> {
     bearing(GetConfigRequest { demand: Some(demand), ..Default::default() }, KEY)
 }
 
-/// Asks again if the leader is late, which a busy machine causes. Any other refusal fails the test.
+/// Asks again if the leader is late, as a client does. Any other refusal fails the test.
 async fn read_confirmed(node: &Daemon, demand: Demand, key: &str) -> GetConfigResponse {
     let mut answer = None;
     until("the leader confirms in time", async || {
@@ -62,8 +62,9 @@ fn stale(status: &Status) -> Stale {
     Stale::decode(details[0].value.as_slice()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn freshness_is_equal_across_protocols() {
+    let began = std::time::Instant::now();
     let cluster = Cluster::start(&["here"], &[]).await;
     let node = &cluster.nodes[0];
     let release = cluster.publish(Format::Json, "{}").await;
@@ -74,7 +75,7 @@ async fn freshness_is_equal_across_protocols() {
         assert_eq!(said("meridian-region").as_deref(), Some("here"));
         assert_eq!((said("meridian-node").as_deref(), said("meridian-degraded")), (Some("1"), None));
         assert!(number("meridian-revision") > 0 && number("meridian-fresh-as-of-ms") > 1_700_000_000_000);
-        assert!(number("meridian-staleness-ms") < 5_000);
+        assert!(u128::from(number("meridian-staleness-ms")) <= began.elapsed().as_millis());
     };
     let metadata = |metadata: &MetadataMap| {
         let metadata = metadata.clone();
@@ -110,7 +111,7 @@ async fn freshness_is_equal_across_protocols() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn missing_version_is_refused_with_freshness() {
     let cluster = Cluster::serving(&["here"], "1").await;
     let node = &cluster.nodes[0];
@@ -141,7 +142,7 @@ async fn missing_version_is_refused_with_freshness() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn malformed_consistency_is_refused_over_grpc() {
     let node = Node::serving("1").await;
     for (header, value) in [
@@ -166,7 +167,7 @@ async fn malformed_consistency_is_refused_over_grpc() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn malformed_consistency_is_refused_over_http() {
     let cluster = Cluster::serving(&["here"], "1").await;
     let refused = cluster.nodes[0].fetch(&[("meridian-max-staleness-ms", "1s")]).await;
@@ -178,7 +179,7 @@ async fn malformed_consistency_is_refused_over_http() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn consistent_read_sees_publish_on_every_node() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     for version in 1..=10 {
@@ -196,23 +197,34 @@ async fn consistent_read_sees_publish_on_every_node() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn isolated_node_serves_only_unconstrained_reads() {
-    let mut cluster = Cluster::start(&["a", "b", "c"], &[("freshness.degraded_after_ms", "1000")]).await;
+    let mut cluster =
+        Cluster::with_elections(&["a", "b", "c"], &[("freshness.degraded_after_ms", "1000")]).await;
     cluster.publish(Format::Json, "1").await;
     let mut streams = Vec::new();
     let node = &cluster.nodes[0];
     until("the release is everywhere", async || node.config().get_config(get(least(1))).await.is_ok()).await;
     for demand in [stalest(1_000), Demand::default()] {
-        let mut stream = node.config().watch_config(watch(demand, 1_000)).await.unwrap().into_inner();
-        assert_eq!(next(&mut stream).await.unwrap().document, "1");
-        streams.push(stream);
-    }
-    // With a leader, both streams get heartbeats.
-    for stream in &mut streams {
-        let stamp = next(stream).await.unwrap();
-        assert!(stamp.not_modified && stamp.release.is_none());
-        assert_eq!(stamp.freshness.unwrap().degraded, "");
+        let with_heartbeat = async || -> Result<_, Status> {
+            let mut stream = node.config().watch_config(watch(demand, 1_000)).await?.into_inner();
+            assert_eq!(next(&mut stream).await?.document, "1");
+            let stamp = next(&mut stream).await?;
+            assert!(stamp.not_modified && stamp.release.is_none());
+            Ok(stamp.freshness.unwrap().degraded.is_empty().then_some(stream))
+        };
+        until("a node with a leader sends a fresh heartbeat", async || match with_heartbeat().await {
+            Ok(fresh) => fresh.map(|stream| streams.push(stream)).is_some(),
+            // An election makes the node stale, and a client then opens its stream again.
+            Err(ended) => {
+                assert!(
+                    stale(&ended).freshness.unwrap().staleness_ms.is_none_or(|ms| ms >= 1_000),
+                    "{ended}"
+                );
+                false
+            }
+        })
+        .await;
     }
 
     let [_, others @ ..] = cluster.nodes.as_mut_slice() else { panic!("three nodes") };
@@ -226,6 +238,8 @@ async fn isolated_node_serves_only_unconstrained_reads() {
     })
     .await;
 
+    // The streams may have told of an election before the stop.
+    until("the node is stale", async || node.probe("/freshz").await.json()["degraded"].is_string()).await;
     let plain = node.read(KEY).await.unwrap();
     assert!(!plain.freshness.unwrap().degraded.is_empty());
     assert_eq!(plain.document, "1");
@@ -237,7 +251,7 @@ async fn isolated_node_serves_only_unconstrained_reads() {
 }
 
 /// Clients treat "unknown key" as final, so a node catches up before it refuses a linearizable read.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn new_key_works_at_once_for_linearizable_reads() {
     let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let mut admin = cluster.leader_node().await.admin();

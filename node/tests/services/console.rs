@@ -2,14 +2,14 @@
 
 use meridian_proto::admin::{RevokeOperatorRequest, Role};
 use meridian_proto::config::Format;
+use meridian_testing::DEADLINE;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, ask, get, until};
-use crate::node::{KEY, OPERATOR, PATIENCE, operator};
-use crate::patience::stretched;
+use crate::node::{KEY, OPERATOR, operator};
 
 const ALICE: &str = "token-of-alice-the-reader";
 
@@ -38,12 +38,12 @@ impl Page {
             while self.lines.next_line().await.unwrap().expect("the page stays open") != wanted {}
             self.lines.next_line().await.unwrap().unwrap()
         };
-        let heard = tokio::time::timeout(PATIENCE, heard).await.expect("it is told in time");
+        let heard = tokio::time::timeout(DEADLINE, heard).await.expect("it is told in time");
         serde_json::from_str(heard.strip_prefix("data: ").unwrap()).unwrap()
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn console_assets_are_public_and_data_needs_token() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -82,7 +82,7 @@ async fn console_assets_are_public_and_data_needs_token() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn console_shows_only_operators_projects() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let leader = cluster.leader_node().await;
@@ -116,7 +116,7 @@ async fn console_shows_only_operators_projects() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn console_pages_block_neither_probes_nor_shutdown() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -137,16 +137,16 @@ async fn console_pages_block_neither_probes_nor_shutdown() {
         Page::open(node, "", Some(OPERATOR), "127.0.0.1").await.status == "200"
     })
     .await;
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     cluster.stop().await;
     assert!(
-        began.elapsed() < stretched(std::time::Duration::from_secs(5)),
+        began.elapsed() < std::time::Duration::from_secs(5),
         "pages held it up for {:?}",
         began.elapsed()
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn open_console_accepts_only_localhost() {
     let cluster = Cluster::start(&["a"], &[("console.open", "true")]).await;
     let node = &cluster.nodes[0];

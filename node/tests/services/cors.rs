@@ -8,7 +8,7 @@ use crate::node::KEY;
 const PATH: &str = "/v1/projects/shop/environments/live/config";
 const SHOP: &str = "https://shop.example";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn page_reads_config_only_from_allowed_origin() {
     futures::join!(
         check(&[], None),

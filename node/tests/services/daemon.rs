@@ -2,30 +2,42 @@
 
 use std::fmt::{Display, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use meridian::config::{self, Config, Listen, Sources};
 use meridian::server::{self, Listeners, Stop};
-use meridian_client::{Accept, Client, Options, PublishOptions};
+use meridian_client::{Accept, Client, PublishOptions};
 use meridian_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateProjectRequest,
 };
 use meridian_proto::config::{Format, Release};
+use meridian_testing::{DEADLINE, Port, Timers};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::oneshot;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::client::*;
-use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
-use crate::patience::stretched;
+use crate::node::{KEY, OPERATOR, operator, publish};
 
-/// A busy machine must neither cause an election nor make a node shed requests.
-const PATIENT_SETTINGS: &str = "\
-    [raft]\nheartbeat_interval_ms=400\nelection_timeout_min_ms=1400\nelection_timeout_max_ms=1500\n\
-    [limits]\nshed_fetches_after_ms=0\nshed_streams_after_ms=0\n";
+/// A slow machine must not make a node shed requests, count as stale or end a stream.
+pub(crate) const PATIENT_SETTINGS: [(&str, &str); 5] = [
+    ("limits.shed_fetches_after_ms", "0"),
+    ("limits.shed_streams_after_ms", "0"),
+    ("limits.floor_grace_ms", "120000"),
+    ("freshness.degraded_after_ms", "120000"),
+    ("freshness.bound_ms", "120000"),
+];
+
+thread_local! {
+    /// Why a node of this thread's test has failed.
+    static FAILURE: watch::Sender<Option<String>> = watch::Sender::default();
+}
 
 /// The system chooses each port on loopback.
 pub(crate) const FREE_PORTS: Listen = {
@@ -38,11 +50,12 @@ pub(crate) struct Daemon {
     pub(crate) listen: Listen,
     running: Option<Running>,
     _data_dir: tempfile::TempDir,
+    _ports: [Port; 4],
 }
 
 pub(crate) struct Running {
     stop: oneshot::Sender<()>,
-    ended: JoinHandle<anyhow::Result<()>>,
+    ended: JoinHandle<()>,
 }
 
 impl Running {
@@ -59,12 +72,31 @@ impl Running {
             }
             Stop::ForNow
         });
-        Self { stop, ended: tokio::spawn(run(signal)) }
+        Self { stop, ended: supervise(run(signal)) }
     }
 
     pub(crate) async fn stop(self) {
         let _ = self.stop.send(());
-        self.ended.await.unwrap().unwrap();
+        self.ended.await.unwrap();
+    }
+}
+
+/// Spawns a task whose error or panic ends each [`until`] of this test.
+pub(crate) fn supervise(task: impl Future<Output = anyhow::Result<()>> + Send + 'static) -> JoinHandle<()> {
+    let failure = FAILURE.with(Clone::clone);
+    let task = AssertUnwindSafe(task.boxed()).catch_unwind();
+    tokio::spawn(async move {
+        if let Err(error) = task.await.unwrap_or_else(|_| Err(anyhow::anyhow!("it has panicked"))) {
+            failure.send_replace(Some(format!("{error:#}")));
+            panic!("a node has failed: {error:#}");
+        }
+    })
+}
+
+/// A test with several threads keeps the real clock, because tokio cannot pause its runtime.
+pub(crate) fn set_clock() {
+    if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
+        meridian_testing::skip_stalls();
     }
 }
 
@@ -76,53 +108,42 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a node per region, each with these settings, and waits for a leader.
     pub(crate) async fn start(regions: &[&str], settings: &[(&str, &str)]) -> Self {
-        let cluster = Self::found(regions, settings, |grpc| grpc.to_string()).await;
-        cluster.set_up().await;
-        cluster
+        Self::found(regions, Timers::NO_ELECTIONS, settings, |grpc| grpc.to_string()).await
+    }
+
+    /// Like [`Self::start`], for a test that waits for an election or for the end of a lease.
+    pub(crate) async fn with_elections(regions: &[&str], settings: &[(&str, &str)]) -> Self {
+        Self::found(regions, Timers::ELECTIONS, settings, |grpc| grpc.to_string()).await
     }
 
     /// Like [`Self::start`]. Each node advertises another address for its gRPC port.
     pub(crate) async fn advertising(regions: &[&str], advertised: impl Fn(SocketAddr) -> String) -> Self {
-        let cluster = Self::found(regions, &[], advertised).await;
-        cluster.set_up().await;
-        cluster
+        Self::found(regions, Timers::NO_ELECTIONS, &[], advertised).await
     }
 
     async fn found(
         regions: &[&str],
+        timers: Timers,
         settings: &[(&str, &str)],
         advertised: impl Fn(SocketAddr) -> String,
     ) -> Self {
-        let bound: Vec<Listeners> = regions.iter().map(|_| Listeners::bind(&FREE_PORTS).unwrap()).collect();
-        let founders: String = regions
-            .iter()
-            .zip(&bound)
-            .zip(1..)
-            .map(|((region, bound), node_id)| {
-                founder(
-                    node_id,
-                    region,
-                    bound.peer.local_addr().unwrap(),
-                    advertised(bound.grpc.local_addr().unwrap()),
-                )
-            })
-            .collect();
-        let nodes = bound.into_iter().enumerate().map(|(index, listeners)| {
+        set_clock();
+        let ports = Vec::from_iter(regions.iter().map(|_| [(); 4].map(|()| Port::reserve())));
+        let founders = String::from_iter(ports.iter().enumerate().map(|(index, [grpc, peer, ..])| {
+            founder(index + 1, regions[index], peer.address(), advertised(grpc.address()))
+        }));
+        let nodes = ports.into_iter().enumerate().map(|(index, ports)| {
             let data_dir = tempfile::tempdir().unwrap();
-            let config = configuration(data_dir.path(), index + 1, regions[index], &founders, settings);
-            let listen = Listen {
-                grpc: listeners.grpc.local_addr().unwrap(),
-                peer: listeners.peer.local_addr().unwrap(),
-                http: listeners.http.local_addr().unwrap(),
-                admin: listeners.admin.local_addr().unwrap(),
-                ..FREE_PORTS
-            };
-            let mut node = Daemon { config, listen, running: None, _data_dir: data_dir };
-            node.run(listeners);
+            let config =
+                configuration(data_dir.path(), index + 1, regions[index], &founders, timers, settings);
+            let [grpc, peer, http, admin] = ports.each_ref().map(Port::address);
+            let listen = Listen { grpc, peer, http, admin, ..FREE_PORTS };
+            let mut node = Daemon { config, listen, running: None, _data_dir: data_dir, _ports: ports };
+            node.start();
             node
         });
         let cluster = Self { nodes: nodes.collect() };
-        cluster.leader().await;
+        cluster.set_up().await;
         cluster
     }
 
@@ -159,10 +180,7 @@ impl Cluster {
     /// Retries through elections.
     fn client(&self) -> Client {
         let running = self.nodes.iter().filter(|node| node.running.is_some());
-        let mut options =
-            Options::new(running.map(|node| format!("http://{}", node.listen.grpc).parse().unwrap()));
-        (options.token, options.deadline) = (Some(OPERATOR.into()), stretched(PATIENCE));
-        Client::new(options).unwrap()
+        Client::new(patient(OPERATOR, running.map(|node| node.listen.grpc))).unwrap()
     }
 
     async fn set_up(&self) {
@@ -204,16 +222,24 @@ pub(crate) fn configuration(
     node_id: usize,
     region: &str,
     founders: &str,
+    timers: Timers,
     settings: &[(&str, &str)],
 ) -> Config {
     let (path, hash) = (directory.to_str().unwrap(), hex::encode(Sha256::digest(OPERATOR)));
+    let Timers { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timers;
     let text = format!(
         "cluster_id=\"test\"\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\ndata_dir=\"{path}/data\"\n\
-         insecure=true\n[auth]\noperator_token_sha256=[\"{hash}\"]\n{PATIENT_SETTINGS}{founders}"
+         insecure=true\n[auth]\noperator_token_sha256=[\"{hash}\"]\n\
+         [raft]\nheartbeat_interval_ms={heartbeat_interval_ms}\nelection_timeout_min_ms={election_timeout_min_ms}\n\
+         election_timeout_max_ms={election_timeout_max_ms}\n{founders}"
     );
     let file = directory.join("node.toml");
     std::fs::write(&file, text).unwrap();
-    let flags = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let flags = PATIENT_SETTINGS
+        .iter()
+        .chain(settings)
+        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+        .collect();
     config::load(Sources { file, environment: Vec::new(), flags }).unwrap().config
 }
 
@@ -224,24 +250,17 @@ impl GrpcServer for Daemon {
 }
 
 impl Daemon {
-    fn run(&mut self, listeners: Listeners) {
+    pub(crate) fn start(&mut self) {
+        let listeners = Listeners::bind(&self.listen).unwrap();
         self.running = Some(Running::spawn(|stop| server::run(self.config.clone(), listeners, stop)));
-    }
-
-    /// Restarts at the same addresses. Another test may hold one of them for a while.
-    pub(crate) async fn start_again(&mut self) {
-        let mut listeners = None;
-        until("its addresses are free", async || {
-            listeners = Listeners::bind(&self.listen).ok();
-            listeners.is_some()
-        })
-        .await;
-        self.run(listeners.unwrap());
     }
 
     pub(crate) async fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop().await;
+            // The task of this listener ends a moment after the server.
+            let is_closed = async || tokio::net::TcpStream::connect(self.listen.admin).await.is_err();
+            until("the admin listener is closed", is_closed).await;
         }
     }
 
@@ -315,15 +334,11 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let began = Instant::now();
-    let overdue = async {
-        while began.elapsed() < stretched(PATIENCE) {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    };
+    let mut failure = FAILURE.with(watch::Sender::subscribe);
     tokio::select! {
         () = waited => {}
-        () = overdue => panic!("not within {:?}: {what}", began.elapsed()),
+        why = failure.wait_for(Option::is_some) => panic!("a node has failed before {what}: {:?}", *why.unwrap()),
+        () = tokio::time::sleep(DEADLINE) => panic!("not within {DEADLINE:?}: {what}"),
     }
 }
 

@@ -1,11 +1,12 @@
 //! Draining and undraining a node with connected clients.
 
 use std::error::Error as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_proto::admin::DrainRequest;
 use meridian_proto::admin::node::Service;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
+use tokio::time::Instant;
 use tonic::Code;
 
 use crate::client::*;
@@ -28,7 +29,7 @@ async fn service(observer: &Daemon, id: u64) -> Option<(Service, u64)> {
     Some((shown.service(), shown.streams))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn drain_ends_streams_and_undrain_restores_service() {
     let cluster = Cluster::start(&["a", "b", "c"], &[WINDOW]).await;
     cluster.publish(Format::Json, "1").await;
@@ -69,7 +70,7 @@ async fn drain_ends_streams_and_undrain_restores_service() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn stopping_node_serves_reads_until_listener_closes() {
     let mut cluster = Cluster::serving(&["here"], "1").await;
     let node = &cluster.nodes[0];

@@ -1,12 +1,16 @@
 //! A node's part in a drill.
 
+use std::time::Duration;
+
 use meridian_proto::admin::*;
 use meridian_proto::config::Format;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tonic::Code::{FailedPrecondition, InvalidArgument};
 use tonic::Status;
 
 use crate::client::*;
-use crate::daemon::{Cluster, until};
+use crate::daemon::{Cluster, Daemon, until};
 use crate::node::{operator, refusal};
 
 const ONE: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
@@ -28,6 +32,32 @@ async fn hold(cluster: &Cluster, part: HoldDrillRequest) -> Result<(), Status> {
     node.admin().hold_drill(operator(part)).await.map(drop)
 }
 
+/// A node's part in a drill, renewed each second as the command does.
+pub(crate) struct Lease {
+    stop: oneshot::Sender<()>,
+    renewing: JoinHandle<()>,
+}
+
+impl Lease {
+    pub(crate) async fn take(node: &Daemon, part: HoldDrillRequest) -> Self {
+        let mut admin = node.admin();
+        admin.hold_drill(operator(part.clone())).await.unwrap();
+        let (stop, mut stopped) = oneshot::channel();
+        let renewing = tokio::spawn(async move {
+            while tokio::time::timeout(Duration::from_secs(1), &mut stopped).await.is_err() {
+                admin.hold_drill(operator(part.clone())).await.unwrap();
+            }
+        });
+        Self { stop, renewing }
+    }
+
+    pub(crate) async fn stop_renewing(self) {
+        drop(self.stop);
+        self.renewing.await.unwrap();
+    }
+}
+
+/// Keeps the real clock, because Raft's thread checks the lease of a drill.
 #[tokio::test(flavor = "multi_thread")]
 async fn drill_cut_ends_when_lease_expires() {
     let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
@@ -40,12 +70,8 @@ async fn drill_cut_ends_when_lease_expires() {
     let node = &cluster.nodes[apart as usize - 1];
     until("the first version is there", async || node.version().await == 1).await;
 
-    hold(&cluster, part(leader, ONE, &[])).await.unwrap();
-    // The node refuses while a busy machine delays the answer of another voter.
-    until("the node is cut off", async || {
-        hold(&cluster, part(apart, ONE, &[leader, bystander])).await.is_ok()
-    })
-    .await;
+    let leader_lease = Lease::take(&cluster.nodes[leader as usize - 1], part(leader, ONE, &[])).await;
+    let cut_lease = Lease::take(node, part(apart, ONE, &[leader, bystander])).await;
     cluster.publish(Format::Json, "2").await;
     let status = cluster.nodes[leader as usize - 1].status().await.unwrap();
     let cut = status.problems.iter().find(|problem| problem.contains("a drill of operator-"));
@@ -65,13 +91,14 @@ async fn drill_cut_ends_when_lease_expires() {
         assert!(refused.message().contains(says), "{refused}");
     }
 
-    // The operator stops renewing after this.
+    cut_lease.stop_renewing().await;
     let last = HoldDrillRequest { lease_ms: 1_000, ..part(apart, ONE, &[leader, bystander]) };
     hold(&cluster, last.clone()).await.unwrap();
     until("the node hears the others again", async || node.version().await == 2).await;
     let late = hold(&cluster, last).await.unwrap_err();
     assert_eq!(refusal(&late).reason, "drill-over", "a lease that ran out does not come back");
 
+    leader_lease.stop_renewing().await;
     let over = HoldDrillRequest { lease_ms: 0, purpose: "it went well".into(), ..part(leader, ONE, &[]) };
     hold(&cluster, over).await.unwrap();
     let mut admin = cluster.leader_node().await.admin();
@@ -83,7 +110,7 @@ async fn drill_cut_ends_when_lease_expires() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_drill_is_refused() {
     let cluster = Cluster::start(&["a"], &[]).await;
     for (asked, code, says) in [

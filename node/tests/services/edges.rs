@@ -12,7 +12,7 @@ use meridian_proto::relay::{FollowRequest, ProveRequest};
 use tonic::{Code, Status};
 
 use crate::client::*;
-use crate::daemon::{Answer, Cluster, FREE_PORTS, Running, get, until};
+use crate::daemon::{Answer, Cluster, FREE_PORTS, PATIENT_SETTINGS, Running, get, until};
 use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
@@ -53,11 +53,9 @@ impl Edge {
             ("data_dir", data_dir.path().to_str().unwrap()),
             ("upstream.endpoints", &endpoints.join(",")),
             ("upstream.token", EDGES),
-            ("freshness.degraded_after_ms", "2000"),
-            ("limits.shed_fetches_after_ms", "0"),
-            ("limits.shed_streams_after_ms", "0"),
         ]
         .iter()
+        .chain(&PATIENT_SETTINGS)
         .chain(settings)
         .map(|&(key, value)| (key.to_owned(), value.to_owned()))
         .collect();
@@ -82,7 +80,7 @@ impl Edge {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn chained_edge_serves_cluster_state() {
     let cluster = Cluster::start(&["a"], &[]).await;
     cluster.leader_node().await.add_operator(EDGES, Role::Edge, &[]).await;
@@ -152,7 +150,7 @@ async fn chained_edge_serves_cluster_state() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn edge_fails_over_without_going_back() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     cluster.leader_node().await.add_operator(EDGES, Role::Edge, &[]).await;
@@ -171,7 +169,7 @@ async fn edge_fails_over_without_going_back() {
             found == version
         })
         .await;
-        cluster.nodes[lost].start_again().await;
+        cluster.nodes[lost].start();
     }
     let freshness = edge.get(KEY, None).await.unwrap().freshness.unwrap();
     assert!(freshness.staleness_ms.is_some_and(|staleness_ms| staleness_ms < 20_000));
@@ -180,7 +178,7 @@ async fn edge_fails_over_without_going_back() {
 }
 
 /// The upstream's load does not depend on the number of clients behind an edge.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn each_edge_costs_one_stream() {
     const AT_ONCE: usize = 20;
     const READERS: usize = 10;
@@ -211,7 +209,7 @@ async fn each_edge_costs_one_stream() {
 }
 
 /// Calls without `meridian-state-version` are those of an edge that knows only version 1.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() {
     let node = Node::upgraded().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;

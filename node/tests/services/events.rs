@@ -63,7 +63,7 @@ async fn until(
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn events_service_levels_and_last_use_survive_restart() {
     let mut cluster = Cluster::serving(&["a"], "{}").await;
     let node = &mut cluster.nodes[0];
@@ -85,7 +85,7 @@ async fn events_service_levels_and_last_use_survive_restart() {
     let before = next(&mut tail(node, Vec::new()).await).await.unwrap();
 
     node.stop().await;
-    node.start_again().await;
+    node.start();
     daemon::until("the counters are restored", async || {
         good_reads(node).await >= reads && last_use(node).await == Some(used)
     })
@@ -96,7 +96,7 @@ async fn events_service_levels_and_last_use_survive_restart() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn tail_shows_events_of_all_nodes() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let [first, second, third] = &cluster.nodes[..] else { panic!("three nodes") };
@@ -147,7 +147,7 @@ async fn tail_shows_events_of_all_nodes() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn event_counts_list_unreachable_node() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     assert_eq!(send(&cluster.nodes[0], "identity", &sent("ada")).await.status, 202);
@@ -158,7 +158,7 @@ async fn event_counts_list_unreachable_node() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn client_sdk_sends_key_and_coding_in_query() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -182,7 +182,7 @@ async fn client_sdk_sends_key_and_coding_in_query() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn tail_shows_only_requested_project() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -228,35 +228,35 @@ async fn check(headers: &[(&str, &str)], body: &[u8], status: u16, told: &str) {
 const PLAIN: &[(&str, &str)] = &[("statsig-api-key", KEY)];
 const GZIP: &[(&str, &str)] = &[("statsig-api-key", KEY), ("content-encoding", "gzip")];
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn oversized_event_batch_is_refused() {
     check(PLAIN, &vec![b' '; 50_000_000], 413, "larger than 8388608 bytes").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn broken_gzip_is_refused() {
     let whole = gzip(&sent("ada"));
     check(GZIP, &whole[..whole.len() / 2], 400, "cannot be opened as gzip").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn gzip_bomb_is_refused() {
     check(GZIP, &gzip(&vec![b' '; 200 << 20]), 413, "larger than 67108864 bytes").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn wrong_json_is_refused() {
     check(PLAIN, br#"{"events":[{"eventName":}]}"#, 400, "line 1 column 25").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn event_batch_without_sdk_key_is_refused() {
     check(&[], &sent("ada"), 401, "no sdk key").await;
     check(&[("statsig-api-key", "secret-of-nobody-at-all")], &sent("ada"), 403, "not known").await;
     check(&[("statsig-api-key", OPERATOR)], &sent("ada"), 403, "operator").await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn malformed_event_is_dropped_alone() {
     let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
@@ -268,7 +268,7 @@ async fn malformed_event_is_dropped_alone() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn event_names_past_bound_count_as_others() {
     let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
@@ -327,7 +327,7 @@ fn senders(packed: &[u8]) -> Vec<String> {
     text.lines().map(sender).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn sink_gets_spooled_events_after_outage() {
     let sink = Sink::start().await;
     let settings = [("events.sink_url", sink.url.as_str()), ("events.sink_token", SINK_TOKEN)];
@@ -339,7 +339,7 @@ async fn sink_gets_spooled_events_after_outage() {
     };
     daemon::until("events wait on the disk", async || spooled(&cluster.nodes[0]).await).await;
     cluster.nodes[0].stop().await;
-    cluster.nodes[0].start_again().await;
+    cluster.nodes[0].start();
     cluster.leader().await;
     assert_eq!(send(&cluster.nodes[0], "identity", &sent("bob")).await.status, 202);
     sink.status.store(200, Relaxed);
@@ -349,7 +349,7 @@ async fn sink_gets_spooled_events_after_outage() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn hanging_sink_blocks_no_request() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", silent.local_addr().unwrap());

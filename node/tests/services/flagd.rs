@@ -53,7 +53,7 @@ async fn next_flags(stream: &mut Streaming<SyncFlagsResponse>) -> String {
     next(stream).await.unwrap().flag_configuration
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_sync_sends_flags_then_changes() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
@@ -71,7 +71,7 @@ async fn flagd_sync_sends_flags_then_changes() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_client_keeps_flags_on_format_change() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
@@ -93,7 +93,7 @@ async fn flagd_client_keeps_flags_on_format_change() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_selector_accepts_key_or_name_with_credential() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
@@ -134,7 +134,7 @@ async fn flagd_selector_accepts_key_or_name_with_credential() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_stream_ends_on_key_revocation() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
@@ -146,7 +146,7 @@ async fn flagd_stream_ends_on_key_revocation() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn largest_flag_set_fits_default_client() {
     let node = Node::start().await;
     let head = published("on");
@@ -159,7 +159,7 @@ async fn largest_flag_set_fits_default_client() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn large_flag_set_goes_only_to_client_that_names_its_limit() {
     let node = Node::start().await;
     node.take_large_documents(true).await;

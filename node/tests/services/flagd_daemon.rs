@@ -87,7 +87,7 @@ fn document(chosen: &str) -> String {
         .to_string()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_daemon_gets_the_flags_of_its_key_and_selector() {
     let node = Node::start().await;
     node.publish(Format::Flagd, &document("on")).await;

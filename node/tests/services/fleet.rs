@@ -17,7 +17,7 @@ fn check(status: &Status, code: Code, reason: &str, says: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_fleet_change_is_refused_with_reason() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let mut admin = cluster.leader_node().await.admin();
@@ -86,7 +86,7 @@ async fn invalid_fleet_change_is_refused_with_reason() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn placement_is_versioned_and_audited() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let mut admin = cluster.leader_node().await.admin();
@@ -128,7 +128,7 @@ async fn placement_is_versioned_and_audited() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn follower_redirects_changes_to_leader() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let leader = cluster.leader().await;
@@ -153,7 +153,7 @@ async fn follower_redirects_changes_to_leader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn backup_has_announced_size() {
     let cluster = Cluster::serving(&["here"], "1").await;
     let mut admin = cluster.nodes[0].admin();

@@ -83,7 +83,7 @@ impl Poller {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn forward_proxy_follows_releases_and_rollback_until_revocation() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -114,7 +114,7 @@ async fn forward_proxy_follows_releases_and_rollback_until_revocation() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn forward_proxy_takes_no_other_error_for_a_refused_key() {
     const SECRET: &str = "secret-of-the-other-shop";
     let cluster = Cluster::start(&["a"], &[]).await;
@@ -131,7 +131,7 @@ async fn forward_proxy_takes_no_other_error_for_a_refused_key() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn forward_proxy_takes_no_rate_limit_for_a_refused_key() {
     for [rate, burst] in
         [["limits.peer_per_s", "limits.peer_burst"], ["limits.key_per_s", "limits.key_burst"]]

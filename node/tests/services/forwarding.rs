@@ -14,6 +14,7 @@ use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{AmendRequest, Document, WriteRequest, WriteResponse};
 use meridian_proto::config::Format;
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
+use meridian_testing::{DEADLINE, Port};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -23,8 +24,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, post, until};
-use crate::node::{OPERATOR, PATIENCE, bearing, operator, publish};
-use crate::patience::stretched;
+use crate::node::{OPERATOR, bearing, operator, publish};
 
 const REGIONS: [&str; 3] = ["a", "b", "c"];
 
@@ -37,14 +37,16 @@ fn by_name(grpc: SocketAddr) -> String {
 }
 
 /// A client that reaches only a follower. The names that the nodes advertise lead it to `elsewhere`.
-async fn through_a_tunnel(cluster: &Cluster, elsewhere: SocketAddr) -> Client {
+async fn through_a_tunnel(cluster: &Cluster, elsewhere: SocketAddr, timeouts: Options) -> Client {
     let follower = &cluster.nodes[(cluster.leader().await + 1) % 3];
     let names = cluster.nodes.iter().map(|node| by_name(node.listen.grpc));
     let addresses = [follower.listen.grpc.to_string()].into_iter().chain(names);
     let options = Options {
         token: Some(OPERATOR.into()),
-        deadline: stretched(PATIENCE),
+        deadline: DEADLINE,
         resolver: Resolver::new(move |_, _| async move { Ok(vec![elsewhere]) }),
+        attempt_timeout: timeouts.attempt_timeout,
+        keepalive: timeouts.keepalive,
         ..Options::new(addresses.map(|address| format!("http://{address}").parse().unwrap()))
     };
     Client::new(options).unwrap()
@@ -73,13 +75,11 @@ fn with<T>(mut request: Request<T>, metadata: &[(&'static str, &str)]) -> Reques
     request
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn commands_reach_the_leader_through_a_follower() {
     let cluster = Cluster::advertising(&REGIONS, by_name).await;
-    // A socket that is bound and does not listen refuses each connection.
-    let refusing = TcpSocket::new_v4().unwrap();
-    refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let client = through_a_tunnel(&cluster, refusing.local_addr().unwrap()).await;
+    let refusing = Port::reserve();
+    let client = through_a_tunnel(&cluster, refusing.address(), patient(OPERATOR, [])).await;
 
     let mut request = publish(Format::Json, "{}");
     request.request_id = ID.to_owned();
@@ -104,11 +104,11 @@ async fn commands_reach_the_leader_through_a_follower() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn audit_has_both_addresses_behind_a_silent_link_and_from_the_console() {
     let cluster = Cluster::advertising(&REGIONS, by_name).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = through_a_tunnel(&cluster, silent.local_addr().unwrap()).await;
+    let client = through_a_tunnel(&cluster, silent.local_addr().unwrap(), Options::new([])).await;
     client.publish(publish(Format::Json, r#"{"a": 1}"#)).await.unwrap();
 
     let follower = &cluster.nodes[(cluster.leader().await + 1) % 3];
@@ -147,7 +147,7 @@ impl AdminService for StandIn {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn member_forwards_once_and_only_what_it_has_admitted() {
     let stand_in = Arc::new(StandIn { writes: Mutex::default(), answers: watch::Sender::new(true) });
     let cluster = Cluster::advertising(&REGIONS, |_| {

@@ -16,18 +16,23 @@ async fn serves(node: &Daemon, service: &str) -> bool {
     answer.into_inner().status() == ServingStatus::Serving
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn isolated_node_is_unhealthy_until_it_has_leader() {
     let settings = [("freshness.degraded_after_ms", "1000"), ("freshness.bound_ms", "1000")];
-    let mut cluster = Cluster::start(&["a", "b", "c"], &settings).await;
+    let mut cluster = Cluster::with_elections(&["a", "b", "c"], &settings).await;
     let told = async |node: &Daemon, fresh: bool| {
         let shown = node.probe("/freshz").await;
         let of_configs = [serves(node, OF_CONFIGS[0]).await, serves(node, OF_CONFIGS[1]).await];
         shown.status == if fresh { 200 } else { 503 } && of_configs == [fresh; 2]
     };
     let node = &cluster.nodes[0];
-    until("fresh", async || told(node, true).await).await;
-    let shown = node.probe("/freshz").await.json();
+    let mut shown = serde_json::Value::Null;
+    until("fresh", async || {
+        let answer = node.probe("/freshz").await;
+        shown = answer.json();
+        answer.status == 200 && told(node, true).await
+    })
+    .await;
     assert!(shown["staleness_ms"].as_u64().unwrap() <= 1_000 && shown["revision"].as_u64().unwrap() > 0);
     assert_eq!((&shown["bound_ms"], &shown["degraded"]), (&1_000.into(), &serde_json::Value::Null));
 
@@ -43,7 +48,7 @@ async fn isolated_node_is_unhealthy_until_it_has_leader() {
     let status = node.status().await.unwrap();
     assert!(status.problems.iter().any(|problem| problem.contains("quorum lost: 1 of 3")), "{status:?}");
 
-    cluster.nodes[1].start_again().await;
+    cluster.nodes[1].start();
     let node = &cluster.nodes[0];
     until("fresh again", async || told(node, true).await).await;
     cluster.stop().await;

@@ -53,7 +53,7 @@ async fn assert_displaced(stream: &mut Stream) {
     assert_eq!(end.get_details_error_info().unwrap().reason, "STREAM_AGE");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn process_that_leaks_streams_keeps_no_client_out() {
     let node = start(Limits { streams_per_key: 4, ..limits() }).await;
     let (mut leaked, refused) = leak(&node, 9).await;
@@ -67,7 +67,7 @@ async fn process_that_leaks_streams_keeps_no_client_out() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn process_that_leaks_connections_keeps_no_client_out() {
     const HOST: u8 = 9;
     for limits in [Limits { connections: 32, ..limits() }, Limits { connections_per_peer: 32, ..limits() }] {
@@ -87,7 +87,7 @@ async fn process_that_leaks_connections_keeps_no_client_out() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn fullness_shows_the_connections() {
     let node = start(Limits { connections: 32, ..limits() }).await;
     let fullness = || node.scraped("meridian_fullness").unwrap();

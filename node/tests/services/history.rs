@@ -100,7 +100,7 @@ async fn list(node: &Node) -> Vec<String> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn answers_are_equal_with_and_without_records() {
     let with = Node::start().await;
     let without = Node::upgraded().await;
@@ -135,7 +135,7 @@ async fn answers_are_equal_with_and_without_records() {
     without.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn first_history_indexes_only_what_records_leave_open() {
     let node = Node::start().await;
     publish_releases(&node).await;
@@ -145,7 +145,7 @@ async fn first_history_indexes_only_what_records_leave_open() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn history_and_list_compare_a_release_without_a_record_once() {
     let node = Node::upgraded().await;
     publish_releases(&node).await;
@@ -162,7 +162,7 @@ async fn history_and_list_compare_a_release_without_a_record_once() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn small_publish_indexes_nothing_unless_its_checks_do() {
     let node = Node::serving(r#"{"rest":1,"price":10}"#).await;
     node.publish(Format::Json, r#"{"rest":2,"price":10}"#).await;

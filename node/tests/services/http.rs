@@ -6,6 +6,7 @@ use axum::http::Version as Protocol;
 use meridian::config::Limits;
 use meridian_model::{Mutation, RequestId};
 use meridian_proto::config::Format;
+use meridian_testing::DEADLINE;
 use reqwest::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_LENGTH, ETAG, IF_NONE_MATCH, VARY,
 };
@@ -16,11 +17,11 @@ use tower::ServiceExt as _;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{KEY, Node, PATIENCE, limits};
+use crate::node::{KEY, Node, limits};
 
 pub(crate) fn get(node: &Node, path: &str) -> RequestBuilder {
     let url = format!("http://{}/v1/projects/shop/environments/live/{path}", node.http);
-    Client::new().get(url).header(AUTHORIZATION, format!("Bearer {KEY}")).timeout(PATIENCE)
+    Client::new().get(url).header(AUTHORIZATION, format!("Bearer {KEY}")).timeout(DEADLINE)
 }
 
 async fn fetch(node: &Node, path: &str) -> Response {
@@ -58,7 +59,7 @@ pub(crate) fn unpacked(coding: &str, body: &[u8]) -> Vec<u8> {
     plain
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn each_coding_has_own_etag() {
     let node = Node::start().await;
     let document = format!("[{}1]", "1234567,".repeat(10_000));
@@ -97,7 +98,7 @@ async fn each_coding_has_own_etag() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn response_without_content_has_no_length() {
     let node = Node::serving("[1]").await;
     let tag = header(&fetch(&node, "config").await, "etag").to_owned();
@@ -127,7 +128,7 @@ async fn response_without_content_has_no_length() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn http2_works_with_prior_knowledge() {
     let node = Node::serving("[1]").await;
     // A gRPC channel uses HTTP/2 with prior knowledge.
@@ -144,7 +145,7 @@ async fn http2_works_with_prior_knowledge() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn version_url_is_immutable_and_respects_pointer() {
     let node = Node::start().await;
     for document in ["[1]", "[2]", "[3]"] {
@@ -164,7 +165,7 @@ async fn version_url_is_immutable_and_respects_pointer() {
     let environment = meridian_model::EnvironmentRef::parse("shop", "live").unwrap();
     let back = Mutation::MovePointer { environment, version: 2, regions: Vec::new() };
     let asked = (RequestId([7; 16]), "test".to_owned(), String::new());
-    node.handle.propose(asked.0, asked.1, asked.2, back, PATIENCE).await.unwrap();
+    node.handle.propose(asked.0, asked.1, asked.2, back, DEADLINE).await.unwrap();
     assert_eq!(fetch(&node, "versions/2").await.bytes().await.unwrap(), "[2]");
     for version in ["3", "4", "0", "-1", "latest", "99999999999999999999"] {
         let answer = fetch(&node, &format!("versions/{version}")).await;
@@ -175,7 +176,7 @@ async fn version_url_is_immutable_and_respects_pointer() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn long_poll_waits_for_newer_release() {
     let node = Node::start().await;
     // A poll without a version waits for the first release.
@@ -207,7 +208,7 @@ async fn long_poll_waits_for_newer_release() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_poll_parameter_is_refused_with_reason() {
     let node = Node::serving("[1]").await;
     for (path, says) in [
@@ -228,7 +229,7 @@ async fn invalid_poll_parameter_is_refused_with_reason() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn abandoned_long_polls_free_their_slots() {
     const CLIENTS: usize = 500;
     let limits = Limits { streams: CLIENTS, peer: None, ..limits() };
@@ -265,11 +266,11 @@ pub(crate) async fn hear(stream: &mut Response, what: &str) -> String {
             said.push_str(std::str::from_utf8(&chunk.expect("the stream goes on")).unwrap());
         }
     };
-    tokio::time::timeout(PATIENCE, heard).await.unwrap_or_else(|_| panic!("never said: {what}"));
+    tokio::time::timeout(DEADLINE, heard).await.unwrap_or_else(|_| panic!("never said: {what}"));
     said
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn sse_pushes_releases_and_resumes() {
     let node = Node::start().await;
     let mut stream = fetch(&node, "config/stream").await;
@@ -304,7 +305,7 @@ async fn sse_pushes_releases_and_resumes() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn key_revocation_ends_sse_and_long_poll() {
     let node = Node::start().await;
     let release = node.publish(Format::Json, "[1]").await;
@@ -321,7 +322,7 @@ async fn key_revocation_ends_sse_and_long_poll() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn stalled_sse_client_is_disconnected() {
     const DOCUMENT_BYTES: usize = 3 << 20;
     let floor = meridian_ratelimit::min_throughput::MinThroughput {

@@ -1,21 +1,20 @@
 //! A stale node or edge lets its clients go, and serves those that come back.
 
-use std::time::Duration;
-
 use meridian_proto::admin::{HoldDrillRequest, Role};
 use meridian_proto::config::Format;
 use meridian_proto::reason;
+use meridian_testing::DEADLINE;
 use tonic::{Code, Streaming};
 use tonic_types::StatusExt as _;
 
 use crate::client::*;
 use crate::daemon::{Cluster, get, until};
+use crate::drills::Lease;
 use crate::edges::{EDGES, Edge};
-use crate::node::{KEY, PATIENCE, next, operator};
-use crate::patience::stretched;
+use crate::node::{KEY, next};
 
 async fn assert_let_go<T: std::fmt::Debug>(mut stream: Streaming<T>) {
-    let ended = tokio::time::timeout(stretched(PATIENCE * 2), async {
+    let ended = tokio::time::timeout(DEADLINE, async {
         loop {
             match stream.message().await {
                 Ok(message) => assert!(message.is_some(), "some SDKs do not reconnect after OK"),
@@ -28,9 +27,11 @@ async fn assert_let_go<T: std::fmt::Debug>(mut stream: Streaming<T>) {
     assert_eq!(ended.get_details_error_info().unwrap().reason, reason::STREAM_AGE);
 }
 
+/// Keeps the real clock, because Raft's thread checks the lease of a drill.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_knows_a_current_member_lets_go_before_its_bound() {
-    let cluster = Cluster::start(&["a", "b", "c"], &[("freshness.bound_ms", "3600000")]).await;
+    let settings = [("freshness.degraded_after_ms", "5000"), ("freshness.bound_ms", "3600000")];
+    let cluster = Cluster::start(&["a", "b", "c"], &settings).await;
     cluster.publish(Format::Json, "1").await;
     let leader = cluster.leader().await;
     let apart = (leader + 1) % 3;
@@ -46,18 +47,9 @@ async fn node_that_knows_a_current_member_lets_go_before_its_bound() {
         cut_from: vec![leader as u64 + 1],
         undrain: Vec::new(),
     };
-    let keep_cut = async {
-        let mut renewals = tokio::time::interval(Duration::from_secs(1));
-        loop {
-            renewals.tick().await;
-            // The node refuses while a busy machine delays the answer of another voter.
-            let _ = node.admin().hold_drill(operator(cut.clone())).await;
-        }
-    };
-    tokio::select! {
-        () = assert_let_go(stream) => {}
-        () = keep_cut => {}
-    }
+    let lease = Lease::take(node, cut).await;
+    assert_let_go(stream).await;
+    lease.stop_renewing().await;
 
     assert_eq!(node.probe("/readyz").await.status, 200);
     assert!(node.probe("/metrics").await.body.contains("meridian_let_go_rounds_total 1"));
@@ -65,11 +57,12 @@ async fn node_that_knows_a_current_member_lets_go_before_its_bound() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn edge_without_upstream_lets_go_after_its_bound() {
     let cluster = Cluster::serving(&["a"], "1").await;
     cluster.nodes[0].add_operator(EDGES, Role::Edge, &[]).await;
-    let edge = Edge::start_in("a", &[cluster.nodes[0].listen.grpc], &[("freshness.bound_ms", "2000")]);
+    let settings = [("freshness.degraded_after_ms", "2000"), ("freshness.bound_ms", "2000")];
+    let edge = Edge::start_in("a", &[cluster.nodes[0].listen.grpc], &settings);
     until("the edge serves", async || edge.version().await == 1).await;
     let stream = edge.watch(KEY).await;
 

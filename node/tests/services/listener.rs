@@ -4,6 +4,7 @@ use meridian_proto::admin::{ClusterStatusRequest, CreateProjectRequest, ListProj
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use meridian_proto::flagd::SyncFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
+use meridian_testing::DEADLINE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_stream::StreamExt as _;
 use tonic::Code;
@@ -14,9 +15,9 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{KEY, Node, OPERATOR, PATIENCE, bearing, operator};
+use crate::node::{KEY, Node, OPERATOR, bearing, operator};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unready_node_answers_unavailable() {
     let node = Node::of_cluster(3, &[OPERATOR]).await;
     for credential in [KEY, OPERATOR] {
@@ -39,7 +40,7 @@ async fn unready_node_answers_unavailable() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn missing_operator_config_is_explained() {
     let node = Node::of_cluster(1, &[]).await;
     node.is_ready().await;
@@ -48,7 +49,7 @@ async fn missing_operator_config_is_explained() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn garbage_on_port_does_not_affect_reads() {
     let node = Node::serving("1").await;
     for garbage in [
@@ -61,14 +62,14 @@ async fn garbage_on_port_does_not_affect_reads() {
         socket.shutdown().await.unwrap();
         let mut said = Vec::new();
         // The read may end with a reset.
-        let end = tokio::time::timeout(PATIENCE, socket.read_to_end(&mut said)).await;
+        let end = tokio::time::timeout(DEADLINE, socket.read_to_end(&mut said)).await;
         assert!(end.is_ok(), "the connection is closed");
     }
     assert_eq!(node.read(KEY).await.unwrap().document, "1");
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn oversized_request_is_refused() {
     let node = Node::start().await;
     let huge = "x".repeat(10 << 20);
@@ -85,7 +86,7 @@ async fn oversized_request_is_refused() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn largest_document_fits_default_client() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -102,7 +103,7 @@ async fn largest_document_fits_default_client() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn reflection_lists_all_services() {
     let node = Node::start().await;
     let request = ServerReflectionRequest {
@@ -142,7 +143,7 @@ async fn reflection_lists_all_services() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn calls_and_streams_are_counted() {
     let node = Node::start().await;
     let mut client = node.config();

@@ -1,4 +1,6 @@
 //! Tests of a node's gRPC and HTTP services, over real sockets and a real log.
+//!
+//! The timeouts and quotas of the services run on a clock that skips the machine's stalls. Measure with tokio's `Instant`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -34,8 +36,6 @@ mod objects;
 mod openapi;
 mod operators;
 mod patches;
-#[path = "../../../replication/tests/cluster/patience.rs"]
-mod patience;
 mod regions;
 mod reports;
 mod review;

@@ -15,22 +15,22 @@ use meridian::server::{Frontend, Listeners};
 use meridian_proto::admin::PublishRequest;
 use meridian_proto::config::Format;
 use meridian_replication::Handle;
+use meridian_testing::{DEADLINE, Timers};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Status, Streaming};
 
 use crate::client::*;
-use crate::daemon::{FREE_PORTS, configuration, founder, until};
+use crate::daemon::{FREE_PORTS, configuration, founder, set_clock, supervise, until};
 
 pub(crate) const OPERATOR: &str = "operator-token";
 pub(crate) const KEY: &str = "secret-abcdefghijklmnop";
 
-/// The timeout of every wait.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
-
-/// The default limits, without the shedding that a busy machine would cause.
+/// The default limits, under which a slow machine sheds no request and ends no stream.
 pub(crate) fn limits() -> Limits {
-    Limits { shed_fetches_after: None, shed_streams_after: None, ..Limits::default() }
+    let mut limits = Limits { shed_fetches_after: None, shed_streams_after: None, ..Limits::default() };
+    limits.floor.grace = DEADLINE;
+    limits
 }
 
 /// The frontend of `meridian serve`, with access to its parts.
@@ -56,7 +56,7 @@ impl Node {
         node.is_ready().await;
         let first = meridian_model::Mutation::CreateProject { project: "first".parse().unwrap() };
         let id = meridian_model::RequestId([1; 16]);
-        node.handle.propose(id, String::new(), String::new(), first, PATIENCE).await.unwrap();
+        node.handle.propose(id, String::new(), String::new(), first, DEADLINE).await.unwrap();
         node.add_tenant("shop", KEY).await;
         node
     }
@@ -81,6 +81,7 @@ impl Node {
     }
 
     async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {
+        set_clock();
         let data_dir = tempfile::tempdir().unwrap();
         let bound = Listeners::bind(&FREE_PORTS).unwrap();
         let (address, http) = (bound.grpc.local_addr().unwrap(), bound.http.local_addr().unwrap());
@@ -88,12 +89,14 @@ impl Node {
         let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let others = (2..=founders).map(|id| founder(id.into(), "here", nowhere(id), nowhere(id + 100)));
         let all = own + &others.collect::<String>();
-        let mut config = configuration(data_dir.path(), 1, "here", &all, &[]);
+        let mut config = configuration(data_dir.path(), 1, "here", &all, Timers::NO_ELECTIONS, &[]);
         config.operator_token_hashes = operators.iter().map(|token| Sha256::digest(token).into()).collect();
         config.limits = limits.clone();
 
         let (front, metrics) = Frontend::new(&config, None).unwrap();
         let handle = meridian_replication::start(config.replication(), bound.peer).unwrap();
+        let member = handle.clone();
+        supervise(async move { Err(member.failed().await.into()) });
         let state = Backend::Member(handle.clone());
         let access = front.access(&config, &state);
         access.health.running(state.replica(), state.member().cloned(), config.freshness);
@@ -150,13 +153,17 @@ pub(crate) fn accepting_all<T>(mut request: Request<T>) -> Request<T> {
 
 pub(crate) fn bearing<T>(message: T, credential: &str) -> Request<T> {
     let mut request = Request::new(message);
+    if credential == OPERATOR {
+        // Without this, a node gives a change ten seconds.
+        request.set_timeout(DEADLINE);
+    }
     request.metadata_mut().insert("authorization", format!("Bearer {credential}").parse().unwrap());
     request
 }
 
 /// The next message of a stream, or how it ended.
 pub(crate) async fn next<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await.expect("a message or an end");
+    let message = tokio::time::timeout(DEADLINE, stream.message()).await.expect("a message or an end");
     message.transpose().expect("a stream never ends with OK")
 }
 

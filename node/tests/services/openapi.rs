@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use meridian::commands::interface;
+use meridian_testing::DEADLINE;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::Value;
 
-use crate::node::{KEY, Node, PATIENCE};
+use crate::node::{KEY, Node};
 
 const METHODS: [Method; 4] = [Method::GET, Method::POST, Method::PUT, Method::DELETE];
 
@@ -33,7 +34,7 @@ fn operation<'a>(item: &'a Value, method: &Method) -> Option<&'a Value> {
     item.get(method.as_str().to_lowercase())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn description_has_each_route_and_no_other() {
     let node = Node::start().await;
     let mut operations = BTreeSet::new();
@@ -55,7 +56,7 @@ async fn description_has_each_route_and_no_other() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn each_method_gets_described_status_or_405() {
     let node = Node::serving("[1]").await;
     for (path, item) in described(&node).await {
@@ -68,7 +69,7 @@ async fn each_method_gets_described_status_or_405() {
         });
         let url = format!("http://{}{}", node.http, Vec::from_iter(filled).join("/"));
         for method in METHODS {
-            let request = Client::new().request(method.clone(), &url).bearer_auth(KEY).timeout(PATIENCE);
+            let request = Client::new().request(method.clone(), &url).bearer_auth(KEY).timeout(DEADLINE);
             let answer = request.send().await.unwrap();
             let status = answer.status();
             let context = format!("{method} {path}: {status}");

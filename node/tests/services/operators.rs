@@ -1,22 +1,22 @@
 //! The life cycle of operator tokens and SDK keys, quota overrides and the audit log.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meridian_proto::admin::*;
 use meridian_proto::config::{Demand, Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
 use meridian_proto::statsig::ConfigSpecResponse;
+use tokio::time::Instant;
 use tonic::Code::{
     AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable,
 };
 use tonic::Streaming;
 
 use crate::client::*;
-use crate::daemon::{Cluster, get};
+use crate::daemon::{Cluster, get, until};
 use crate::node::{KEY, Node, OPERATOR, bearing, next, operator, publish, refusal};
-use crate::patience::stretched;
 
-/// A revocation must end open streams within this time.
+/// A node that has a revocation must end open streams within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(2);
 
 const ALICE: &str = "token-of-alice-the-first";
@@ -39,7 +39,7 @@ async fn is_ended<T>(stream: &mut Streaming<T>) {
     assert_refused(&end, PermissionDenied, "revoked");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn revocation_ends_open_streams() {
     let node = Node::serving("1").await;
     let alice = node.add_operator(ALICE, Role::Reader, &["shop"]).await;
@@ -50,15 +50,15 @@ async fn revocation_ends_open_streams() {
     let mut by_another = watch(&node, KEY).await;
     let mut by_configured = watch(&node, OPERATOR).await;
 
-    let began = Instant::now();
     let request = RevokeOperatorRequest { id: alice.id.clone(), ..Default::default() };
     let gone = node.admin().revoke_operator(operator(request.clone())).await.unwrap().into_inner();
     assert_eq!(gone.operator.as_ref(), Some(&alice));
     node.revoke("secret-of-the-checkout").await;
+    let began = Instant::now();
     is_ended(&mut by_alice).await;
     is_ended(&mut by_key).await;
     is_ended(&mut by_statsig).await;
-    assert!(began.elapsed() < stretched(HEARD_WITHIN), "{:?}", began.elapsed());
+    assert!(began.elapsed() < HEARD_WITHIN, "{:?}", began.elapsed());
     for credential in [ALICE, "secret-of-the-checkout"] {
         assert_eq!(node.reads(credential).await, Err(PermissionDenied));
     }
@@ -73,7 +73,7 @@ async fn revocation_ends_open_streams() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn revocation_ends_streams_on_every_node() {
     let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let leader = cluster.leader_node().await;
@@ -90,18 +90,21 @@ async fn revocation_ends_streams_on_every_node() {
     for (node, credential) in cluster.nodes.iter().flat_map(|node| [(node, ALICE), (node, KEY)]) {
         streams.push(past_first(node.config().watch_config(bearing(request(), credential)).await).await);
     }
-    let began = Instant::now();
     let revoke = RevokeOperatorRequest { id: alice.id, ..Default::default() };
     leader.admin().revoke_operator(operator(revoke)).await.unwrap();
     leader.revoke(KEY).await;
+    for node in &cluster.nodes {
+        until("the node has the revocation", async || node.reads(KEY).await.is_err()).await;
+    }
+    let began = Instant::now();
     for stream in &mut streams {
         is_ended(stream).await;
     }
-    assert!(began.elapsed() < stretched(HEARD_WITHIN), "{:?}", began.elapsed());
+    assert!(began.elapsed() < HEARD_WITHIN, "{:?}", began.elapsed());
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn http_read_enforces_operator_scope() {
     let cluster = Cluster::serving(&["here"], "1").await;
     cluster.nodes[0].add_project("blog").await;
@@ -125,7 +128,7 @@ async fn http_read_enforces_operator_scope() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rotated_credential_works_until_overlap_ends() {
     let node = Node::serving("1").await;
     let mut admin = node.admin();
@@ -157,10 +160,9 @@ async fn rotated_credential_works_until_overlap_ends() {
 
     // Every role may rotate its own token.
     node.add_operator(ALICE, Role::Reader, &["shop"]).await;
-    let mut by_alice = watch(&node, ALICE).await;
     let request = RotateOperatorRequest {
         token: ALICE_AGAIN.to_owned(),
-        overlap_ms: 1_000,
+        overlap_ms: 3_600_000,
         request_id: "67e55044-10b1-426f-9247-bb680e5fe0c8".to_owned(),
         ..Default::default()
     };
@@ -170,37 +172,62 @@ async fn rotated_credential_works_until_overlap_ends() {
     assert_eq!(again, answer);
     let (alice, old) = (answer.operator.unwrap(), answer.old.unwrap());
     assert_eq!((&alice.name, alice.role, &alice.projects), (&old.name, old.role, &old.projects));
-    assert_eq!(old.expires_at_ms, Some(alice.created_at_ms + 1_000));
+    assert_eq!(old.expires_at_ms, Some(alice.created_at_ms + 3_600_000));
     assert_eq!(node.reads(ALICE_AGAIN).await, Ok(()));
+
+    let mut by_alice = watch(&node, ALICE_AGAIN).await;
+    let third = "token-of-alice-the-third";
+    let request = RotateOperatorRequest { token: third.to_owned(), overlap_ms: 1_000, ..Default::default() };
+    admin.rotate_operator(bearing(request, ALICE_AGAIN)).await.unwrap();
     is_ended(&mut by_alice).await;
-    assert_eq!(node.reads(ALICE).await, Err(PermissionDenied));
-    assert_eq!(node.reads(ALICE_AGAIN).await, Ok(()));
+    assert_eq!(node.reads(ALICE_AGAIN).await, Err(PermissionDenied));
+    assert_eq!(node.reads(third).await, Ok(()));
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// Watches with a credential until it expires. `create` makes one with this secret and validity, and returns its expiry.
+async fn watch_until_expiry(node: &Node, prefix: &str, create: impl AsyncFn(&str, u64) -> u64) {
+    // A credential expires by the wall clock, so a slow machine needs a longer one to open its stream.
+    for valid_for_ms in [1_000, 4_000, 16_000, 64_000] {
+        let secret = format!("{prefix}-of-a-short-time-{valid_for_ms}");
+        let expiry = UNIX_EPOCH + Duration::from_millis(create(&secret, valid_for_ms).await);
+        let request = WatchConfigRequest { project: shop(), environment: live(), ..Default::default() };
+        match node.config().watch_config(bearing(request, &secret)).await {
+            Ok(stream) => {
+                assert_refused(&end_of(&mut stream.into_inner()).await, PermissionDenied, "revoked");
+                assert!(SystemTime::now() >= expiry, "the stream ends before the credential");
+                return assert_eq!(node.reads(&secret).await, Err(PermissionDenied));
+            }
+            Err(refused) => assert!(SystemTime::now() >= expiry, "{refused}"),
+        }
+    }
+    panic!("each credential expires before its stream opens");
+}
+
+#[tokio::test]
 async fn expired_credentials_end_streams() {
     let node = Node::serving("1").await;
-    let key = node.add_key(new_key("secret-of-a-short-time", Some(1_000))).await;
-    assert_eq!(key.expires_at_ms, Some(key.created_at_ms + 1_000));
-    let request =
-        CreateOperatorRequest { valid_for_ms: Some(1_000), ..new_operator(ALICE, Role::Reader, &["shop"]) };
-    let alice = node.admin().create_operator(operator(request)).await.unwrap().into_inner().operator.unwrap();
-    assert_eq!(alice.expires_at_ms, Some(alice.created_at_ms + 1_000));
-    let (mut by_key, mut by_alice) =
-        (watch(&node, "secret-of-a-short-time").await, watch(&node, ALICE).await);
-    is_ended(&mut by_key).await;
-    is_ended(&mut by_alice).await;
-    for credential in ["secret-of-a-short-time", ALICE] {
-        assert_eq!(node.reads(credential).await, Err(PermissionDenied));
-    }
+    let by_key = watch_until_expiry(&node, "secret", async |secret, valid_for_ms| {
+        let key = node.add_key(new_key(secret, Some(valid_for_ms))).await;
+        assert_eq!(key.expires_at_ms, Some(key.created_at_ms + valid_for_ms));
+        key.expires_at_ms()
+    });
+    let by_token = watch_until_expiry(&node, "token", async |token, valid_for_ms| {
+        let mut request = new_operator(token, Role::Reader, &["shop"]);
+        request.valid_for_ms = Some(valid_for_ms);
+        let made =
+            node.admin().create_operator(operator(request)).await.unwrap().into_inner().operator.unwrap();
+        assert_eq!(made.expires_at_ms, Some(made.created_at_ms + valid_for_ms));
+        made.expires_at_ms()
+    });
+    tokio::join!(by_key, by_token);
     let operators =
         node.admin().list_operators(operator(ListOperatorsRequest {})).await.unwrap().into_inner();
     assert!(operators.operators.iter().all(|listed| listed.configured), "{operators:?}");
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn operator_cannot_grant_more_than_own_rights() {
     let node = Node::start().await;
     node.add_project("blog").await;
@@ -253,7 +280,7 @@ async fn operator_cannot_grant_more_than_own_rights() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn retried_revocation_succeeds_after_key_is_gone() {
     let node = Node::start().await;
     node.add_operator(ALICE, Role::Admin, &["shop"]).await;
@@ -269,7 +296,7 @@ async fn retried_revocation_succeeds_after_key_is_gone() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn configured_operator_cannot_be_revoked_or_rotated() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -294,7 +321,7 @@ async fn configured_operator_cannot_be_revoked_or_rotated() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_credential_request_is_refused_with_reason() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -342,7 +369,7 @@ async fn invalid_credential_request_is_refused_with_reason() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn quota_is_validated_set_listed_and_cleared() {
     let node = Node::start().await;
     node.add_project("blog").await;
@@ -410,7 +437,7 @@ async fn quota_is_validated_set_listed_and_cleared() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn audit_listing_follows_operator_scope() {
     let node = Node::start().await;
     node.add_project("blog").await;
@@ -453,7 +480,7 @@ async fn audit_listing_follows_operator_scope() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn auth_denials_are_counted_by_reason() {
     let node = Node::start().await;
     node.add_project("blog").await;
@@ -472,7 +499,7 @@ async fn auth_denials_are_counted_by_reason() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unready_node_does_not_deny_unknown_token() {
     let node = Node::of_cluster(3, &[OPERATOR]).await;
     let refused = node.admin().list_projects(bearing(ListProjectsRequest {}, ALICE)).await.unwrap_err();

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_client::{Client, Config, Event, Options, Watch};
+use meridian_client::{Client, Config, Event, Watch};
 use meridian_model::Digest;
 use meridian_proto::config::{Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
+use meridian_testing::DEADLINE;
 use prost::Message as _;
 use serde_json::{Map, Value, json};
 use tonic::Code;
@@ -13,7 +14,7 @@ use zstd::zstd_safe::DCtx;
 
 use crate::admission::scraped;
 use crate::client::*;
-use crate::node::{KEY, Node, PATIENCE, bearing, next};
+use crate::node::{KEY, Node, bearing, next};
 
 /// A typical Statsig project of 430 KB that compresses to a fifth. `passes` changes one gate.
 fn project(passes: u32) -> String {
@@ -52,7 +53,7 @@ fn apply(old: &str, answer: &GetConfigResponse) -> Bytes {
     document.into()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn small_change_is_sent_as_patch() {
     let node = Node::start().await;
     let (old, new) = (project(10), project(20));
@@ -87,7 +88,7 @@ async fn small_change_is_sent_as_patch() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn zstd_is_sent_only_when_accepted() {
     let node = Node::start().await;
     let document = project(10);
@@ -115,7 +116,7 @@ async fn zstd_is_sent_only_when_accepted() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn watchers_share_one_rendering_per_kind() {
     const WATCHERS: usize = 60;
     let node = Node::start().await;
@@ -156,13 +157,13 @@ async fn pushed(watch: &mut Watch) -> Config {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, next).await.expect("a config is pushed")
+    tokio::time::timeout(DEADLINE, next).await.expect("a config is pushed")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn client_applies_patches_and_falls_back_on_mismatch() {
     let node = Node::start().await;
-    let options = Options { token: Some(KEY.into()), ..Options::new([node.address.into()]) };
+    let options = patient(KEY, [node.address]);
     let client = Client::new(options).unwrap();
     let reader = client.reader("", "");
     let mut watch = client.watch("", "", 0).patched(None);

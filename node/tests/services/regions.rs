@@ -23,7 +23,7 @@ async fn ask(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Answe
     get(address, &format!("/v1/projects/shop/environments/live/{path}"), &headers).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn regions_of_a_rollout_differ_in_each_http_route() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("bundle-key.pem");

@@ -2,12 +2,13 @@
 
 use meridian_proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, rollout_policy::Stage};
 use meridian_proto::config::Format;
+use meridian_testing::DEADLINE;
 use reqwest::{Client, Response};
 
 use crate::client::*;
 use crate::daemon::until;
 use crate::http::{get, hear};
-use crate::node::{KEY, Node, OPERATOR, PATIENCE, operator};
+use crate::node::{KEY, Node, OPERATOR, operator};
 
 async fn stream(node: &Node, client_id: &str, since: u64) -> Response {
     let request = get(node, &format!("config/stream?since={since}"));
@@ -18,11 +19,11 @@ async fn stream(node: &Node, client_id: &str, since: u64) -> Response {
 async fn report(node: &Node, credential: &str, client_id: &str, body: &str) -> (u16, String) {
     let url = format!("http://{}/v1/projects/shop/environments/live/report", node.http);
     let request = Client::new().post(url).bearer_auth(credential).header("meridian-client-id", client_id);
-    let answer = request.body(body.to_owned()).timeout(PATIENCE).send().await.unwrap();
+    let answer = request.body(body.to_owned()).timeout(DEADLINE).send().await.unwrap();
     (answer.status().as_u16(), answer.text().await.unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rollout_asks_for_report_and_rejection_reverts_it() {
     const ASKED: &str = "event: report\ndata: {\"within_ms\":";
     let node = Node::serving("[1]").await;
@@ -55,7 +56,7 @@ async fn rollout_asks_for_report_and_rejection_reverts_it() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn report_is_taken_or_refused_with_its_cause() {
     const APPLIED: &str = r#"{"version":1}"#;
     let node = Node::serving("[1]").await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meridian_proto::admin::PublishRequest;
 use meridian_proto::config::Format;
+use meridian_testing::DEADLINE;
 use tonic::Code;
 
 use crate::admin::{ID, rollback};
@@ -11,7 +12,7 @@ use crate::client::*;
 use crate::daemon::Cluster;
 use crate::node::{Node, accepting_all, operator, publish, refusal};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn emptied_document_requires_accept_metadata() {
     let node = Node::start().await;
     let mut admin = node.admin();
@@ -31,7 +32,7 @@ async fn emptied_document_requires_accept_metadata() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
     let node = Node::upgraded().await;
     node.publish(Format::Json, "1").await;
@@ -52,21 +53,21 @@ async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn publish_repeated_after_state_version_rose_gets_first_outcome() {
     let node = Node::upgraded().await;
     let first = || operator(PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "1") });
     let made = node.admin().publish(first()).await.unwrap().into_inner();
     let (id, raise) =
         (meridian_model::RequestId([7; 16]), meridian_model::Mutation::RaiseStateVersion { version: 4 });
-    node.handle.propose(id, String::new(), String::new(), raise, crate::node::PATIENCE).await.unwrap();
+    node.handle.propose(id, String::new(), String::new(), raise, DEADLINE).await.unwrap();
     let again = node.admin().publish(first()).await.unwrap().into_inner();
     assert_eq!((again.release, again.warnings), (made.release, Vec::new()));
     node.stop().await;
 }
 
 /// The other nodes may have a newer release.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn leader_without_quorum_does_not_call_document_served() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     cluster.publish(Format::Json, "1").await;

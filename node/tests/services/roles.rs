@@ -10,7 +10,7 @@ use tonic::Code;
 use crate::client::*;
 use crate::node::{Node, bearing, next};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn edge_role_replicates_and_cannot_read_configs() {
     let node = Node::serving("1").await;
     for (role, follows, reads) in [
@@ -38,7 +38,7 @@ async fn edge_role_replicates_and_cannot_read_configs() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn grpc_read_enforces_operator_scope() {
     let node = Node::serving("1").await;
     node.add_project("blog").await;
@@ -53,7 +53,7 @@ async fn grpc_read_enforces_operator_scope() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn older_edge_gets_no_narrow_token() {
     let (edges, narrow) = ("token-of-the-edges", "token-of-one-environment");
     let node = Node::serving("1").await;

@@ -18,13 +18,14 @@ async fn level(node: &Daemon, slo: &str, region: &str, project: Option<&str>) ->
     told["levels"].as_array().unwrap().iter().find(is_meant).cloned().unwrap_or_default()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn any_node_reports_service_levels_of_all_regions() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[("slo.propagation_ms", "60000")]).await;
+    let mut version = 0;
     until("a release is counted, and reads of it", async || {
         let mut leader = cluster.leader_node().await.admin();
-        // Leadership may have moved.
-        let _ = leader.publish(operator(publish(Format::Json, &fastrand::u64(..).to_string()))).await;
+        version += 1;
+        leader.publish(operator(publish(Format::Json, &version.to_string()))).await.unwrap();
         let [of_a, of_b] = [&cluster.nodes[0], &cluster.nodes[1]];
         of_a.read(KEY).await.is_ok()
             && level(of_b, "reads", "a", Some("shop")).await["good"].as_u64() > Some(5)
@@ -61,7 +62,7 @@ async fn any_node_reports_service_levels_of_all_regions() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn guessed_probe_key_is_denied() {
     let cluster = Cluster::start(&["a"], &[]).await;
     for guess in ["canary-", "canary-00000000000000000000000000000000"] {

@@ -23,7 +23,7 @@ fn no_updates(last_updated: u64) -> ConfigSpecResponse {
     ConfigSpecResponse { spec: NO_UPDATES.to_owned(), last_updated, zstd_dict_id: None }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_stream_sends_project_then_changes() {
     let node = Node::start().await;
     let mut client = node.statsig();
@@ -51,7 +51,7 @@ async fn statsig_stream_sends_project_then_changes() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_client_keeps_project_on_format_change() {
     let node = Node::start().await;
     let mut client = node.statsig();
@@ -73,7 +73,7 @@ async fn statsig_client_keeps_project_on_format_change() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_refusal_precedes_stream() {
     let node = Node::start().await;
     let mut client = node.statsig();
@@ -92,7 +92,7 @@ async fn statsig_refusal_precedes_stream() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_key_revocation_ends_only_its_streams() {
     let node = Node::start().await;
     let mut stream = past_first(node.statsig().stream_config_spec(ask(0)).await).await;

@@ -3,13 +3,14 @@
 use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
 use meridian_proto::statsig::ConfigSpecRequest;
+use meridian_testing::DEADLINE;
 use reqwest::Client;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, VARY};
 
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, ask, get, post, until};
 use crate::http::unpacked;
-use crate::node::{KEY, PATIENCE};
+use crate::node::KEY;
 use crate::statsig::PROJECT;
 
 const PATH: &str = "/v2/download_config_specs";
@@ -38,7 +39,7 @@ async fn poll(node: &Daemon, since_time: u64) -> (String, Option<u64>, bool) {
     told[0].clone()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_poll_returns_each_project_once() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -79,7 +80,7 @@ async fn statsig_poll_returns_each_project_once() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_poll_negotiates_coding() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let large = gates(200);
@@ -93,7 +94,7 @@ async fn statsig_poll_negotiates_coding() {
         let by_post = by_post.body(format!(r#"{{"sinceTime":{since_time}}}"#));
         let mut answers = Vec::new();
         for request in [by_get, by_post] {
-            let answer = request.header(ACCEPT_ENCODING, accepts).timeout(PATIENCE).send().await.unwrap();
+            let answer = request.header(ACCEPT_ENCODING, accepts).timeout(DEADLINE).send().await.unwrap();
             let coding = answer.headers().get(CONTENT_ENCODING).map_or("", |coding| coding.to_str().unwrap());
             let (status, coding) = (answer.status().as_u16(), coding.to_owned());
             assert!(status != 200 || answer.headers()[VARY] == "accept-encoding, statsig-api-key");
@@ -121,7 +122,7 @@ async fn statsig_poll_negotiates_coding() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_version_1_is_served_within_its_bounds() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
@@ -168,7 +169,7 @@ pub(crate) fn gates(count: usize) -> String {
         .replace(r#""condition_map":{}"#, everyone)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn invalid_statsig_poll_is_refused_with_reason() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let address = cluster.nodes[0].listen.http;
@@ -197,7 +198,7 @@ async fn invalid_statsig_poll_is_refused_with_reason() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn statsig_poll_past_quota_gets_retry_after() {
     let quota = [("limits.key_per_s", "1"), ("limits.key_burst", "1")];
     let cluster = Cluster::start(&["a"], &quota).await;

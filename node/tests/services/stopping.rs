@@ -1,18 +1,19 @@
 //! Shutdown of the gRPC listener.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_proto::config::{GetConfigRequest, WatchConfigRequest};
+use meridian_testing::DEADLINE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::Instant;
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::client::*;
-use crate::node::{KEY, Node, PATIENCE, bearing, next};
-use crate::patience::stretched;
+use crate::node::{KEY, Node, bearing, next};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn shutdown_ends_streams_and_closes_listener() {
     let node = Node::start().await;
     let (mut config, mut statsig) = (node.config(), node.statsig());
@@ -32,8 +33,8 @@ async fn shutdown_ends_streams_and_closes_listener() {
     assert_eq!(next(&mut specs).await.unwrap_err().code(), Code::Unavailable);
     // It may say first that the node does not serve any more.
     assert_eq!(end_of(&mut health).await.code(), Code::Unavailable);
-    node.tasks.stop(PATIENCE).await;
-    assert!(began.elapsed() < stretched(Duration::from_secs(4)), "clients that let go do not hold it up");
+    node.tasks.stop(DEADLINE).await;
+    assert!(began.elapsed() < Duration::from_secs(4), "clients that let go do not hold it up");
     let late = config.get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap_err();
     // `Cancelled` means that the client had not yet noticed the closed connection.
     assert!(matches!(late.code(), Code::Unavailable | Code::Cancelled), "{late}");
@@ -41,7 +42,7 @@ async fn shutdown_ends_streams_and_closes_listener() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unresponsive_client_delays_shutdown_for_bounded_time() {
     let node = Node::start().await;
     let mut client = tokio::net::TcpStream::connect(node.address).await.unwrap();
@@ -50,8 +51,8 @@ async fn unresponsive_client_delays_shutdown_for_bounded_time() {
     client.read_exact(&mut [0; 9]).await.unwrap();
     let began = Instant::now();
     node.tasks.stopping().cancel();
-    node.tasks.stop(PATIENCE).await;
+    node.tasks.stop(DEADLINE).await;
     let held_up = began.elapsed();
-    assert!((Duration::from_secs(4)..stretched(Duration::from_secs(8))).contains(&held_up), "{held_up:?}");
+    assert!((Duration::from_secs(4)..Duration::from_secs(8)).contains(&held_up), "{held_up:?}");
     node.stop().await;
 }

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use aws_lc_rs::hmac;
 use meridian::commands::bundle::{self, Command};
+use meridian_client::Client;
 use meridian_client::bundle::Bundle;
 use meridian_client::subscription::Source;
-use meridian_client::{Client, Options};
 use meridian_model::row::RowKey;
 use meridian_model::{Digest, KeyHash};
 use meridian_proto::admin::*;
@@ -16,13 +16,14 @@ use meridian_proto::flagd::{FetchAllFlagsRequest, SyncFlagsRequest};
 use meridian_proto::relay::FollowRequest;
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::statsig::ConfigSpecRequest;
+use meridian_testing::DEADLINE;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, get, until};
 use crate::edges::{EDGES, Edge};
-use crate::node::{KEY, Node, PATIENCE, accepting_all, bearing, next, operator, publish, refusal};
+use crate::node::{KEY, Node, accepting_all, bearing, next, operator, publish, refusal};
 
 const WEB: &str = "secret-of-the-web-shop";
 const LIVE: &str = "/v1/projects/shop/environments/live";
@@ -78,7 +79,7 @@ async fn events(http: SocketAddr) -> reqwest::Response {
         .build()
         .unwrap()
         .get(format!("http://{http}{LIVE}/config/stream"));
-    request.bearer_auth(WEB).timeout(PATIENCE).send().await.unwrap()
+    request.bearer_auth(WEB).timeout(DEADLINE).send().await.unwrap()
 }
 
 async fn next_event(events: &mut reqwest::Response) -> String {
@@ -131,7 +132,7 @@ async fn assert_serves_payloads(server: &impl GrpcServer, http: SocketAddr) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn bound_key_reads_only_its_payload_in_every_protocol() {
     let node = start().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;
@@ -175,7 +176,7 @@ async fn bound_key_reads_only_its_payload_in_every_protocol() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn change_of_another_application_causes_no_push() {
     let node = start().await;
     let pushes =
@@ -210,7 +211,7 @@ async fn change_of_another_application_causes_no_push() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn client_is_not_spared_after_unknown_or_undone_version() {
     let node = start().await;
     node.reads(WEB).await.unwrap();
@@ -226,7 +227,7 @@ async fn client_is_not_spared_after_unknown_or_undone_version() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn flagd_stream_gets_only_changes_of_its_flag_set() {
     let node = start().await;
     node.publish(Format::Flagd, &flag_set(0, 0)).await;
@@ -244,7 +245,7 @@ async fn flagd_stream_gets_only_changes_of_its_flag_set() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn targets_survive_rotation_expiry_and_reinstatement() {
     const NEXT: &str = "secret-of-the-next-year";
     let node = start().await;
@@ -264,7 +265,7 @@ async fn targets_survive_rotation_expiry_and_reinstatement() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn older_edge_gets_all_keys_but_bound_ones() {
     let node = start().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;
@@ -276,7 +277,7 @@ async fn older_edge_gets_all_keys_but_bound_ones() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     let node = Node::start().await;
     let rules = |warnings: Vec<Finding>| {
@@ -313,7 +314,7 @@ async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn document_without_index_never_reaches_bound_key() {
     let huge =
         Value::from_iter((0..=meridian_model::bounds::MAX_OBJECTS).map(|n| (n.to_string(), 0))).to_string();
@@ -331,7 +332,7 @@ async fn document_without_index_never_reaches_bound_key() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn bundle_of_bound_key_signs_payload() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("bundle-key.pem");
@@ -347,13 +348,12 @@ async fn bundle_of_bound_key_signs_payload() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn subscription_replaces_cache_file_of_other_key() {
     let (node, directory) = (start().await, tempfile::tempdir().unwrap());
     for key in [KEY, WEB, KEY] {
-        let mut options = Options::new([format!("http://{}", node.address).parse().unwrap()]);
-        options.token = Some(key.into());
-        let builder = Client::new(options).unwrap().subscribe("shop", "live").wait(PATIENCE);
+        let options = patient(key, [node.address]);
+        let builder = Client::new(options).unwrap().subscribe("shop", "live").wait(DEADLINE);
         let (subscription, source) = builder.cache_file(directory.path().join("cache")).init().await;
         let served = node.read(key).await.unwrap().release.unwrap();
         assert_eq!((source, subscription.status().digest), (Source::Live, served.digest));
@@ -361,7 +361,7 @@ async fn subscription_replaces_cache_file_of_other_key() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rollout_neither_shows_nor_takes_back_payload_of_earlier_stage() {
     let node = start().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;

@@ -27,7 +27,7 @@ async fn statuses(node: &Daemon, key: &str) -> ([u16; 4], Code) {
     )
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unknown_key_without_leader_is_unavailable_not_denied() {
     let mut cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let (leader, stranger) = (cluster.leader().await, "secret-of-a-stranger");
@@ -50,7 +50,7 @@ async fn token_statuses(node: &Daemon, token: &str) -> (Code, u16) {
     (grpc.map_or_else(|status| status.code(), |_| Code::Ok), console.status)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unknown_token_is_denied_only_by_a_node_that_hears_from_the_leader() {
     let mut cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let leader = cluster.leader().await;
@@ -77,7 +77,7 @@ async fn unknown_token_is_denied_only_by_a_node_that_hears_from_the_leader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn expired_key_is_denied_with_cause() {
     let cluster = Cluster::serving(&["a"], "1").await;
     let (node, key) = (&cluster.nodes[0], "secret-for-one-second");

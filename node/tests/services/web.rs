@@ -35,7 +35,7 @@ fn unframe(bytes: &[u8]) -> (u8, &[u8], &[u8]) {
     (head[0], &rest[..length], &rest[length..])
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn grpc_web_fetches_and_watches() {
     let node = Node::start().await;
     let asked = node.publish(Format::Json, "[1]").await;
@@ -59,7 +59,7 @@ async fn grpc_web_fetches_and_watches() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn grpc_web_refusals_have_cors_headers() {
     let node = Node::start().await;
     let refused = call(&node, "GetConfig", "nobody", &[]).send().await.unwrap();

@@ -11,6 +11,7 @@ use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::*;
 use meridian_proto::config::watch_service_client::WatchServiceClient;
 use meridian_proto::config::{Format, WatchConfigRequest};
+use meridian_testing::DEADLINE;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -110,7 +111,7 @@ fn rules(response: &WriteResponse) -> Vec<&str> {
     response.warnings.iter().map(|warning| &*warning.rule).collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn option_that_the_node_would_ignore_is_refused() {
     let node = Node::serving(ON).await;
     let mut newer = request(document("1"), |_| {});
@@ -130,7 +131,7 @@ async fn option_that_the_node_would_ignore_is_refused() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn calls_of_admin_v2_enforce_role_and_scope() {
     let node = Node::serving(ON).await;
     node.add_project("blog").await;
@@ -180,7 +181,7 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn emergency_change_leaves_the_state_version_and_pins_begin_with_the_upgrade() {
     let node = Node::upgraded().await;
     node.publish(Format::Json, ON).await;
@@ -195,7 +196,7 @@ async fn emergency_change_leaves_the_state_version_and_pins_begin_with_the_upgra
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn released_publish_meets_a_pin_and_its_retry_keeps_the_warning() {
     let node = Node::serving(ON).await;
     node.add_operator(ON_CALL, Role::Publisher, &[]).await;
@@ -218,7 +219,7 @@ async fn released_publish_meets_a_pin_and_its_retry_keeps_the_warning() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn bounds_and_documents_without_an_index_never_stop_a_rollback() {
     let node = Node::serving(&entries(MAX_NEW_PINS + 1, 1)).await;
     node.publish(Format::Json, &entries(MAX_NEW_PINS + 1, 2)).await;
@@ -234,7 +235,7 @@ async fn bounds_and_documents_without_an_index_never_stop_a_rollback() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
     let node = Node::serving(ON).await;
     let on_call = node.add_operator(ON_CALL, Role::Publisher, &[]).await;
@@ -290,7 +291,7 @@ async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn history_of_an_object_compares_what_releases_have_not_recorded() {
     let node = Node::serving(ON).await;
     for price in 11..=35 {
@@ -315,7 +316,7 @@ async fn history_of_an_object_compares_what_releases_have_not_recorded() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn watch_service_shows_the_request_for_a_report() {
     let node = Node::serving(ON).await;
     node.set_policy().await;
@@ -328,7 +329,7 @@ async fn watch_service_shows_the_request_for_a_report() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn compressed_write_that_expands_too_far_is_refused() {
     let node = Node::start().await;
     let mut admin = node.admin_v2().send_compressed(tonic::codec::CompressionEncoding::Zstd);
@@ -348,7 +349,7 @@ async fn compressed_write_that_expands_too_far_is_refused() {
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn older_edge_holds_back_a_new_format_but_not_its_next_release() {
     let features = |is_on: bool| {
         let mut document = Document::default();
@@ -367,14 +368,14 @@ async fn older_edge_holds_back_a_new_format_but_not_its_next_release() {
     node.stop().await;
 
     let node = Node::start().await;
-    node.handle.raise_state_version(crate::node::PATIENCE).await.unwrap();
+    node.handle.raise_state_version(DEADLINE).await.unwrap();
     connect_older_edge(&node);
     let refused = node.write(OPERATOR, features(true)).await.unwrap_err();
     assert!(refused.message().contains("the edge at old"), "{refused:?}");
     node.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn retry_of_large_write_gets_first_outcome_after_setting_is_off() {
     let node = Node::start().await;
     node.take_large_documents(true).await;

@@ -4,40 +4,50 @@ use std::time::Duration;
 
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal};
 use meridian_replication::BarrierError;
+use meridian_testing::DEADLINE;
 
-use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish, until};
+use crate::support::{Cluster, fresh_id, publish};
 
-/// Longer than two proofs take on a busy machine.
+/// Longer than the time between two proofs.
 const FRESH: Duration = Duration::from_secs(2);
 
 async fn becomes_fresh(cluster: &Cluster, id: u64) {
-    eventually("the node is fresh", async || cluster.up[&id].staleness().filter(|age| *age < FRESH)).await;
+    cluster
+        .eventually("the node is fresh", async || cluster.up[&id].staleness().filter(|age| *age < FRESH))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn staleness_grows_without_quorum_and_recovers() {
-    let (mut cluster, at) = Cluster::with_environment(3).await;
+    let (mut cluster, at) = Cluster::with_elections(3).await;
     cluster.publish(&at, "1").await;
     for id in 1..=3 {
         becomes_fresh(&cluster, id).await;
     }
-    let leader = cluster.leader().await;
+    let only_leader_has_quorum = async || {
+        let leader = cluster.leader().await;
+        let is_right = |id| match cluster.up[&id].status().quorum_age_ms {
+            Some(age_ms) => id == leader && Duration::from_millis(age_ms) < FRESH,
+            None => id != leader,
+        };
+        (1..=3).all(is_right).then_some(leader)
+    };
+    let leader = cluster.eventually("only the leader reports a quorum", only_leader_has_quorum).await;
     let survivor = (1..=3).find(|id| *id != leader).unwrap();
     let other = (1..=3).find(|id| ![leader, survivor].contains(id)).unwrap();
-    assert!(cluster.up[&leader].status().quorum_age_ms.map(Duration::from_millis).unwrap() < FRESH);
-    assert_eq!(cluster.up[&survivor].status().quorum_age_ms, None);
 
     cluster.stop(leader).await;
     cluster.stop(other).await;
     let mut before = Duration::ZERO;
-    until("it says how long it has been alone", async || {
-        let staleness = cluster.up[&survivor].staleness().unwrap();
-        // The stopping leader may still answer a pending request.
-        let goes_on = staleness > before;
-        before = staleness;
-        goes_on && staleness > FRESH * 2
-    })
-    .await;
+    cluster
+        .until("it says how long it has been alone", async || {
+            let staleness = cluster.up[&survivor].staleness().unwrap();
+            // The stopping leader may still answer a pending request.
+            let goes_on = staleness > before;
+            before = staleness;
+            goes_on && staleness > FRESH * 2
+        })
+        .await;
     let handle = &cluster.up[&survivor];
     assert!(handle.status().staleness_ms.map(Duration::from_millis) > Some(FRESH));
     let barrier = handle.barrier(Duration::from_millis(300)).await;

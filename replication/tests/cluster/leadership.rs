@@ -1,12 +1,12 @@
 //! Leadership transfers: by an operator, by placement, and after a drain or a stop.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
+use meridian_testing::DEADLINE;
 
-use crate::patience::stretched;
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, fresh_id, region_of, until};
+use crate::support::{Cluster, TOKEN, fresh_id, region_of};
 
 async fn prefer(cluster: &Cluster, regions: &[&str]) {
     let regions = regions.iter().map(|region| region.parse().unwrap()).collect();
@@ -19,11 +19,12 @@ async fn drain(cluster: &Cluster, nodes: &[u64], undrain: bool) {
 }
 
 async fn led_by(cluster: &Cluster, node: u64) {
-    until(&format!("node {node} leads"), async || {
-        let leaders: Vec<_> = cluster.up.values().map(|handle| handle.leader()).collect();
-        leaders.iter().all(|leader| *leader == Some(node))
-    })
-    .await;
+    cluster
+        .until(&format!("node {node} leads"), async || {
+            let leaders: Vec<_> = cluster.up.values().map(|handle| handle.leader()).collect();
+            leaders.iter().all(|leader| *leader == Some(node))
+        })
+        .await;
 }
 
 #[track_caller]
@@ -64,25 +65,21 @@ async fn transfer_moves_leadership_to_named_voter() {
     let refused = handle.transfer_leader(Some(gone), DEADLINE).await;
     assert_refused(&refused, "does not answer");
     // Without a target, the remaining voter takes over once the stopped one counts as silent.
-    let led_by = eventually("a node takes over", async || handle.transfer_leader(None, DEADLINE).await.ok());
+    let led_by =
+        cluster.eventually("a node takes over", async || handle.transfer_leader(None, DEADLINE).await.ok());
     assert_eq!(led_by.await, left);
 }
 
+/// `urgent_transfer_skips_stable_time` shows that the leader does not wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drained_leader_transfers_at_once() {
+async fn drained_leader_transfers_to_next_region() {
     let (cluster, _) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [first, second] = others(leader);
     // The leader's region ranks first, then that of `second`.
     prefer(&cluster, &[region_of(leader), region_of(second), region_of(first)]).await;
-    let begun = Instant::now();
     drain(&cluster, &[leader], false).await;
     led_by(&cluster, second).await;
-    assert!(
-        begun.elapsed() < stretched(Duration::from_secs(4)),
-        "{:?}: without waiting for a steady wish",
-        begun.elapsed()
-    );
     let refused = cluster.up[&second].transfer_leader(Some(leader), DEADLINE).await;
     assert_refused(&refused, "drained");
     // Back in service, it is preferred again.
@@ -144,41 +141,41 @@ async fn self_repair_replaces_lost_voter() {
     let [lost, _] = others(leader);
     for (id, region) in [(4, region_of(leader)), (5, region_of(lost))] {
         cluster.join(id, region, Some(TOKEN), false).await;
-        until("it is a member", async || {
-            cluster.up[&leader].members().iter().any(|listed| listed.node_id == id)
-        })
-        .await;
+        cluster
+            .until("it is a member", async || {
+                cluster.up[&leader].members().iter().any(|listed| listed.node_id == id)
+            })
+            .await;
     }
     let repair =
         Mutation::SetPlacement { regions: Vec::new(), repair_after_ms: Some(3_000), expect_version: None };
     assert_eq!(cluster.propose(repair).await.1, Outcome::Done);
     cluster.stop(lost).await;
-    until("the learner of its region votes", async || {
-        let members = cluster.up[&leader].members();
-        let votes = |id| members.iter().any(|listed| listed.node_id == id && listed.voter);
-        assert!(!votes(4), "the region that has a vote gets no second one: {members:#?}");
-        votes(5) && members.iter().all(|listed| listed.node_id != lost)
-    })
-    .await;
-    until("each step is in the journal", async || {
-        let view = cluster.up[&leader].catalog().view();
-        let by_repair = view.directory.fleet().events().filter(|(_, event)| event.actor == "self-repair");
-        let told: Vec<String> = by_repair.map(|(_, event)| event.text.clone()).collect();
-        let steps = ["to be replaced", "is to vote in the place", "replaced"];
-        told.len() == steps.len() && told.iter().zip(steps).all(|(line, step)| line.contains(step))
-    })
-    .await;
+    cluster
+        .until("the learner of its region votes", async || {
+            let members = cluster.up[&leader].members();
+            let votes = |id| members.iter().any(|listed| listed.node_id == id && listed.voter);
+            assert!(!votes(4), "the region that has a vote gets no second one: {members:#?}");
+            votes(5) && members.iter().all(|listed| listed.node_id != lost)
+        })
+        .await;
+    cluster
+        .until("each step is in the journal", async || {
+            let view = cluster.up[&leader].catalog().view();
+            let by_repair = view.directory.fleet().events().filter(|(_, event)| event.actor == "self-repair");
+            let told: Vec<String> = by_repair.map(|(_, event)| event.text.clone()).collect();
+            let steps = ["to be replaced", "is to vote in the place", "replaced"];
+            told.len() == steps.len() && told.iter().zip(steps).all(|(line, step)| line.contains(step))
+        })
+        .await;
     cluster.publish(&at, "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_without_voters_ends_the_changes_that_wait() {
     const HOUR: Duration = Duration::from_secs(3_600);
-    let (mut cluster, _) = Cluster::with_environment(3).await;
-    let leader = cluster.leader().await;
-    for follower in others(leader) {
-        cluster.stop(follower).await;
-    }
+    let (mut cluster, _) = Cluster::with_elections(3).await;
+    let leader = cluster.isolate_leader().await;
     let handle = &cluster.up[&leader];
     let proposal = handle.propose(fresh_id(), "test".into(), String::new(), Mutation::Settle, HOUR);
     let both = async { tokio::join!(proposal, handle.outcome(fresh_id(), HOUR)) };

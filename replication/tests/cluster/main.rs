@@ -7,7 +7,6 @@ mod certificates;
 mod freshness;
 mod leadership;
 mod members;
-mod patience;
 mod recovery;
 mod released;
 mod replication;

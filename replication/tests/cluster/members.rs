@@ -8,17 +8,16 @@ use meridian_replication::{
     ChangeError, FatalError, ListedMember, MembersChanged, MembershipChange, NotReady, Options, ProposeError,
     Readiness,
 };
+use meridian_testing::{DEADLINE, Timers};
 use tempfile::TempDir;
 
-use crate::support::{
-    Cluster, DEADLINE, TOKEN, eventually, free_address, fresh_id, large_document, publish, until,
-};
+use crate::support::{Cluster, TOKEN, free_address, fresh_id, large_document, publish};
 use MembershipChange::{Add, Demote, Promote, Remove, Replace};
 
 impl Cluster {
     /// Retries a change until a leader decides it, as a client would.
     async fn change(&self, change: MembershipChange, force: bool) -> Result<MembersChanged, ChangeError> {
-        eventually("a leader decides about its members", async || {
+        self.eventually("a leader decides about its members", async || {
             let mut answer = None;
             for handle in self.up.values() {
                 match handle
@@ -45,7 +44,7 @@ impl Cluster {
     /// Waits until every running node has this membership.
     async fn members(&self, voters: &[u64], learners: &[u64]) {
         let what = format!("voters are {voters:?} and learners {learners:?}");
-        until(&what, async || {
+        self.until(&what, async || {
             let right = |members: Vec<ListedMember>| {
                 let of = |vote| -> Vec<u64> {
                     members
@@ -88,10 +87,11 @@ async fn node_with_token_joins_as_learner() {
     cluster.learner(4, "eu-west").await;
     cluster.served(4, &at, "1").await;
     cluster.ready(4).await;
-    until("the journal says so", async || {
-        cluster.journal(4).iter().any(|line| line.contains("cluster: members: node 4 joined, eu-west/a"))
-    })
-    .await;
+    cluster
+        .until("the journal says so", async || {
+            cluster.journal(4).iter().any(|line| line.contains("cluster: members: node 4 joined, eu-west/a"))
+        })
+        .await;
 
     // It needs no seed and no token once it is in.
     cluster.stop(4).await;
@@ -168,7 +168,7 @@ async fn join_with_taken_id_is_refused() {
     cluster.join(4, "eu-west", Some(TOKEN), false).await;
     let fatal = cluster.failed(4).await;
     assert!(matches!(&fatal, FatalError::NotLetIn(why) if why.contains("another data directory")), "{fatal}");
-    until("it is ready", async || running.readiness().is_ready()).await;
+    cluster.until("it is ready", async || running.readiness().is_ready()).await;
     assert_eq!(running.members()[3].member.peer_address, first.own.peer_address);
 }
 
@@ -178,7 +178,7 @@ async fn node_without_token_waits_for_operator() {
     cluster.join(4, "eu-west", None, false).await;
     let address = cluster.guests[&4].own.peer_address.clone();
     let expected = format!("an operator lets it in with `meridian member add {address}`");
-    until("it says what it waits for", async || cluster.waiting_for(4).contains(&expected)).await;
+    cluster.until("it says what it waits for", async || cluster.waiting_for(4).contains(&expected)).await;
     assert_eq!(cluster.up[&1].members().len(), 3);
 
     let refused = refusal(cluster.change(Add { peer_address: free_address() }, false).await);
@@ -204,8 +204,10 @@ async fn learners_are_promoted_in_pairs() {
     cluster.members(&[1, 2, 3, 4, 5], &[]).await;
 
     // Repeating the change waits for the end of the joint configuration, in which the old voters still count.
-    let members =
-        eventually("it is so", async || cluster.change(Promote(vec![4, 5]), false).await.ok()).await.members;
+    let members = cluster
+        .eventually("it is so", async || cluster.change(Promote(vec![4, 5]), false).await.ok())
+        .await
+        .members;
     assert!(members.iter().all(|listed| listed.voter), "{members:?}");
     // Any two may go now.
     let leader = cluster.leader().await;
@@ -218,9 +220,9 @@ async fn learners_are_promoted_in_pairs() {
     cluster.served(leader, &at, "1").await;
 
     // Demoted nodes are not promoted automatically.
-    let demoted =
-        eventually("enough voters answer", async || cluster.change(Demote(vec![4, 5]), false).await.ok())
-            .await;
+    let demoted = cluster
+        .eventually("enough voters answer", async || cluster.change(Demote(vec![4, 5]), false).await.ok())
+        .await;
     let wants: BTreeSet<bool> = demoted.members[3..].iter().map(|listed| listed.member.wants_vote).collect();
     assert_eq!(wants, BTreeSet::from([false]), "{demoted:?}");
     cluster.members(&[1, 2, 3], &[4, 5]).await;
@@ -243,17 +245,19 @@ async fn lagging_learner_is_not_promoted_by_force() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_node_fails_without_raising_term() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
+    cluster.agree().await;
     let removed = cluster.follower().await;
     let refused = refusal(cluster.change(Remove(vec![removed]), false).await);
     assert!(refused.contains("2 voters tolerate no more failures than 1"), "{refused}");
 
     // The node is down during its removal, and returns with its old membership.
     cluster.stop(removed).await;
-    let forced = cluster.change(Remove(vec![removed]), true).await.unwrap();
-    assert_eq!(forced.members.len(), 2, "{forced:?}");
+    let changed = cluster.change(Remove(vec![removed]), false).await.unwrap();
+    assert_eq!(changed.members.len(), 2, "{changed:?}");
     cluster.change(Remove(vec![removed]), false).await.unwrap();
     let leader = cluster.leader().await;
     let term = cluster.up[&leader].status().term;
+    cluster.timers = Timers::ELECTIONS;
     cluster.start(removed).await;
     let fatal = cluster.failed(removed).await;
     let text = fatal.to_string();
@@ -273,8 +277,8 @@ async fn removed_node_fails_without_raising_term() {
     assert!(matches!(cluster.failed(removed).await, FatalError::Removed { .. }));
     cluster.stop(removed).await;
     let journal = cluster.journal(leader);
-    let expected = format!("test: members: removed {removed} (forced: 2 voters");
-    assert!(journal.iter().any(|line| line.starts_with(&expected)), "{journal:#?}");
+    let expected = format!("test: members: removed {removed}");
+    assert!(journal.contains(&expected), "{journal:#?}");
     assert!(journal.contains(&format!("raft: node {removed} left the cluster for good")), "{journal:#?}");
     cluster.agree().await;
 }
@@ -284,15 +288,17 @@ async fn leader_is_removed_after_transfer() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    // Retried, because the transfer needs a responding successor.
-    let removed =
-        eventually("it is removed", async || cluster.change(Remove(vec![leader]), true).await.ok()).await;
+    cluster.may_fail.insert(leader);
+    let removed = cluster.change(Remove(vec![leader]), true).await.unwrap();
     assert_eq!(removed.members.iter().map(|listed| listed.node_id).collect::<Vec<_>>(), others);
     assert!(matches!(cluster.failed(leader).await, FatalError::Removed { .. }));
     cluster.stop(leader).await;
     cluster.members(&others, &[]).await;
     cluster.publish(&at, "1").await;
     cluster.agree().await;
+    let journal = cluster.journal(others[0]);
+    let expected = format!("test: members: removed {leader} (forced: 2 voters");
+    assert!(journal.iter().any(|line| line.starts_with(&expected)), "{journal:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -343,11 +349,13 @@ async fn changed_address_reaches_membership() {
         cluster.start(id).await;
         cluster.publish(&at, text).await;
         cluster.served(2, &at, text).await;
-        until("every node knows its new address", async || {
-            let known = |members: Vec<ListedMember>| members[id as usize - 1].member.peer_address == address;
-            cluster.up.values().all(|handle| known(handle.members()))
-        })
-        .await;
+        cluster
+            .until("every node knows its new address", async || {
+                let known =
+                    |members: Vec<ListedMember>| members[id as usize - 1].member.peer_address == address;
+                cluster.up.values().all(|handle| known(handle.members()))
+            })
+            .await;
     }
     cluster.agree().await;
 }
@@ -377,34 +385,23 @@ async fn interrupted_change_is_finished_by_next_leader() {
     cluster.publish(&at, "1").await;
     cluster.served(4, &at, "1").await;
 
-    let (leader, staying, leaving) = eventually("a change breaks off", async || {
-        let leader = cluster.leader().await;
-        let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-        let (staying, leaving) = (others[0], others[1]);
-        // Of the old voters only the leader is left, and its lease may be over by the time it is asked.
-        let (one, other) = (cluster.up.remove(&staying).unwrap(), cluster.up.remove(&leaving).unwrap());
-        tokio::join!(one.stop(), other.stop());
-        let replace = Replace { old: leaving, new: 4 };
-        let change = cluster.up[&leader].change_members(
-            replace,
-            true,
-            false,
-            "test".into(),
-            String::new(),
-            Duration::from_secs(2),
-        );
-        let broke_off = change.await == Err(ChangeError::Unknown);
-        cluster.stop(leader).await;
-        cluster.start(leader).await;
-        cluster.start(staying).await;
-        if broke_off {
-            return Some((leader, staying, leaving));
-        }
-        cluster.start(leaving).await;
-        cluster.members(&[1, 2, 3], &[4]).await;
-        None
-    })
-    .await;
+    let leader = cluster.isolate_leader().await;
+    let [staying, leaving] = Vec::from_iter((1..=3).filter(|id| *id != leader)).try_into().unwrap();
+    let handle = cluster.up.remove(&leader).unwrap();
+    let replace = Replace { old: leaving, new: 4 };
+    let change = handle.change_members(replace, true, false, "test".into(), String::new(), DEADLINE);
+    let loss = async {
+        cluster.members(&[1, 2, 3, 4], &[]).await;
+        // Otherwise the leader would wait for node 4 to take over.
+        cluster.stop(4).await;
+        handle.stop().await;
+    };
+    tokio::join!(async { assert_eq!(change.await, Err(ChangeError::Unknown)) }, loss);
+
+    cluster.timers = Timers::ELECTIONS;
+    for id in [leader, staying, 4] {
+        cluster.start(id).await;
+    }
     let mut voters = [leader, staying, 4];
     voters.sort_unstable();
     cluster.members(&voters, &[]).await;
@@ -417,23 +414,24 @@ async fn interrupted_change_is_finished_by_next_leader() {
 
 /// Proposes a command of state version 2 until a leader decides or refuses it.
 async fn use_new_feature(cluster: &Cluster) -> Result<(), Vec<String>> {
-    eventually("a leader answers", async || {
-        let leader = &cluster.up[&cluster.leader().await];
-        let mutation = Mutation::RaiseStateVersion { version: 2 };
-        match leader.propose(fresh_id(), "test".into(), String::new(), mutation, DEADLINE).await {
-            Ok(_) => Some(Ok(())),
-            Err(ProposeError::UpgradeNeeded { nodes, .. }) => Some(Err(nodes)),
-            Err(_) => None,
-        }
-    })
-    .await
+    cluster
+        .eventually("a leader answers", async || {
+            let leader = &cluster.up[&cluster.leader().await];
+            let mutation = Mutation::RaiseStateVersion { version: 2 };
+            match leader.propose(fresh_id(), "test".into(), String::new(), mutation, DEADLINE).await {
+                Ok(_) => Some(Ok(())),
+                Err(ProposeError::UpgradeNeeded { nodes, .. }) => Some(Err(nodes)),
+                Err(_) => None,
+            }
+        })
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_version_rises_only_when_all_members_allow_it() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let refused_for = async |cluster: &Cluster, why: &str| {
-        until(why, async || use_new_feature(cluster).await.unwrap_err() == [why]).await;
+        cluster.until(why, async || use_new_feature(cluster).await.unwrap_err() == [why]).await;
     };
     cluster.agree().await;
     cluster.stop(3).await;
@@ -445,7 +443,7 @@ async fn state_version_rises_only_when_all_members_allow_it() {
 
     cluster.stop(3).await;
     cluster.start(3).await;
-    until("all members allow it", async || use_new_feature(&cluster).await.is_ok()).await;
+    cluster.until("all members allow it", async || use_new_feature(&cluster).await.is_ok()).await;
     cluster.stop(3).await;
     assert_eq!(use_new_feature(&cluster).await, Ok(()), "the members are asked only once");
 

@@ -1,5 +1,4 @@
 //! Recovery after the loss of most voters, and restore from a backup.
-#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +13,7 @@ use meridian_replication::offline::recovery::{
 use meridian_replication::{Founder, ReadError, Readiness};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, TOKEN, eventually};
+use crate::support::{Cluster, TOKEN};
 
 async fn with_shop(size: u64) -> (Cluster, EnvironmentRef) {
     let cluster = Cluster::started(size).await;
@@ -154,8 +153,7 @@ fn give(dir: &Path, user: u32) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_written_by_root_go_to_the_data_owner() {
     if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: only root can write what belongs to another user");
-        return;
+        return meridian_testing::skip("only root can write what belongs to another user");
     }
     const SERVICE: u32 = 65_534;
     let (mut cluster, _) = with_shop(3).await;
@@ -253,7 +251,9 @@ async fn restored_backup_starts_a_cluster() {
 
     cluster.start(1).await;
     cluster.served(1, &at, "2").await;
-    eventually("it is ready", async || (cluster.up[&1].readiness() == Readiness::Ready).then_some(())).await;
+    cluster
+        .eventually("it is ready", async || (cluster.up[&1].readiness() == Readiness::Ready).then_some(()))
+        .await;
     cluster.publish(&at, "3").await;
     cluster.served(1, &at, "3").await;
     let view = cluster.up[&1].catalog().view();

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use meridian_model::{Document, Format, Mutation, Outcome, RequestId};
 use meridian_replication::{Options, ProposeError, StartError, start};
+use meridian_testing::DEADLINE;
 use tempfile::TempDir;
 
-use crate::patience::stretched;
-use crate::support::{Cluster, DEADLINE, eventually, large_document, publish, web};
+use crate::support::{Cluster, large_document, publish, web};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_agrees_after_leader_stops() {
@@ -47,7 +47,7 @@ async fn cluster_agrees_after_leader_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_without_peers_serves_from_disk() {
-    let (mut cluster, at) = Cluster::with_environment(3).await;
+    let (mut cluster, at) = Cluster::with_elections(3).await;
     let revision = cluster.publish(&at, "kept").await;
     for id in 1..=3 {
         cluster.served(id, &at, "kept").await;
@@ -69,7 +69,7 @@ async fn node_without_peers_serves_from_disk() {
 /// as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn never_complete_node_is_not_ready_without_peers() {
-    let mut cluster = Cluster::started(3).await;
+    let (mut cluster, _) = Cluster::with_elections(3).await;
     for id in 1..=3 {
         cluster.ready(id).await;
     }
@@ -129,7 +129,7 @@ async fn node_behind_purged_log_gets_snapshot() {
     cluster.start(3).await;
     let served = || cluster.up[&3].catalog().view().served(&at).unwrap().document.open().unwrap();
     let first_change =
-        eventually("the view changes", async || Some(served()).filter(|it| it != "before")).await;
+        cluster.eventually("the view changes", async || Some(served()).filter(|it| it != "before")).await;
     assert!(first_change == "after", "the node has shown the snapshot, or a part of the log after it");
     cluster.agree().await;
 }
@@ -164,17 +164,17 @@ async fn dead_peer_is_dialled_with_backoff() {
     let dead = cluster.follower().await;
     cluster.stop(dead).await;
     let address = &cluster.founders[&dead].peer_address;
-    let stand_in = eventually("its port is free", async || TcpListener::bind(address).ok()).await;
+    let stand_in = TcpListener::bind(address).unwrap();
     stand_in.set_nonblocking(true).unwrap();
     let mut dials = 0;
     let began = Instant::now();
     while dials == 0 || began.elapsed() < Duration::from_secs(4) {
-        assert!(began.elapsed() < stretched(DEADLINE), "the peer is never dialled");
+        assert!(began.elapsed() < DEADLINE, "the peer is never dialled");
         // Connections are accepted and dropped at once.
         dials += stand_in.incoming().take_while(Result::is_ok).count();
         cluster.publish(&at, &dials.to_string()).await;
     }
     // Three connections of the leader's and one of the other follower's, each dialled once or twice a second;
     // a heartbeat dials at its interval.
-    assert!(dials < 150, "{dials} dials in {:?}", began.elapsed());
+    assert!((dials as f64) < 37.5 * began.elapsed().as_secs_f64(), "{dials} dials in {:?}", began.elapsed());
 }

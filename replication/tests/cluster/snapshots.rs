@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use meridian_model::{Document, EnvironmentRef, Format, Mutation};
 
-use crate::support::{Cluster, TOKEN, eventually, fresh_id, publish, until};
+use crate::support::{Cluster, TOKEN, fresh_id, publish};
 
 const DOCUMENT_BYTES: usize = 100_000;
 
@@ -39,7 +39,10 @@ fn largest(cluster: &Cluster) -> u64 {
 
 /// Waits until a part of the snapshot is there.
 async fn received(cluster: &Cluster) -> u64 {
-    eventually("a part has arrived", async || Some(largest(cluster)).filter(|bytes| *bytes > 100_000_000))
+    cluster
+        .eventually("a part has arrived", async || {
+            Some(largest(cluster)).filter(|bytes| *bytes > 100_000_000)
+        })
         .await
 }
 
@@ -54,7 +57,7 @@ async fn a_learner_joins_with_half_a_gigabyte_and_a_restart_in_between() {
         let files = std::fs::read_dir(&snapshots).unwrap().filter_map(Result::ok);
         files.filter(|file| file.file_name().to_string_lossy().ends_with(".snapshot")).count()
     };
-    until("there is a snapshot", async || newest() > 0).await;
+    cluster.until("there is a snapshot", async || newest() > 0).await;
 
     cluster.invite(2, "eu-west", Some(TOKEN), false);
     let leader = cluster.up[&1].clone();

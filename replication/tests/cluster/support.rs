@@ -1,20 +1,19 @@
 //! A cluster of real members, and waiting with a deadline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::Mutex;
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Mutation, Outcome, RequestId};
 use meridian_replication::{
     FatalError, Founder, Handle, Join, NodeReport, NodeStatus, Options, PeerTls, Timing, start,
 };
+use meridian_testing::{DEADLINE, Port, Timers};
 use tempfile::TempDir;
 use uuid::Uuid;
-
-use crate::patience::stretched;
-
-pub const DEADLINE: Duration = Duration::from_secs(30);
 
 pub const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 
@@ -26,6 +25,10 @@ pub struct Cluster {
     pub up: BTreeMap<u64, Handle>,
     /// Nodes without an entry use plaintext.
     pub tls: BTreeMap<u64, PeerTls>,
+    /// The failure of any other node ends each wait.
+    pub may_fail: BTreeSet<u64>,
+    /// For each node that starts from now on.
+    pub timers: Timers,
 }
 
 /// A node that is not a founder.
@@ -41,20 +44,26 @@ impl Cluster {
         // `RUST_LOG=info` shows what the members say.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-        // The ports are released again, because nodes need each other's addresses before they start.
-        let free: Vec<_> = (0..size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let founders = (1..=size).zip(&free).map(|(id, listener)| {
+        let founders = (1..=size).map(|id| {
             let founder = Founder {
                 region: region_of(id).to_owned(),
                 zone: "a".to_owned(),
-                peer_address: listener.local_addr().unwrap().to_string(),
+                peer_address: free_address(),
                 grpc_address: format!("grpc-of-{id}"),
             };
             (id, founder)
         });
         let founders = founders.collect();
         let disks = (0..size).map(|_| TempDir::new().unwrap()).collect();
-        Self { disks, founders, guests: BTreeMap::new(), up: BTreeMap::new(), tls: BTreeMap::new() }
+        Self {
+            disks,
+            founders,
+            guests: BTreeMap::new(),
+            up: BTreeMap::new(),
+            tls: BTreeMap::new(),
+            may_fail: BTreeSet::new(),
+            timers: Timers::NO_ELECTIONS,
+        }
     }
 
     pub fn disk(&self, id: u64) -> &Path {
@@ -95,11 +104,10 @@ impl Cluster {
             founders: self.founders.clone(),
             join,
             data_dir: self.disk(id).to_owned(),
-            // A busy machine must not cause an election.
             timing: Timing {
-                heartbeat_interval_ms: 400,
-                election_timeout_min_ms: 1_400,
-                election_timeout_max_ms: 1_500,
+                heartbeat_interval_ms: self.timers.heartbeat_interval_ms,
+                election_timeout_min_ms: self.timers.election_timeout_min_ms,
+                election_timeout_max_ms: self.timers.election_timeout_max_ms,
             },
             operator_token_sha256: Vec::new(),
             software_version: "test".to_owned(),
@@ -114,17 +122,19 @@ impl Cluster {
     }
 
     pub async fn start_with(&mut self, options: Options) {
-        let address = &options.own.peer_address;
-        let listener = eventually("its port is free", async || TcpListener::bind(address).ok()).await;
+        let listener = TcpListener::bind(&options.own.peer_address).unwrap();
         self.up.insert(options.node_id, start(options, listener).unwrap());
     }
 
     pub async fn started(size: u64) -> Self {
-        let mut cluster = Self::new(size);
-        for id in 1..=size {
-            cluster.start(id).await;
+        Self::new(size).start_founders().await
+    }
+
+    async fn start_founders(mut self) -> Self {
+        for id in 1..=self.founders.len() as u64 {
+            self.start(id).await;
         }
-        cluster
+        self
     }
 
     /// Starts a cluster, and creates an environment in it.
@@ -134,14 +144,40 @@ impl Cluster {
         (cluster, web())
     }
 
+    /// Like [`Self::with_environment`], for a test that waits for an election or for the end of a lease.
+    pub async fn with_elections(size: u64) -> (Self, EnvironmentRef) {
+        let cluster = Self { timers: Timers::ELECTIONS, ..Self::new(size) }.start_founders().await;
+        cluster.create(&web()).await;
+        (cluster, web())
+    }
+
     pub async fn stop(&mut self, id: u64) {
         self.up.remove(&id).unwrap().stop().await;
     }
 
-    /// Stops the running nodes in the order of their ids.
+    /// Stops the leader last, because it would wait for a successor that lacks a majority.
     pub async fn stop_all(&mut self) {
-        while let Some((_, handle)) = self.up.pop_first() {
+        let mut handles = Vec::from_iter(std::mem::take(&mut self.up).into_values());
+        handles.sort_by_cached_key(|handle| handle.leader() == Some(handle.node_id()));
+        for handle in handles {
             handle.stop().await;
+        }
+    }
+
+    /// Stops the other founders, and returns the leader. Begins again if an election comes in between.
+    pub async fn isolate_leader(&mut self) -> u64 {
+        loop {
+            let leader = self.leader().await;
+            let others = Vec::from_iter(self.founders.keys().copied().filter(|id| *id != leader));
+            let handles = Vec::from_iter(others.iter().map(|id| self.up.remove(id).unwrap()));
+            futures::future::join_all(handles.iter().map(Handle::stop)).await;
+            drop(handles);
+            if self.up[&leader].status().quorum_age_ms.is_some() {
+                return leader;
+            }
+            for id in others {
+                self.start(id).await;
+            }
         }
     }
 
@@ -151,11 +187,10 @@ impl Cluster {
     }
 
     pub async fn propose_as(&self, id: RequestId, mutation: Mutation) -> (u64, Outcome) {
-        eventually("a leader decides", async || {
+        self.eventually("a leader decides", async || {
             for handle in self.up.values() {
-                let proposed = handle
-                    .propose(id, "test".into(), String::new(), mutation.clone(), Duration::from_secs(5))
-                    .await;
+                let proposed =
+                    handle.propose(id, "test".into(), String::new(), mutation.clone(), DEADLINE).await;
                 if let Ok(committed) = proposed {
                     return Some((committed.revision, committed.outcome));
                 }
@@ -179,7 +214,7 @@ impl Cluster {
 
     /// Waits until a node serves this text.
     pub async fn served(&self, id: u64, at: &EnvironmentRef, text: &str) {
-        eventually(&format!("node {id} serves {text}"), async || {
+        self.eventually(&format!("node {id} serves {text}"), async || {
             let view = self.up[&id].catalog().view();
             let served = view.served(at)?;
             (served.document.open().unwrap() == text.as_bytes()).then_some(())
@@ -188,7 +223,8 @@ impl Cluster {
     }
 
     pub async fn ready(&self, id: u64) {
-        eventually("the node is ready", async || self.up[&id].readiness().is_ready().then_some(())).await;
+        self.eventually("the node is ready", async || self.up[&id].readiness().is_ready().then_some(()))
+            .await;
     }
 
     pub async fn follower(&self) -> u64 {
@@ -196,12 +232,13 @@ impl Cluster {
         (1..=3).find(|id| *id != leader).unwrap()
     }
 
-    pub async fn failed(&self, id: u64) -> FatalError {
+    pub async fn failed(&mut self, id: u64) -> FatalError {
+        self.may_fail.insert(id);
         tokio::time::timeout(DEADLINE, self.up[&id].failed()).await.unwrap()
     }
 
     pub async fn leader(&self) -> u64 {
-        eventually("a node leads", async || {
+        self.eventually("a node leads", async || {
             let leaders: Vec<_> = self.up.values().map(|handle| handle.leader()).collect();
             leaders[0]
                 .filter(|leader| leaders.iter().all(|l| *l == Some(*leader)) && self.up.contains_key(leader))
@@ -211,7 +248,7 @@ impl Cluster {
 
     /// What this node reports of all nodes, once each of them has answered it in time.
     pub async fn reports(&self, id: u64) -> Vec<NodeReport> {
-        eventually("all nodes answer", async || {
+        self.eventually("all nodes answer", async || {
             Some(self.up[&id].cluster().await).filter(|reports| reports.iter().all(|it| it.status.is_ok()))
         })
         .await
@@ -219,7 +256,7 @@ impl Cluster {
 
     /// I3: equal index, equal tally.
     pub async fn agree(&self) {
-        eventually("all nodes have the same tally at the same index", async || {
+        self.eventually("all nodes have the same tally at the same index", async || {
             let statuses: Vec<_> = self.up.values().map(Handle::status).collect();
             let first = &statuses[0];
             let same_index = statuses.iter().all(|status| status.state_index == first.state_index);
@@ -230,6 +267,30 @@ impl Cluster {
         })
         .await;
     }
+
+    /// Polls until the probe finds something. Fails at once if a node has failed.
+    pub async fn eventually<T>(&self, what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+        let polling = async {
+            loop {
+                if let Some(found) = probe().await {
+                    return found;
+                }
+                for (id, handle) in self.up.iter().filter(|(id, _)| !self.may_fail.contains(id)) {
+                    if let Some(fatal) = handle.failed().now_or_never() {
+                        panic!("node {id} has failed before {what}: {fatal}");
+                    }
+                }
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, polling)
+            .await
+            .unwrap_or_else(|_| panic!("not within {DEADLINE:?}: {what}"))
+    }
+
+    pub async fn until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+        self.eventually(what, async || holds().await.then_some(())).await;
+    }
 }
 
 /// The join token that the founders accept.
@@ -239,9 +300,13 @@ fn members_join() -> Join {
     Join { token_sha256: vec![Digest::of(TOKEN.as_bytes()).0], ..Join::default() }
 }
 
-/// Returns an address without a listener.
+/// Returns an address without a listener, which no other test gets.
 pub fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    static RESERVED: Mutex<Vec<Port>> = Mutex::new(Vec::new());
+    let port = Port::reserve();
+    let address = port.address().to_string();
+    RESERVED.lock().unwrap().push(port);
+    address
 }
 
 pub fn region_of(id: u64) -> &'static str {
@@ -274,20 +339,4 @@ pub fn large_document() -> Document {
 
 pub fn web() -> EnvironmentRef {
     EnvironmentRef::parse("web", "prod").unwrap()
-}
-
-pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(began.elapsed() < stretched(DEADLINE), "not within {:?}: {what}", began.elapsed());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Polls until the condition holds.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    eventually(what, async || holds().await.then_some(())).await;
 }

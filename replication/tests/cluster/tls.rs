@@ -3,7 +3,7 @@
 use meridian_replication::{PeerTls, peer_name};
 
 use crate::certificates::{Authority, VALID, Years, trust};
-use crate::support::{Cluster, TOKEN, eventually, web};
+use crate::support::{Cluster, TOKEN, web};
 
 fn tls(authority: &Authority, node_id: u64, years: Years) -> PeerTls {
     let identity = authority.sign(&peer_name("test", node_id), years);
@@ -53,12 +53,13 @@ async fn untrusted_node_is_isolated_and_reported() {
         cluster.publish(&web(), expected).await;
         cluster.tls.insert(3, tls);
         cluster.start(3).await;
-        eventually("another node says why it does not reach node 3", async || {
-            let reports = cluster.up[&1].cluster().await;
-            let report = reports.into_iter().find(|report| report.node_id == 3)?;
-            report.status.err()?.contains(expected).then_some(())
-        })
-        .await;
+        cluster
+            .eventually("another node says why it does not reach node 3", async || {
+                let reports = cluster.up[&1].cluster().await;
+                let report = reports.into_iter().find(|report| report.node_id == 3)?;
+                report.status.err()?.contains(expected).then_some(())
+            })
+            .await;
         let view = cluster.up[&3].catalog().view();
         let served = view.served(&web()).map(|served| served.document.open().unwrap());
         assert_ne!(served.as_deref(), Some(expected.as_bytes()), "it is not told what was published");

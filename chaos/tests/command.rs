@@ -1,12 +1,13 @@
 //! Tests the binary, from a directory outside the checkout. This test also makes `cargo test` build it for the
 //! scenarios of CI. Tests that need root or the daemon print SKIPPED without them.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::unwrap_used)]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use meridian_testing::{Timers, skip};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -14,7 +15,7 @@ const CHAOS: &str = env!("CARGO_BIN_EXE_meridian-chaos");
 
 const CALM: &str = r#"
 about = "No fault."
-round_s = 3
+round_s = 8
 regions = [{ name = "a", nodes = 1 }, { name = "b", nodes = 2 }]
 load = { reads_per_s = 5, publishes_per_s = 1, watches = 0 }
 faults = []
@@ -71,7 +72,7 @@ impl Ran {
     fn is_skipped(&self) -> bool {
         let is_skipped = self.code == 2 && self.said.starts_with("SKIPPED: run:");
         if is_skipped {
-            eprintln!("{}", self.said);
+            skip(self.said.trim_start_matches("SKIPPED: ").trim_end());
         }
         is_skipped
     }
@@ -81,7 +82,7 @@ impl Ran {
 fn daemon() -> Option<String> {
     let daemon = Path::new(CHAOS).with_file_name("meridian");
     if !daemon.exists() {
-        eprintln!("SKIPPED: {} is not built", daemon.display());
+        skip(&format!("{} is not built", daemon.display()));
     }
     daemon.exists().then(|| daemon.display().to_string())
 }
@@ -183,9 +184,16 @@ fn applications_get_the_document_and_are_judged_by_their_end() {
     let home = Home::new();
     home.write("own/shop.json", r#"{"colour": "teal"}"#);
     let until_end = r#"until [ -e "$CHAOS_END_FILE" ]; do sleep 0.2; done"#;
-    let get = format!(r#""{daemon}" get "$CHAOS_ENVIRONMENT""#);
+    let get =
+        format!(r#"MERIDIAN_DEADLINE=120s MERIDIAN_ATTEMPT_TIMEOUT=30s "{daemon}" get "$CHAOS_ENVIRONMENT""#);
+    let Timers { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } =
+        Timers::NO_ELECTIONS;
     let more = format!(
         r#"
+settings.raft.heartbeat_interval_ms = {heartbeat_interval_ms}
+settings.raft.election_timeout_min_ms = {election_timeout_min_ms}
+settings.raft.election_timeout_max_ms = {election_timeout_max_ms}
+settings.limits.shed_fetches_after_ms = 0
 settings.limits.streams = 77
 document = "shop.json"
 applications = [

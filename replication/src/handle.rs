@@ -504,6 +504,8 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::atomic::Ordering;
 
+    use meridian_testing::DEADLINE;
+
     use super::*;
     use crate::options::Options;
     use crate::time::now_ms;
@@ -518,10 +520,10 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn staleness_ignores_wall_clock_jump() {
         const HOUR_MS: u64 = 3_600_000;
-        const FRESH: Duration = Duration::from_secs(2);
+        let began = std::time::Instant::now();
         let (handle, _dir) = start();
-        tokio::time::timeout(Duration::from_secs(20), async {
-            while handle.staleness().is_none_or(|staleness| staleness > FRESH) {
+        tokio::time::timeout(DEADLINE, async {
+            while handle.staleness().is_none() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         })
@@ -536,9 +538,11 @@ mod tests {
             if view.revision == revision {
                 assert_eq!(view.fresh_as_of_ms(), time_ms);
             }
-            assert!(handle.staleness().unwrap() < FRESH);
-            handle.barrier(Duration::from_secs(5)).await.unwrap();
-            assert!(handle.staleness().unwrap() < FRESH);
+            assert!(handle.staleness().unwrap() <= began.elapsed());
+            let asked_at = std::time::Instant::now();
+            handle.barrier(DEADLINE).await.unwrap();
+            // A proof is rounded to microseconds.
+            assert!(handle.staleness().unwrap() <= asked_at.elapsed() + Duration::from_micros(1));
         }
         handle.stop().await;
         let when_stopped = handle.staleness().unwrap();

@@ -47,8 +47,10 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    async fn assert_late_caller_loses_no_tick(mut next_ticks: impl AsyncFnMut() -> Vec<Instant>) {
-        let began = Instant::now();
+    async fn assert_late_caller_loses_no_tick(
+        began: Instant,
+        mut next_ticks: impl AsyncFnMut() -> Vec<Instant>,
+    ) {
         let mut ticks = Vec::new();
         while ticks.len() < 50 {
             // Late on purpose.
@@ -62,14 +64,16 @@ mod tests {
 
     #[tokio::test]
     async fn ticker_with_late_caller_loses_no_tick() {
+        let began = Instant::now();
         let mut ticker = Ticker::start().unwrap();
-        assert_late_caller_loses_no_tick(async || ticker.ticks().await.unwrap().collect()).await;
+        assert_late_caller_loses_no_tick(began, async || ticker.ticks().await.unwrap().collect()).await;
     }
 
     #[tokio::test]
     async fn portable_ticker_with_late_caller_loses_no_tick() {
+        let began = Instant::now();
         let mut ticker = portable::Ticker::start().unwrap();
-        assert_late_caller_loses_no_tick(async || ticker.ticks().await.unwrap().collect()).await;
+        assert_late_caller_loses_no_tick(began, async || ticker.ticks().await.unwrap().collect()).await;
     }
 
     #[test]

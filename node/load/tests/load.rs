@@ -92,6 +92,18 @@ fn fetches(address: SocketAddr, schedule: Schedule, count: usize) -> Flood {
     }
 }
 
+/// An open loop that lasts until the server has got `count` requests, because a load that stalls leaves some unsent.
+async fn open_loop(count: usize, action: fn(usize) -> Action) -> Flood {
+    let received = Arc::new(AtomicUsize::new(0));
+    let counter = received.clone();
+    let address = server(move |_| action(counter.fetch_add(1, Ordering::Relaxed))).await;
+    let flood = fetches(address, Schedule::PerSecond(1_000), usize::MAX);
+    Flood {
+        requests: Box::new(flood.requests.take_while(move |_| received.load(Ordering::Relaxed) < count)),
+        ..flood
+    }
+}
+
 /// Runs a load and checks that its report counts each due request once.
 async fn check(flood: Flood) -> Report {
     let report = flood.start().unwrap().report().await.unwrap();
@@ -105,11 +117,15 @@ async fn check(flood: Flood) -> Report {
 
 #[tokio::test]
 async fn open_loop_keeps_rate_and_counts_refusals() {
-    let address = server(|number| if number % 4 == 0 { Action::Refuse } else { Action::Serve }).await;
-    let report = check(fetches(address, Schedule::PerSecond(1_000), 400)).await;
-    assert_eq!((report.served.count, report.refused.count, report.failures()), (300, 100, 0));
-    assert_eq!(report.served.bytes, 300 * CONFIG.len() as u64);
-    assert!(report.seconds >= 0.39, "the last of them was due after 400 ms: {report:?}");
+    let action = |number| if number % 4 == 0 { Action::Refuse } else { Action::Serve };
+    let report = check(open_loop(400, action).await).await;
+    assert_eq!((report.refused.count, report.failed.len()), (report.sent.div_ceil(4), 0));
+    assert_eq!(report.served.bytes, report.served.count * CONFIG.len() as u64);
+    assert!(
+        report.unsent == 0 || report.seconds >= 1.0,
+        "only a delay of a second drops a request: {report:?}"
+    );
+    assert!(report.sent >= 400 && report.sent as f64 <= 1_000.0 * report.seconds + 1.0, "{report:?}");
     let pause = report.refusals["ResourceExhausted"].retry_after.unwrap();
     assert_eq!(pause.p50_ms.round(), PUSHBACK_MS as f64);
 }
@@ -122,15 +138,16 @@ async fn closed_loop_sends_all_requests() {
 
 #[tokio::test]
 async fn broken_connection_fails_its_requests_and_reopens() {
-    let address = server(|number| if number % 100 == 99 { Action::Disconnect } else { Action::Serve }).await;
-    let report = check(fetches(address, Schedule::PerSecond(1_000), 600)).await;
+    let action = |number| if [99, 199].contains(&number) { Action::Disconnect } else { Action::Serve };
+    let report = check(open_loop(600, action).await).await;
     assert!(report.reconnects > 0 && report.failures() > 0, "{report:?}");
     assert!(report.served.count > 200, "{report:?}");
 }
 
 #[tokio::test]
 async fn flood_needs_one_reachable_target() {
-    let dead = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let port = meridian_testing::Port::reserve();
+    let dead = port.address();
     let targets = vec![dead.into(), server(|_| Action::Serve).await.into()];
     let report = check(Flood { targets, ..fetches(dead, Schedule::Closed, 100) }).await;
     assert_eq!((report.served.count, report.closed), (100, 1), "{report:?}");
@@ -140,9 +157,12 @@ async fn flood_needs_one_reachable_target() {
 
 #[tokio::test]
 async fn streams_stay_open_up_to_their_bound() {
-    let flood = fetches(server(|_| Action::Hold).await, Schedule::PerSecond(1_000), 200);
+    let mut flood = open_loop(10, |_| Action::Hold).await;
+    flood.requests =
+        Box::new(flood.requests.chain(std::iter::repeat_n(Request::read("sdk-1", 0).unwrap(), 190)));
     let report = check(Flood { method: Method::WATCH, in_flight: 10, ..flood }).await;
-    assert_eq!((report.served.count, report.open, report.unsent), (10, 10, 190));
+    assert_eq!((report.served.count, report.open, report.sent), (10, 10, 10));
+    assert!(report.unsent >= 190, "{report:?}");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use meridian_model::credential::Role;
 use meridian_model::{
     Digest, Document, EnvironmentRef, Format, KeyHash, Mutation, QuotaOverride, QuotaTarget, RequestId, patch,
 };
+use meridian_testing::DEADLINE;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -14,8 +15,6 @@ use super::*;
 use crate::handle::Handle;
 use crate::options::Options;
 use crate::reads::catalog::Served;
-
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A cluster of one node.
 struct Member {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 
 use meridian_proto::raft as proto;
+use meridian_testing::DEADLINE;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use tempfile::TempDir;
@@ -20,8 +21,6 @@ use crate::storage::identity::DataDir;
 use crate::types::{Entry, EntryPayload, LeaderId, LogId, Member, Membership, Vote};
 use crate::wire::Wire as _;
 use crate::{Handle, Options, Timing};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Outlasts any test.
 const LONG_LEASE_MS: u64 = 3_600_000;
@@ -111,7 +110,7 @@ impl Node {
     /// Waits until the condition holds, and returns the time since the start.
     async fn until(&mut self, mut holds: impl AsyncFnMut(&mut Self) -> bool) -> Duration {
         while !holds(self).await {
-            assert!(self.began.elapsed() < TIMEOUT, "the condition never holds");
+            assert!(self.began.elapsed() < DEADLINE, "the condition never holds");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         self.began.elapsed()

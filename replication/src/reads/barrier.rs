@@ -131,7 +131,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn barrier_late_callers_share_next_request() {
         let rig = Rig::new();
         let first = rig.spawn(1);
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(rig.asked.load(Ordering::SeqCst), 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn barrier_timeout_does_not_fail_other_callers() {
         let rig = Rig::new();
         assert_eq!(rig.call(Duration::from_millis(1)).await, Err(BarrierError::TimedOut));

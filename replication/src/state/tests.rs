@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use meridian_model::rollout::{Overrides, Pace, Policy, Step};
 use meridian_model::{Document, EnvironmentRef, Format, Mutation, RequestId};
+use meridian_testing::DEADLINE;
 use openraft::storage::{IOFlushed, RaftLogStorage as _, RaftStateMachine as _};
 
 use super::disk::Disk;
@@ -19,8 +20,6 @@ use crate::storage::identity::DataDir;
 use crate::storage::snapshot::newest_first;
 use crate::types::{Entry, EntryPayload, LeaderId, LogId};
 use crate::{Handle, Options, ProposeError, StartError};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn shop() -> EnvironmentRef {
     EnvironmentRef::parse("shop", "live").unwrap()
@@ -37,13 +36,13 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, poll).await.expect(what);
+    tokio::time::timeout(DEADLINE, poll).await.expect(what);
 }
 
 async fn propose(handle: &Handle, mutation: Mutation) {
     until("the member leads", || handle.state.raft.is_leader()).await;
     let id = RequestId(uuid::Uuid::new_v4().into_bytes());
-    handle.propose(id, "test".to_owned(), String::new(), mutation, TIMEOUT).await.unwrap();
+    handle.propose(id, "test".to_owned(), String::new(), mutation, DEADLINE).await.unwrap();
 }
 
 async fn with_environment(dir: &Path) -> Handle {
@@ -308,7 +307,7 @@ async fn proposal_behind_a_full_backlog_is_refused_and_ticks_continue() {
     assert!(matches!(refused, Err(ProposeError::SlowDisk { .. })), "{refused:?}");
     let revision = handle.catalog().revision();
     until("a tick is applied", || handle.catalog().revision() > revision).await;
-    assert_eq!(handle.outcome(id, TIMEOUT).await.unwrap().0, None);
+    assert_eq!(handle.outcome(id, DEADLINE).await.unwrap().0, None);
     (0..1_000).for_each(|_| handle.state.store.flushes.dequeue());
     publish(&handle, 100, 1).await;
     handle.stop().await;

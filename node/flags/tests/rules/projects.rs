@@ -42,7 +42,7 @@ fn written(old: &Index, flag: &Flag) -> Index {
 #[test]
 fn public_projects_are_in_words_and_survive_the_round_trip() {
     let Some(directory) = std::env::var_os(DIRECTORY) else {
-        return println!("SKIPPED: {DIRECTORY} does not name a directory of projects");
+        return meridian_testing::skip(&format!("{DIRECTORY} does not name a directory of projects"));
     };
     for format in FORMATS {
         let main_type = format.types()[0];

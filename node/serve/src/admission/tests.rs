@@ -27,8 +27,8 @@ fn local(class: Class) -> Entry {
     Entry::new(Ipv4Addr::LOCALHOST.into(), class)
 }
 
-#[test]
-fn total_limit_exempts_operators_health_and_edges() {
+#[tokio::test(start_paused = true)]
+async fn total_limit_exempts_operators_health_and_edges() {
     let limits =
         Limits { total: Quota::new(0.01, 2).ok(), peer: Quota::new(0.01, 6).ok(), ..Limits::default() };
     let admission = Admission::new(&limits);
@@ -49,8 +49,8 @@ fn total_limit_exempts_operators_health_and_edges() {
     }
 }
 
-#[test]
-fn address_over_its_rate_delays_guesses_and_serves_tokens() {
+#[tokio::test(start_paused = true)]
+async fn address_over_its_rate_delays_guesses_and_serves_tokens() {
     let admission = Admission::new(&Limits { peer: Quota::new(0.01, 1).ok(), ..Limits::default() });
     assert!(admission.finish(&local(Class::Operators), 0).result.is_ok());
     let guess = admission.finish(&local(Class::Operators), 0);

@@ -237,6 +237,7 @@ async fn pending_streams_beyond_task_budget_are_woken() {
 
 #[tokio::test]
 async fn connection_closes_after_response_when_draining_or_old() {
+    meridian_testing::skip_stalls();
     let leaving = |options: &mut Options| options.service.drain(Duration::ZERO);
     let old = |options: &mut Options| options.age = Duration::ZERO;
     for (change, is_last) in

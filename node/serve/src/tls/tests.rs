@@ -9,6 +9,7 @@ use axum::Router;
 use axum::routing::get;
 use hyper_util::rt::TokioIo;
 use meridian_ratelimit::min_throughput::MinThroughput;
+use meridian_testing::DEADLINE;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use rustls::ClientConfig;
@@ -32,8 +33,6 @@ use super::*;
 use crate::config::{Clients, ForwardedHeader, IpFilter};
 use crate::lifecycle::ServingState;
 use crate::listener::{self, ConnectionLimits};
-
-const DEADLINE: Duration = Duration::from_secs(20);
 
 const OWN: &str = "node-1.acme.meridian";
 

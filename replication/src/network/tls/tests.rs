@@ -3,16 +3,19 @@
 #![allow(clippy::unwrap_used)]
 
 use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use futures::StreamExt as _;
 use meridian_proto::raft::{self as proto, IdentifyRequest};
+use meridian_testing::DEADLINE;
 use rcgen::ExtendedKeyUsagePurpose;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::network::acceptor::AddressFilter;
+use crate::network::acceptor::{Acceptor, AddressFilter};
 use crate::network::identify::identify_peer;
 use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
@@ -22,8 +25,6 @@ use crate::{Handle, Options};
 mod certificates;
 
 use certificates::{Authority, VALID, Years, trust};
-
-const DEADLINE: Duration = Duration::from_secs(20);
 
 fn tls(authority: &Authority, name: &str, years: Years, trusted: &[&Authority]) -> PeerTls {
     let identity = authority.sign(name, years);
@@ -199,19 +200,27 @@ async fn caller_without_certificate_is_refused_and_counted() {
     member.handle.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn idle_handshakes_time_out_without_blocking_peers() {
+    meridian_testing::skip_stalls();
     let ours = Authority::new("ours");
     let own = node(&ours, 1);
-    let member = Member::start(Some(own.clone()), None);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut incoming = Box::pin(Acceptor { tls: Some(own.clone()), admits: None }.incoming(listener));
     // Below the bound per address, so that a peer from the same address still connects.
     let mut silent = Vec::new();
     for _ in 0..12 {
-        silent.push(TcpStream::connect(member.address).await.unwrap());
+        silent.push(TcpStream::connect(address).await.unwrap());
     }
-    let begun = Instant::now();
-    member.answers(Some(node(&ours, 2))).await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(1), "waited for strangers: {:?}", begun.elapsed());
+    let peers = node_2(Some(node(&ours, 2)));
+    let mut peer = peers.by_address(1, &address.to_string());
+    tokio::select! {
+        _ = incoming.next() => assert_eq!(own.refused(), 0, "the peer has waited for the strangers"),
+        ended = peer.identify(IdentifyRequest {}) => panic!("the peer does not connect: {ended:?}"),
+    }
+    drop((peer, peers));
+    tokio::spawn(incoming.count());
     for stream in silent {
         assert_closed(stream).await;
     }
@@ -219,7 +228,7 @@ async fn idle_handshakes_time_out_without_blocking_peers() {
 
     let mut crowd = Vec::new();
     for _ in 0..40 {
-        crowd.push(TcpStream::connect(member.address).await.unwrap());
+        crowd.push(TcpStream::connect(address).await.unwrap());
     }
     let last = crowd.pop().unwrap();
     let begun = Instant::now();
@@ -229,7 +238,6 @@ async fn idle_handshakes_time_out_without_blocking_peers() {
         "one address has too many places: {:?}",
         begun.elapsed()
     );
-    member.handle.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

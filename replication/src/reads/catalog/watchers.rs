@@ -168,6 +168,7 @@ mod tests {
     use std::time::Duration;
 
     use futures::future::join_all;
+    use meridian_testing::DEADLINE;
 
     use super::*;
 
@@ -183,12 +184,12 @@ mod tests {
             for _ in 0..2 {
                 watchers.wake([(None, at("live")), (None, at("unwatched"))]);
                 let woken = join_all(subscriptions.iter_mut().map(Subscription::changed));
-                tokio::time::timeout(Duration::from_secs(20), woken).await.expect("all are woken");
+                tokio::time::timeout(DEADLINE, woken).await.expect("all are woken");
             }
         }
         let silence = tokio::time::timeout(Duration::from_millis(20), other.changed()).await;
         assert!(silence.is_err(), "nothing changed there");
         watchers.wake_all();
-        tokio::time::timeout(Duration::from_secs(20), other.changed()).await.expect("it is woken with all");
+        tokio::time::timeout(DEADLINE, other.changed()).await.expect("it is woken with all");
     }
 }

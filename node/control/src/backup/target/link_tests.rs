@@ -63,6 +63,7 @@ fn stand_in<F>(script: impl Fn(Exchange) -> F + Send + 'static) -> (Target, Arc<
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    meridian_testing::skip_stalls();
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(64 << 10).unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

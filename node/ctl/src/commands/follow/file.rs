@@ -243,13 +243,12 @@ mod tests {
     }
 
     #[test]
-    #[allow(clippy::print_stdout)] // says why the test is skipped
     fn follow_file_keeps_extended_attributes() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.json");
         fs::write(&path, "1").unwrap();
         if let Err(error) = setxattr(&path, "user.team", b"shop", XattrFlags::empty()) {
-            return println!("SKIPPED: this file system has no extended attributes: {error}");
+            return meridian_testing::skip(&format!("this file system has no extended attributes: {error}"));
         }
         write(&mut open(&path, None).unwrap(), b"2");
         let mut value = [0; 4];

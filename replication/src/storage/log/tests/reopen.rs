@@ -1,5 +1,6 @@
 //! Writes that were reported durable survive a crash.
 
+use meridian_testing::DEADLINE;
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
 use tokio::time::sleep;
 
@@ -40,7 +41,7 @@ async fn a_commit_gets_into_the_file_without_another_write() {
             sleep(COMMIT_DELAY / 5).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), written).await.unwrap();
+    tokio::time::timeout(DEADLINE, written).await.unwrap();
 
     store.save_committed(Some(id(1, 9))).await.unwrap();
     store.sync().await.unwrap();

@@ -15,3 +15,4 @@ from .node import NO_SHEDDING, REGIONS, Node
 from .processes import ENVIRONMENT, CommandError, Daemon, Process, run, running, started, tail
 from .regions import CONTINENTS_MS, RoundTrips, name_of
 from .relay import Relay
+from .timers import ELECTIONS, NO_ELECTIONS

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from .processes import ENVIRONMENT, Finished, run
+from .timers import ATTEMPT_TIMEOUT, COMMAND_DEADLINE
 
 TOKEN = "operator-of-the-test"
 
@@ -15,7 +16,9 @@ class Client:
 
     def __init__(self, binary: str, grpc: str, token: str = TOKEN) -> None:
         self.binary, self.grpc = binary, grpc
-        self.environment = ENVIRONMENT | {"MERIDIAN_ENDPOINTS": grpc, "MERIDIAN_TOKEN": token}
+        self.environment = (
+            ENVIRONMENT | COMMAND_DEADLINE | ATTEMPT_TIMEOUT | {"MERIDIAN_ENDPOINTS": grpc, "MERIDIAN_TOKEN": token}
+        )
 
     def call(self, *words: object, stdin: str = "", code: int | None = 0) -> Finished:
         return run(*self.in_region, self.binary, *words, stdin=stdin, env=self.environment, code=code)

@@ -32,8 +32,7 @@ def cluster(nodes: Sequence[Node], *, tls: bool = False, round_trips_ms: RoundTr
             node.wait_until_ready()
         yield
         for node in nodes:
-            if node.should_run:
-                node.check_alive()
+            node.check_no_crash()
 
 
 @contextmanager
@@ -42,7 +41,7 @@ def lone_node(binary: str, project: str, **config: Any) -> Iterator[Node]:
     with tempfile.TemporaryDirectory() as directory:
         [node] = Node.voters([binary], Path(directory), **config)
         with cluster([node]):
-            node.meridian("project", "create", project, "--deadline", "60s")
+            node.meridian("project", "create", project)
             yield node
 
 

@@ -9,17 +9,19 @@ from pathlib import Path
 from subprocess import PIPE, Popen
 from typing import Any, Self
 
-from .checks import check
+from .checks import check, watched
 from .client import Client
 from .node import NO_SHEDDING, Node
 from .processes import ENVIRONMENT, running
+from .timers import NO_ELECTIONS, PATIENCE_S, Timers, as_variables
 
 
 class Dev(Client):
     """Runs within a `with` block. `ready` is what the command prints, and `grpc` and `http` belong to its first region."""
 
-    def __init__(self, binary: str, *options: str) -> None:
+    def __init__(self, binary: str, *options: str, timers: Timers = NO_ELECTIONS) -> None:
         self.binary, self.options = binary, options
+        self.variables = ENVIRONMENT | as_variables(timers)
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -34,7 +36,7 @@ class Dev(Client):
 
     def launch(self) -> None:
         options = ["--base-port=0", f"--data-dir={self.directory}/dev", "--output=json", "--until-stdin-closes", *self.options]
-        self.process = Popen([self.binary, "dev", *options], stdin=PIPE, stdout=PIPE, env=ENVIRONMENT, text=True)
+        self.process = Popen([self.binary, "dev", *options], stdin=PIPE, stdout=PIPE, env=self.variables, text=True)
         line = next(iter(self.process.stdout or []), "")
         check(line, "meridian dev did not start: see stderr")
         self.ready = json.loads(line)
@@ -43,17 +45,28 @@ class Dev(Client):
         for name in "ca", "client_certificate", "client_key":
             if file := self.ready.get(f"{name}_file"):
                 self.environment[f"MERIDIAN_{name.upper()}"] = file
+        watched.add(self.check_no_crash)
+
+    def check_no_crash(self) -> None:
+        has_ended = self.process.poll() is not None
+        ended = [region for region, pid in self.ready["pids"].items() if not Path(f"/proc/{pid}").exists()]
+        # Another thread may be ending the nodes.
+        if self.check_no_crash in watched:
+            check(not has_ended, f"meridian dev exited with {self.process.returncode}")
+            check(not ended or "--restart" in self.options, f"the nodes of {ended} have ended")
 
     def stop(self) -> None:
+        watched.discard(self.check_no_crash)
         with running(self.process):
             self.process.terminate()
-            check(self.process.wait(30) == 0, f"meridian dev exited with {self.process.returncode}")
+            check(self.process.wait(PATIENCE_S) == 0, f"meridian dev exited with {self.process.returncode}")
 
     def restart(self) -> None:
         self.stop()
         self.launch()
 
     def kill_nodes(self) -> None:
+        watched.discard(self.check_no_crash)
         for pid in self.ready["pids"].values():
             os.kill(pid, signal.SIGKILL)
 

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
-from .checks import PATIENCE_S, Failed
+from .checks import Failed
+from .timers import PATIENCE_S
 
 PORTS_PER_BLOCK = 4
 # Below the ephemeral range, so that no outgoing connection takes the port of a server that is down.

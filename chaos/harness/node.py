@@ -5,9 +5,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from .checks import watched
 from .client import Client
 from .loopback import fetch, request, reserve_ports
 from .processes import ENVIRONMENT, Daemon
+from .timers import ATTEMPT_TIMEOUT, COMMAND_DEADLINE
 
 CLUSTER_ID = "acme"
 REGIONS = ("us-east", "eu-west", "ap-south")
@@ -47,11 +49,12 @@ class Node(Daemon, Client):
 
     @classmethod
     def agent(cls, upstream: Client, data_dir: Path, key: str, endpoints: str = "", **config: Any) -> Self:
-        """It has the upstream's certificates, but not its operator token."""
+        """It has the upstream's certificates, but not its operator token or its timeouts."""
         words = ["agent", "--cache-dir", data_dir, "--endpoints", endpoints or upstream.environment["MERIDIAN_ENDPOINTS"]]
         agent = cls(upstream.binary, data_dir, words, config)
         agent.variables |= upstream.environment | {"MERIDIAN_SDK_KEY": key}
-        del agent.variables["MERIDIAN_TOKEN"]
+        for name in "MERIDIAN_TOKEN", *COMMAND_DEADLINE, *ATTEMPT_TIMEOUT:
+            agent.variables.pop(name, None)
         return agent
 
     def configure(self, **config: Any) -> None:
@@ -61,6 +64,16 @@ class Node(Daemon, Client):
     def launch(self) -> None:
         self.configure()
         super().launch()
+        watched.add(self.check_no_crash)
+
+    def end(self) -> None:
+        watched.discard(self.check_no_crash)
+        super().end()
+
+    def check_no_crash(self) -> None:
+        # In this order, because another thread may be ending the node.
+        if self.process.poll() is not None and self.should_run:
+            self.check_alive()
 
     def wait_until_ready(self, interval_s: float = 0.05) -> None:
         self.wait_for(lambda: request(self.admin, "/readyz").status == 200, interval_s=interval_s)

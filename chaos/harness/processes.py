@@ -10,7 +10,8 @@ from pathlib import Path
 from signal import SIGKILL
 from typing import Self
 
-from .checks import PATIENCE_S, Failed, until
+from .checks import Failed, until
+from .timers import PATIENCE_S
 
 # The caller's variables would override the configuration files.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("MERIDIAN_")}
@@ -67,8 +68,9 @@ class Daemon:
 
     def stop(self) -> None:
         """Stops the program in order, which must succeed."""
+        self.should_run = False
         self.process.terminate()
-        if self.process.wait(60) != 0:
+        if self.process.wait(PATIENCE_S) != 0:
             self.check_alive()
         self.end()
 

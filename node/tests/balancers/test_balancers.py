@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from harness import CommandError, example, fetch, nginx, require, reserve_address, run, started, until
+from harness import example, fetch, nginx, require, reserve_address, run, started, until
 
 PAGE = "operations/balancers.md"
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
@@ -72,5 +72,6 @@ def test_proxy_header_of_a_stranger_is_refused_with_a_hint(start_node):
 def test_drained_node_fails_the_checks_of_haproxy(start_node, keep):
     node = start_node(network=NETWORK)
     log = keep(balancer("haproxy", node, reserve_address(), reserve_address())).log
-    until(lambda: node.call("drain", 1, "--force", "--no-wait"), "the drain", despite=CommandError)
+    node.meridian("status", "--wait", "healthy")
+    node.meridian("drain", 1, "--force", "--no-wait")
     until(lambda: set(re.findall(r"Server (\w+)/node1 is DOWN.*503", log.read_text())) == {"grpc", "http"}, "failed checks")

@@ -5,7 +5,7 @@ import tempfile
 import tomllib
 from pathlib import Path
 
-from harness import CommandError, Daemon, Node, cluster, example, fetch, request, require, reserve_address, started, until
+from harness import ELECTIONS, Daemon, Node, cluster, example, fetch, request, require, reserve_address, started, until
 
 PAGE, SECTION = "operations/balancers.md", "Several regions"
 PROXY = "127.0.0.9"
@@ -31,11 +31,11 @@ def event_stream(http, key):
 def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_path, keep):
     require("haproxy", "curl")
     settings = tomllib.loads(example(PAGE, "toml", {"10.0.1.0/24": PROXY}, SECTION))
-    near, *far = nodes = Node.voters([binary] * 3, tmp_path, raft={"profile": "wan"}, **settings)
+    near, *far = nodes = Node.voters([binary] * 3, tmp_path, raft=ELECTIONS, **settings)
     keep(cluster(nodes))
     operator = far[0]
     operator.meridian("status", "--wait", "healthy")
-    until(lambda: operator.call("leader", "transfer", "--to", 2), "the transfer", despite=CommandError)
+    operator.meridian("leader", "transfer", "--to", 2)
     operator.meridian("project", "create", "shop")
     key = operator.create_environment("shop/live")
     bearer = {"authorization": f"Bearer {key}"}
@@ -50,15 +50,7 @@ def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_
     until(lambda: "id: 1" in events.log.read_text(), "the first event")
 
     drill = keep(Daemon([binary, "drill", "peer-cut", 1, "--for", "5m", "--yes"], Path("drill.log"), operator.environment))
-
-    def is_cut():
-        # A drill refuses to start while a busy machine delays a voter.
-        if drill.process.poll() is not None:
-            drill.end()
-            drill.launch()
-        return near.metrics().get("meridian_drill_cut_peers")
-
-    until(is_cut, "the cut")
+    drill.wait_for(lambda: near.metrics().get("meridian_drill_cut_peers"))
     operator.publish("shop/live", "2")
     until(lambda: fetch(agent.http, CONFIG, headers=bearer) == "2", "the change at the agent")
     until(lambda: "id: 2" in events.log.read_text(), "the change in the event stream")

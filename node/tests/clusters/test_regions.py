@@ -38,7 +38,7 @@ def test_distant_cluster_with_tls_and_names_outlives_its_leader(isolated, binary
     follower.meridian("project", "create", "shop")
     follower.create_environment("shop/live")
     leader.end()
-    follower.publish("shop/live", "42", "json", "--deadline=60s")
+    follower.publish("shop/live", "42", "json")
     leader.restart()
     assert [node.meridian("get", "shop/live", "--linearizable") for node in nodes] == ["42"] * len(nodes)
 
@@ -48,9 +48,9 @@ def test_two_voters_at_the_longest_distance_keep_their_leader(isolated, binary, 
     keep(cluster(nodes, tls=True, round_trips_ms=CONTINENTS_MS | {("us-east", "ap-south"): 350}))
     east, middle, _ = nodes
     middle.end()
-    east.meridian("project", "create", "shop", "--deadline=60s")
+    east.meridian("project", "create", "shop")
     term = east.metrics()["meridian_raft_term"]
     # The test is that nothing happens. A follower campaigns after two silent seconds.
     time.sleep(10)
-    east.meridian("env", "create", "shop/live", "--deadline=60s")
+    east.meridian("env", "create", "shop/live")
     assert east.metrics()["meridian_raft_term"] == term

@@ -1,6 +1,7 @@
 // Starts `meridian dev` and Chromium, and gives the tools with which tests use both.
 
 import { execFile, spawn } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -10,25 +11,32 @@ import { axeFindsNothing, everythingFits } from "./accessibility.mjs";
 const { chromium } = await import(process.env.DRIVER);
 const run = promisify(execFile);
 
+const TIMERS = JSON.parse(await readFile(new URL("../../../chaos/harness/timers.json", import.meta.url)));
+
 /** Timeout of each step. */
-const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
+const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? TIMERS.deadline_s * 1_000);
 
-/** A busy machine must not cause an election. */
-const PATIENT_TIMERS = {
-  MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS: "400",
-  MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS: "1400",
-  MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS: "1500",
-};
-
-export async function start(binary, executablePath, screenshots) {
+export async function start(binary, executablePath, screenshots, { hasElections = false } = {}) {
+  const timers = Object.entries(hasElections ? TIMERS.elections : TIMERS.no_elections);
+  const variables = Object.fromEntries(timers.map(([name, value]) => [`MERIDIAN_RAFT__${name.toUpperCase()}`, value]));
   const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], {
     stdio: ["pipe", "pipe", "inherit"],
-    env: { ...process.env, ...PATIENT_TIMERS },
+    env: { ...process.env, ...variables },
   });
   const { value: line } = await createInterface(dev.stdout)[Symbol.asyncIterator]().next();
   if (!line) throw new Error("meridian dev did not start");
   const cluster = JSON.parse(line);
-  const env = { ...process.env, MERIDIAN_ENDPOINTS: Object.values(cluster.grpc).join(), MERIDIAN_TOKEN: cluster.operator_token };
+  // An uncaught error ends the test, whatever it waits for.
+  dev.on("exit", (code, signal) => {
+    if (!dev.stdin.writableEnded) throw new Error(`meridian dev exited with ${code ?? signal}`);
+  });
+  const env = {
+    ...process.env,
+    MERIDIAN_ENDPOINTS: Object.values(cluster.grpc).join(),
+    MERIDIAN_TOKEN: cluster.operator_token,
+    MERIDIAN_DEADLINE: `${TIMERS.deadline_s}s`,
+    MERIDIAN_ATTEMPT_TIMEOUT: `${TIMERS.attempt_timeout_s}s`,
+  };
   const meridian = async (...args) => (await run(binary, args, { env, maxBuffer: 1 << 26 })).stdout;
 
   // Chromium does not run its sandbox for root.

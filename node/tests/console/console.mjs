@@ -17,7 +17,8 @@ import { takeScreenshots } from "./screenshots.mjs";
 const [binary, executablePath, screenshots] = process.argv.slice(2);
 const run = promisify(execFile);
 
-const tools = await start(binary, executablePath, screenshots);
+const chosen = process.env.PARTS?.split(",");
+const tools = await start(binary, executablePath, screenshots, { hasElections: chosen?.includes("outage") });
 const { cluster, meridian, put, step, complaints } = tools;
 const tab = await tools.newTab();
 const { page, sees, inspect } = tab;
@@ -30,18 +31,14 @@ async function publish(version, ...flags) {
   await put("demo/production", "statsig", document + "\n".repeat(version), ...flags);
 }
 
-/** Opens a follower's page and returns the leader. A busy machine may elect another one meanwhile. */
+/** Opens a follower's page, and waits until it shows the leader. */
 async function openAtFollower() {
-  for (;;) {
-    const { nodes } = await status();
-    const leader = nodes.find(({ is_leader }) => is_leader);
-    const follower = nodes.find(({ is_leader }) => !is_leader);
-    if (!leader) continue;
-    await page.goto(`http://${cluster.admin[follower.region]}/console/`);
-    const role = row("Regions", leader.region).locator("[data-tone=leader]");
-    const isThere = await role.waitFor({ timeout: 5_000 }).then(() => true, () => false);
-    if (isThere) return { leader, follower };
-  }
+  const { nodes } = await status();
+  const leader = nodes.find(({ is_leader }) => is_leader);
+  const follower = nodes.find(({ is_leader }) => !is_leader);
+  await page.goto(`http://${cluster.admin[follower.region]}/console/`);
+  await row("Regions", leader.region).locator("[data-tone=leader]").waitFor();
+  return { leader, follower };
 }
 
 /** Waits for the expected page state, and prints the time. It has no bound, because a busy machine misses any. */
@@ -195,7 +192,7 @@ async function testOutage() {
   await flags.sees("The node does not answer. What you see is from");
 }
 
-/** The environment variable PARTS chooses among them, as in `PARTS=flags,trouble`. */
+/** The environment variable PARTS chooses among them, as in `PARTS=flags,trouble`. `outage` runs only when chosen. */
 const PARTS = {
   front: testFrontPage,
   screenshots: () => screenshots && takeScreenshots({ ...tools, publish, directory: screenshots }),
@@ -207,7 +204,7 @@ const PARTS = {
 };
 
 async function testParts() {
-  for (const name of process.env.PARTS?.split(",") ?? Object.keys(PARTS)) await PARTS[name]();
+  for (const name of chosen ?? Object.keys(PARTS).filter((name) => name !== "outage")) await PARTS[name]();
   assert.deepEqual(complaints, [], "errors in the page");
   console.log("OK: the console in a browser");
 }

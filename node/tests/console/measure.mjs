@@ -24,7 +24,7 @@ async function measure() {
   });
   const flags = Object.fromEntries(Array.from({ length: FLAGS }, (_, index) => [`${WORDS[index % WORDS.length]}_${index}`, flag(index)]));
   await tools.meridian("env", "create", "demo/large");
-  await tools.put("demo/large", "flagd", JSON.stringify({ flags }), "--deadline", "2m");
+  await tools.put("demo/large", "flagd", JSON.stringify({ flags }));
 
   const loads = [];
   let tab;

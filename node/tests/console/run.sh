@@ -26,6 +26,9 @@ fi
 
 # Node looks for packages from the script upwards, and this one is elsewhere.
 export DRIVER=$driver/node_modules/playwright-core/index.mjs AXE=$driver/node_modules/axe-core/axe.min.js
-SDK_PYTHON=$sdk TARGET=$target WORK=$work "${isolated[@]}" node "$here/$script" "$binary" "$browser" "$screenshots"
+in_browser() { SDK_PYTHON=$sdk TARGET=$target WORK=$work "${isolated[@]}" node "$here/$script" "$binary" "$browser" "$screenshots"; }
+in_browser
 [ "$script" = console.mjs ] && [ -z "${PARTS:-}" ] || exit 0
+# It gets its own cluster, because no other part needs an election.
+PARTS=outage in_browser
 "$here/../run.sh" "$binary" console "$browser"

@@ -17,7 +17,7 @@ import pytest
 from clients import SDKS
 from driver import Driver, Source
 from following import FLAGS, user
-from harness import Dev, Failed, build, check
+from harness import ELECTIONS, Dev, Failed, build, check
 from samples import StatsigProject
 
 for installer in SDKS["flagd-python"].installs + SDKS["statsig-python"].installs:
@@ -139,7 +139,7 @@ class Service:
 
 @pytest.mark.parametrize("case", ["no fault", "the leader is killed", "behind agents"])
 def test_only_harmless_versions_pass(case, isolated, binary, keep):
-    cluster = keep(Dev(binary, "--regions", f"{STAGE},eu,us", "--restart"))
+    cluster = keep(Dev(binary, "--regions", f"{STAGE},eu,us", "--restart", timers=ELECTIONS))
     services = []
     try:
         for sdk in ("flagd", "statsig"):

@@ -1,5 +1,6 @@
 """Shows that the typist fails on wrong pages, and passes right ones."""
 
+import math
 import sys
 from pathlib import Path
 
@@ -35,17 +36,18 @@ CASES = [
     ("$ { sleep 0.3; echo first; echo noise; echo second; } &\nfirst\n$ echo own\nown\nsecond", None),
     ("$ echo once &\nonce\n$ true\nonce", "4: the output lacks `once`"),
     ("$ echo ready; sleep 600    # keeps running\nready", None),
-    ("$ echo broken    # keeps running\nready", "2: the output lacks `ready`"),
     ("$ echo '  export A=7'\nexport A=7\n```\n\nPaste the `export` line.\n\n```console\n$ echo $A\n7", None),
     ("$ true\n```\n\nSave this as `a.txt`:\n\n```text\nsaved\n```\n\n```console\n$ cat a.txt\nsaved", None),
     ("$ echo id $(printf %08x 7)\nid 1234abcd\n$ test 1234abcd -eq 7", None),
     ("no prompt", "2: a console block begins with a prompt"),
+    # It comes last, because the typist waits for nothing once such a command has ended.
+    ("$ echo broken    # keeps running\nready", "2: the output lacks `ready`"),
 ]
 
 site = Site(Path(sys.argv[1]), Path(sys.argv[2]), machines={}, hosts={}, wheels=Path())
-typist = Typist(site, patience_s=0)
+# A wrong page must fail without a deadline, because its processes have ended.
+typist = Typist(site, patience_s=math.inf)
 for block, expected in CASES:
-    typist.patience_s = 0.3 if expected else 60
     try:
         for step in steps_of(f"```console\n{block}\n```\n"):
             typist.take(step)

@@ -10,13 +10,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 from harness import until
+from harness.timers import ATTEMPT_TIMEOUT, COMMAND_DEADLINE, ELECTIONS, NO_ELECTIONS, PATIENCE_S, as_variables
 from page import OPERATOR
 
 HERE = Path(__file__).resolve().parent
 OPERATOR_ADDRESS = "10.0.0.1"
-PATIENCE_S = 60
 # Longer than the waits of the commands themselves, so that their own message is seen.
-COMMAND_TIMEOUT_S = 180
+COMMAND_TIMEOUT_S = 2 * PATIENCE_S
 
 # Leaves a machine as the Debian package does.
 INSTALL = """
@@ -72,7 +72,9 @@ class Shell:
 
 
 class Site:
-    def __init__(self, binary: Path, work: Path, machines: dict[str, str], hosts: dict[str, str], wheels: Path):
+    def __init__(
+        self, binary: Path, work: Path, machines: dict[str, str], hosts: dict[str, str], wheels: Path, has_elections: bool = False
+    ):
         if machines and Path("/proc/self/uid_map").read_text().split()[2] == "1":
             raise Skipped("machines with users of their own need root")
         self.work = work
@@ -82,9 +84,12 @@ class Site:
         self.lay_out(binary, machines | hosts)
         tools = f"{work}/stand-ins:{Path(sys.executable).parent}"
         variables = {"LANG": "C.UTF-8", "PYTHONUNBUFFERED": "1", "MACHINES": str(work / "machines")}
+        # Only nodes get the timers, because an agent refuses settings of Raft.
+        timers = as_variables(ELECTIONS if has_elections else NO_ELECTIONS)
+        variables |= COMMAND_DEADLINE | {"TIMERS": " ".join(map("=".join, timers.items()))}
         pip = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(wheels), "PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_COMPILE": "0"}
         path = {"PATH": f"{work}/bin:{tools}:{os.environ['PATH']}", "USER": "you"}
-        self.shells = {OPERATOR: Shell(self.home, variables | pip | path, [])}
+        self.shells = {OPERATOR: Shell(self.home, variables | ATTEMPT_TIMEOUT | pip | path, [])}
         self.run("ip link set lo up && ip link add name bridge type bridge && ip link set dev bridge up")
         self.run(f"ip address add {OPERATOR_ADDRESS}/8 dev bridge && mount --bind {work}/hosts /etc/hosts")
         for name, address in machines.items():
@@ -121,8 +126,26 @@ class Site:
         assert code == 0, f"`{command}` exits with {code}:\n{printed}"
         return printed
 
+    def open_terminal(self, command: str, on: str = OPERATOR) -> Path:
+        """Starts a command that keeps running, and returns the file of its output."""
+        terminal = self.work / f"terminal-{len(list(self.work.glob('terminal-*')))}"
+        script = f"{command.replace('meridian dev', 'env $TIMERS meridian dev')}\ntouch {self.work}/ended"
+        # The subshell keeps it out of the shell's jobs, so that `%1` is the first job of the page.
+        self.shells[on].enter(f"(setsid bash -c {shlex.quote(script)} &)", terminal)
+        return terminal
+
+    def has_terminal_ended(self) -> bool:
+        return (self.work / "ended").exists()
+
+    def has_running_jobs(self) -> bool:
+        return any(self.run("jobs -pr", on=name).strip() for name in self.shells)
+
     def until(self, what: str, holds: Callable[[], object]) -> None:
-        until(holds, what, PATIENCE_S, interval_s=0.3)
+        def holds_while_running() -> object:
+            assert not self.has_terminal_ended(), f"a command that must keep running has ended before: {what}"
+            return holds()
+
+        until(holds_while_running, what, interval_s=0.3)
 
     def jobs(self) -> str:
         return self.jobs_file.read_text(errors="replace")

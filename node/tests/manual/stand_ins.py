@@ -19,12 +19,6 @@ from pathlib import Path
 
 UNITS = Path(__file__).resolve().parents[2] / "packaging/systemd"
 DYNAMIC_USER = 61184
-# Debug builds on a busy machine would otherwise hold elections that no page expects.
-PATIENT_TIMERS = {
-    "MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS": "400",
-    "MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS": "2000",
-    "MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS": "2500",
-}
 
 
 def machine_at(destination: str) -> Path:
@@ -74,7 +68,7 @@ class Service:
         return True
 
     def variables(self) -> dict[str, str]:
-        variables = dict(PATIENT_TIMERS) if self.name == "meridian" else {}
+        variables = dict(word.split("=") for word in os.environ["TIMERS"].split()) if self.name == "meridian" else {}
         file = self.settings["EnvironmentFile"]
         if not file.startswith("-") or os.path.exists(file[1:]):
             variables |= re.findall(r"(?m)^(\w+)=(.*)", Path(file.removeprefix("-")).read_text())

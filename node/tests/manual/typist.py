@@ -3,7 +3,6 @@
 import importlib
 import os
 import re
-import shlex
 import sys
 import time
 import traceback
@@ -35,7 +34,6 @@ class Typist:
         self.differences = 0
         self.exports: list[str] = []
         self.real_values: dict[str, str] = {}
-        self.has_jobs = False
         self.seen_job_lines = 0
         self.terminals: dict[str, Path] = {}
 
@@ -60,6 +58,7 @@ class Typist:
         output, exit_code = self.start(command)
         deadline = time.monotonic() + self.patience_s
         pause_s = 0.2
+        can_change = True
         while True:
             outcome = Outcome(exit_code, self.site.as_on_a_page(output.read_text(errors="replace")).splitlines())
             of_jobs = [line for line in self.site.as_on_a_page(self.site.jobs()).splitlines() if line.strip()]
@@ -67,9 +66,11 @@ class Typist:
             shown = [*command.output, compare.ELISION] if command.keeps_running else command.output
             taken = compare.match(shown, outcome.lines, of_jobs)
             is_right = taken is not None and has_right_exit_code(command, outcome)
-            can_change = command.only_reads or command.keeps_running or self.has_jobs
             if is_right or not can_change or time.monotonic() > deadline:
                 break
+            # The output is read once more, because a process may have printed just before its end.
+            can_change = command.only_reads or command.keeps_running or self.site.has_running_jobs()
+            can_change &= not self.site.has_terminal_ended()
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, 1)
             if command.only_reads:
@@ -90,15 +91,15 @@ class Typist:
     def start(self, command: Command) -> tuple[Path, int | None]:
         shell = self.site.shells[command.machine]
         text = compare.RANDOM.sub(lambda shown: self.real_values.get(shown[0], shown[0]), command.text)
+        if text.startswith("meridian agent "):
+            # It needs the shipped timeouts to leave a frozen node.
+            text = f"env -u MERIDIAN_DEADLINE -u MERIDIAN_ATTEMPT_TIMEOUT {text}"
         if command.keeps_running:
             if command.code not in self.terminals:
-                terminal = self.terminals[command.code] = self.site.work / f"terminal-{len(self.terminals)}"
-                # The subshell keeps it out of the shell's jobs, so that `%1` is the first job of the page.
-                shell.enter(f"(setsid bash -c {shlex.quote(text)} &)", terminal)
+                self.terminals[command.code] = self.site.open_terminal(text, command.machine)
             return self.terminals[command.code], None
         output = next(self.site.outputs)
         output.touch()
-        self.has_jobs |= command.is_job
         return output, shell.enter(text, self.site.jobs_file if command.is_job else output)
 
 
@@ -170,7 +171,8 @@ def main(name: str, wheels: str, mode: str, binary: str, work: str) -> int:
             steps[hook] = steps_of((ROOT / hook.PAGE).read_text())
             machines |= machines_of(steps[hook]) | getattr(hook, "MACHINES", {})
             hosts |= getattr(hook, "HOSTS", {})
-        site = Site(Path(binary), Path(work), machines, hosts, Path(wheels))
+        has_elections = any(getattr(hook, "HAS_ELECTIONS", False) for hook in hooks)
+        site = Site(Path(binary), Path(work), machines, hosts, Path(wheels), has_elections)
         os.chdir(site.home)
         typist = Typist(site, SHOWING_PATIENCE_S if mode == "show" else PATIENCE_S, is_showing=mode == "show")
         for hook in hooks:

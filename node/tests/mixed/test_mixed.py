@@ -13,18 +13,21 @@ from harness.checks import until
 from harness.cluster import cluster
 from harness.loopback import request
 from harness.node import NO_SHEDDING, Node
-from harness.processes import CommandError
+from harness.timers import ELECTIONS, NO_ELECTIONS
 
 ENVIRONMENT = "shop/live"
-# A busy machine must not cause an election.
-TIMERS = {"heartbeat_interval_ms": 400, "election_timeout_min_ms": 1900, "election_timeout_max_ms": 2000}
+
+
+@pytest.fixture
+def timers():
+    return NO_ELECTIONS
 
 
 @pytest.fixture(params=["one new node", "one old node"])
-def nodes(request, binary, words, tmp_path, keep):
+def nodes(request, binary, words, timers, tmp_path, keep):
     assert len(words) == 1, "name the earlier program, whose path chaos/previous.sh prints"
     first, others = (binary, words[0]) if request.param == "one new node" else (words[0], binary)
-    nodes = Node.voters([first, others, others], tmp_path, raft=TIMERS, limits=NO_SHEDDING)
+    nodes = Node.voters([first, others, others], tmp_path, raft=timers, limits=NO_SHEDDING)
     keep(cluster(nodes, tls=True))
     nodes[0].meridian("project", "create", "shop")
     nodes[0].create_environment(ENVIRONMENT)
@@ -38,17 +41,17 @@ def raft(node, metric):
 
 
 def make_leader(node):
-    command = ["leader", "transfer", "--to", node.config["node_id"]]
-    until(lambda: node.call(*command), "the transfer", despite=CommandError)
+    node.meridian("status", "--wait=healthy", "--timeout=120s")
+    node.meridian("leader", "transfer", "--to", node.config["node_id"])
     assert raft(node, "is_leader")
 
 
 def publish(node, document):
-    node.publish(ENVIRONMENT, document, "json", "--deadline=60s")
+    node.publish(ENVIRONMENT, document, "json")
 
 
 def served(node):
-    return node.meridian("get", ENVIRONMENT, "--linearizable", "--deadline=60s")
+    return node.meridian("get", ENVIRONMENT, "--linearizable")
 
 
 def test_each_transfer_takes_one_term(nodes):
@@ -61,6 +64,7 @@ def test_each_transfer_takes_one_term(nodes):
         assert raft(successor, "term") == term + 1
 
 
+@pytest.mark.parametrize("timers", [ELECTIONS])
 def test_voter_that_is_behind_elects_the_other_release_and_catches_up(nodes):
     candidate, leader, voter = nodes
     make_leader(leader)

@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import target_labels
-from harness import ROOT, CommandError, Dev, fetch, require, reserve_address, reserve_ports, run, started, until
+from harness import ELECTIONS, ROOT, CommandError, Dev, fetch, require, reserve_address, reserve_ports, run, started, until
 
 require("prometheus", "promtool", "curl", "jq")
 HERE = Path(__file__).parent
@@ -79,7 +79,7 @@ def check_required_check_of_manual(dev, prometheus):
 
 
 def test_prometheus_scrapes_a_cluster_and_notices_a_lost_region(binary, keep, request):
-    dev, shop_port, prometheus = keep(Dev(binary)), reserve_ports(), reserve_address()
+    dev, shop_port, prometheus = keep(Dev(binary, timers=ELECTIONS)), reserve_ports(), reserve_address()
     admins = list(dev.ready["admin"].values())
     dev.meridian("get", "demo/production", "--endpoints", dev.grpc)
     run("promtool", "check", "metrics", stdin=fetch(admins[0], "/metrics"))
@@ -108,4 +108,4 @@ def test_prometheus_scrapes_a_cluster_and_notices_a_lost_region(binary, keep, re
 
     os.kill(dev.ready["pids"]["ap-south"], signal.SIGSTOP)
     request.addfinalizer(lambda: os.kill(dev.ready["pids"]["ap-south"], signal.SIGCONT))
-    until(lambda: holds(UNREACHABLE), "the alert", timeout_s=60)
+    until(lambda: holds(UNREACHABLE), "the alert")

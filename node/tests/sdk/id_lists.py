@@ -33,7 +33,7 @@ def change(matrix, environment, command, ids):
         file = matrix.directory / "ids.txt"
         file.write_text("\n".join(ids), encoding="utf-8")
         words.append(str(file))
-    matrix.node.meridian("list", command, environment.name, LIST, *words, "--deadline", "50s")
+    matrix.node.meridian("list", command, environment.name, LIST, *words)
 
 
 def expect(sdk, command, expected):

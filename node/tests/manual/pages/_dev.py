@@ -15,9 +15,9 @@ compare.VOLATILE.append((re.compile(r"\b(version|term) \d+"), r"\1 N"))
 
 def start_dev(site: Site) -> None:
     """For a page that takes a running cluster for granted."""
-    site.run("(setsid meridian dev >dev.log &)")
-    site.until("`meridian dev` is ready", lambda: "export MERIDIAN_TOKEN" in site.run("touch dev.log && cat dev.log"))
-    site.run("source <(grep ' export ' dev.log)")
+    terminal = site.open_terminal("meridian dev")
+    site.until("`meridian dev` is ready", lambda: "export MERIDIAN_TOKEN" in terminal.read_text(errors="replace"))
+    site.run(f"source <(grep ' export ' {terminal})")
 
 
 def check_nothing_is_left(site: Site) -> None:

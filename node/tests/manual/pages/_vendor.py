@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from harness import until
 from site_of_page import OPERATOR_ADDRESS, Skipped
 
 NODE = "https://10.1.0.5:7402"
@@ -89,5 +90,6 @@ def start_second_mirror(site, options):
 
 def second_mirror_ends(site):
     file = site.work / "mirror-exit"
-    site.until("a mirror ends when it is removed", lambda: file.exists() and file.read_text())
+    # `site.until` would fail, because the mirror of the page ends too.
+    until(lambda: file.exists() and file.read_text(), "a mirror ends when it is removed")
     assert file.read_text() == "3\n", (site.work / "mirror.log").read_text()

@@ -1,1 +1,2 @@
 PAGE = "docs/tasks/first-cluster.md"
+HAS_ELECTIONS = True

@@ -1,7 +1,5 @@
 from pages._dev import check_nothing_is_left
 
 PAGE = "README.md"
-# All first pages on one `meridian dev`, forwards and then backwards.
-THEN = ["quick_start", "agent", "any_language", "any_language", "agent", "quick_start", "readme"]
 
 check = check_nothing_is_left

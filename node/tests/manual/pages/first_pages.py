@@ -1,0 +1,8 @@
+"""All first pages on one `meridian dev`, forwards and then backwards."""
+
+from pages._dev import check_nothing_is_left
+
+PAGE = "README.md"
+THEN = ["quick_start", "agent", "any_language", "any_language", "agent", "quick_start", "readme"]
+
+check = check_nothing_is_left

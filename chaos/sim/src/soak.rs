@@ -80,7 +80,8 @@ pub(crate) fn command(program: &Path, run: Run) -> Command {
 
 /// The output of a run that passes each time. Otherwise prints the failure, and the command that repeats it.
 pub(crate) fn passed_output(program: &Path, run: Run, times: u64) -> anyhow::Result<Option<String>> {
-    let repeat = format!("repeat it: just sim {run}");
+    // It names this program, because another build can give the seed another run.
+    let repeat = format!("repeat it: {} run {run}", program.display());
     let mut first = None;
     let traces = tempfile::Builder::new().prefix("meridian-sim-traces-").tempdir()?;
     let [first_trace, trace] = ["first", "later"].map(|name| traces.path().join(name));

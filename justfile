@@ -31,6 +31,11 @@ verify: && deny scripts workflows
     cargo clippy --workspace --all-targets --locked -- -D warnings
     cargo test --workspace --locked
 
+# Run what every change must pass, or the named parts. CONTRIBUTING.md lists them.
+[group("develop")]
+ci *PARTS:
+    .ci/run {{PARTS}}
+
 # Format the code and apply clippy's fixes.
 [group("develop")]
 fix:
@@ -48,7 +53,7 @@ deny:
     fi
     cargo deny --log-level error check bans licenses sources
 
-# Lint and type-check all scripts, and test those of the proof. Needs ruff, mypy, pytest and shellcheck.
+# Lint and type-check all scripts, and test those of .ci. Needs ruff, mypy, pytest and shellcheck.
 [group("develop"), private]
 scripts:
     #!/usr/bin/env bash
@@ -61,10 +66,10 @@ scripts:
     done
     ruff format --check
     ruff check
-    pytest --quiet -p no:cacheprovider .ci/proof
+    pytest --quiet -p no:cacheprovider .ci
     python3 -m doctest chaos/bench/results.py chaos/bench/soak.py
     # Tests need no types. Two runs, because .ci and the benchmarks each have a module `results`.
-    git ls-files '.ci/*.py' ':!.ci/proof/test_*' | xargs mypy --strict --cache-dir target/mypy
+    git ls-files '.ci/*.py' ':!.ci/*test_*' | xargs mypy --strict --cache-dir target/mypy
     git ls-files '*.py' ':!node/tests' ':!node/packaging' ':!.ci' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
 
@@ -129,10 +134,10 @@ console BINARY=built:
     node/tests/console/lint.sh
     node/tests/console/run.sh {{BINARY}}
 
-# Repeat all tests beside two busy loops, and list the failures.
+# Run the tests several times while their nodes are paused from a seed, and list the failures.
 [group("test")]
 flaky TIMES="10":
-    .ci/suite.py --times {{TIMES}}
+    .ci/flaky.py --times {{TIMES}}
 
 # Fuzz each parser, starting from the seeds of the tests. Needs a nightly compiler.
 [group("test")]
@@ -564,6 +569,7 @@ with-porcupine CHAOS REPORT +COMMAND:
     [ {{REPORT}}/history.jsonl -nt "$begin" ] || exit $((ours ? ours : 2))
     opinion=$(chaos/porcupine/run.sh {{CHAOS}} {{REPORT}} 2>&1)
     theirs=$?
+    [[ $opinion != SKIPPED* ]] || theirs=2
     echo "$opinion"
     { printf '**Porcupine:**\n\n'; sed 's/^/    /' <<<"$opinion"; } >>{{REPORT}}/summary.md
     exit $((theirs == 1 || ours == 0 ? theirs : ours))

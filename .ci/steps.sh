@@ -1,85 +1,136 @@
 # shellcheck shell=bash
-# How .ci/run runs its steps. Each may take so many minutes: it has failed if it is not done by then, and is SKIPPED if the run
-# has not that many left. What a step prints stays in target/ci.
+# How .ci/run runs its steps. Each runs once, and the run exits with 0 only if every step has ended with 0 in its time.
+# A line that begins with SKIPPED counts as one skip, and its step does not count as passed.
 
-# A run is ended after 90 minutes.
-LAST_MINUTE=88
-kept=$PWD/target/ci
-rm -rf "$kept"
-mkdir -p "$kept"
-declare -A commands running
-again=() table=() passed=0 failed=0 repeated_steps=0
+# The caller sets it. The steps of one part have different names.
+part=
+declare -A commands running codes
+table=()
+skips=()
+failures=()
+passed=0
+is_complete=false
 
-# timed NAME MINUTES COMMAND…: leaves the exit code and the seconds in a file.
-timed() {
-    local began=$SECONDS code=0 left=$((LAST_MINUTE - SECONDS / 60))
-    # A repetition gets the time that is left, because a skipped one would turn a failure into a pass.
-    if [ "$2" -gt "$left" ] && [ ! -e "$kept/$1.ended" ]; then
-        echo "SKIPPED $1: it may take $2 minutes, and $((began / 60)) of 90 have passed"
-    elif [ "$left" -le 0 ]; then
-        echo "no time is left to repeat $1"
-        code=1
-    else
-        timeout --kill-after=20 "$((left < $2 ? left : $2))m" "${@:3}" 2>&1 || code=$?
-    fi
-    echo "$code $((SECONDS - began))" >"$kept/$1.ended"
+# begin_run MINUTES COMMAND: the command repeats the run.
+begin_run() {
+    last_second=$(($1 * 60))
+    run_command=$2
+    # Each run has its own directory, so that no run replaces the evidence of a failure.
+    kept=target/ci/$(date --utc +%Y%m%dT%H%M%S)-$$
+    mkdir -p "$kept"
+    rm -f target/ci/summary
+    echo "$run_command; the logs are in $kept"
+    trap summary EXIT
+    trap 'exit 1' HUP INT TERM
 }
 
-# Writes a step into the table, and fails as the step did.
-has_passed() {
-    local code seconds
-    read -r code seconds <"$kept/$1.ended"
-    table+=("$(printf '%5s s  %s' "$seconds" "$1$2")")
-    [ "$code" = 0 ] && passed=$((passed + 1))
-}
+end_run() { is_complete=true; }
 
-# step NAME MINUTES COMMAND…: shows what the command prints as it comes. The run ends if it fails.
+# step NAME MINUTES COMMAND…
 step() {
-    printf '\n== %s (%s s since the start)\n' "$1" "$SECONDS"
-    timed "$@" | tee "$kept/$1"
-    has_passed "$1" "" || { failed=1 && exit 1; }
+    beside "$@"
+    finish "$1"
 }
 
 # beside NAME MINUTES COMMAND…: goes on while other steps run, until `finish NAME`.
 beside() {
-    commands[$1]=$(printf '%q ' "$@")
-    timed "$@" >"$kept/$1" &
+    local log
+    log=$(log_of "$1")
+    commands[$1]=$(printf ' %q' "${@:3}")
+    : >"$log"
+    timed "$@" >>"$log" 2>&1 &
     running[$1]=$!
 }
 
-# finish NAME…: waits for these, and shows what each of them printed, one after the other.
+# until_prints NAME PATTERN: also returns when the step has ended.
+until_prints() {
+    while kill -0 "${running[$1]}" 2>/dev/null && ! grep --quiet "$2" "$(log_of "$1")"; do sleep 0.2; done
+}
+
+# finish NAME: shows what the step prints until it ends.
 finish() {
+    printf '\n== %s: %s (%s s since the start)\n' "$part" "$1" "$SECONDS"
+    # In the foreground, it would delay the traps.
+    tail --lines=+1 --follow --sleep-interval=0.05 --pid="${running[$1]}" "$(log_of "$1")" &
+    wait $!
+    record "$1"
+}
+
+finish_all() {
+    local name
+    for name in "${!running[@]}"; do finish "$name"; done
+}
+
+# need NAME…: ends the run if one of these steps fails, because the next ones would test the programs of an earlier build.
+need() {
     local name
     for name; do
-        wait "${running[$name]}"
-        printf '\n== %s\n' "$name"
-        cat "$kept/$name"
-        has_passed "$name" ", beside others" || again+=("$name")
+        [ -z "${running[$name]:-}" ] || finish "$name"
+        [ "${codes[$name]}" = 0 ] || exit 1
     done
 }
 
-# Repeats alone what failed beside others: that is no failure if it passes then. Ends the run.
-conclude() {
-    local name outcome cause
-    for name in "${again[@]}"; do
-        # The summary names the cause, because a long log may be cut before the first attempt.
-        cause=$(grep --ignore-case --extended-regexp 'failed|error:|"ok": false' "$kept/$name" | tail -n 1 | cut -c -300) || true
-        printf '\n== %s, once more and alone\n' "$name"
-        repeated_steps=$((repeated_steps + 1))
-        eval "timed ${commands[$name]}" | tee --append "$kept/$name"
-        if has_passed "$name" ", repeated"; then outcome=FLAKY; else outcome=FAILED failed=$((failed + 1)); fi
-        echo "$outcome $name${cause:+: $cause}" | tee "$kept/$name.outcome"
-    done
-    exit $((failed > 0))
+log_of() { echo "$kept/$part-${1//[^A-Za-z0-9]/-}.log"; }
+
+# timed NAME MINUTES COMMAND…: the last line of its output says how the command ended.
+timed() {
+    local began=$SECONDS
+    local left=$((last_second - SECONDS))
+    local limit=$((left < $2 * 60 ? left : $2 * 60))
+    local code=0
+    if [ "$limit" -le 0 ]; then
+        echo "the run has no time left (raise CI_MINUTES)"
+        return 1
+    fi
+    timeout --kill-after=40 "$limit" "${@:3}" &
+    trap 'kill $! 2>/dev/null && wait; printf "\nended with the run\n"; exit 1' TERM
+    wait $! || code=$?
+    case $code in
+        0) printf '\n%s s\n' $((SECONDS - began)) ;;
+        124) printf '\nout of time after %s s\n' $((SECONDS - began)) ;;
+        *) printf '\nexit code %s after %s s\n' "$code" $((SECONDS - began)) ;;
+    esac
+    return "$code"
 }
 
-# Ends what still runs, and says what took how long, what was not tested, and how much was repeated.
+record() {
+    local log own_skips outcome ending
+    log=$(log_of "$1")
+    codes[$1]=0
+    wait "${running[$1]}" || codes[$1]=$?
+    unset 'running[$1]'
+    ending=$(tail --lines=1 "$log")
+    mapfile -t own_skips < <(grep --text '^SKIPPED' "$log")
+    skips+=("${own_skips[@]}")
+    if [ "${codes[$1]}" != 0 ]; then
+        outcome=FAILED
+        failures+=("$(
+            echo "FAILED $part: $1: $ending; see $log"
+            # A service may cut a long output, so the summary has the first causes.
+            grep --text --max-count=10 --extended-regexp '^(BROKEN|FAILED|MISSED|NEVER|error|repeat it)|\.\.\. FAILED$' "$log" |
+                cut --characters=-300 | sed 's/^/  /' || true
+            echo "  repeat the step:${commands[$1]}"
+        )")
+    elif [ ${#own_skips[@]} != 0 ]; then
+        outcome="${#own_skips[@]} skipped"
+    else
+        outcome=passed
+        passed=$((passed + 1))
+    fi
+    table+=("$(printf '  %-11s %s: %s, %s' "$outcome" "$part" "$1" "$ending")")
+}
+
+# Ends what still runs, and decides the exit code.
 summary() {
-    local pid remarks repeated_tests
-    for pid in $(jobs -p); do pkill --parent "$pid" || true; done
-    remarks=$(grep --no-filename --extended-regexp '^(SKIPPED|FLAKY|FAILED) ' "$kept"/* | sort --unique || true)
-    repeated_tests=$(grep --no-filename --no-messages '^== once more, alone: ' "$kept"/* | wc -l) || true
-    printf '%s\n' "" "== $SECONDS s in all" "${table[@]}" "$remarks" \
-        "repeated tests: $repeated_tests, repeated steps: $repeated_steps" "$passed passed, $failed failed" | tee "$kept/summary"
+    local name
+    trap '' HUP INT TERM
+    kill "${running[@]}" 2>/dev/null || true
+    for name in "${!running[@]}"; do record "$name"; done
+    $is_complete || failures+=("FAILED the remaining steps: the run ended before them")
+    {
+        printf '%s\n' "" "== $SECONDS s in all; the logs are in $kept" "${table[@]}" "${skips[@]}" "${failures[@]}"
+        [ ${#failures[@]} = 0 ] || echo "repeat the run: $run_command"
+        echo "$passed passed, ${#failures[@]} failed, ${#skips[@]} skipped"
+    } | tee "$kept/summary" target/ci/summary
+    exit $((${#failures[@]} > 0))
 }
-trap summary EXIT

@@ -1,7 +1,8 @@
 """The long checks: each name with what follows `just` to run it."""
 
-# A release candidate must pass these, in this order. With their builds they may take 150 minutes; docs/releasing.md has the sum.
+# A release candidate must pass these, in this order. docs/releasing.md has their times.
 GATE = {
+    **{f"ci-{part}": f"ci {part}" for part in ("default", "simulation", "clients", "deployment", "outages", "api")},
     "chaos-production": "chaos-production",
     "chaos-stop": "chaos-stop",
     "chaos-upgrade": "chaos-upgrade",
@@ -52,6 +53,14 @@ WEEKLY = {
     "bench-history": "measure history",
     "bench-sizing": "measure sizing",
     "bench-instructions": "measure instructions",
+}
+
+# Any other skip keeps a part from passing. The results name these too.
+EXCUSED_SKIPS = {
+    # The gate runs as root, and has no user's projects.
+    "ci-default": "root reads it all the same|does not name a directory of projects",
+    # The part `clients` builds it, and runs the same test.
+    "ci-clients": "Unleash Edge is not installed",
 }
 
 # A part that takes longer has failed. The longest ones run for an hour.

@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import results
-from parts import GATE, LIMIT_S, OUTPUTS, WEEKLY
+from parts import EXCUSED_SKIPS, GATE, LIMIT_S, OUTPUTS, WEEKLY
 from results import Outcome, ProofError, Result
 
 HERE = Path(__file__).resolve().parent
@@ -91,7 +91,7 @@ def run_part(name: str, release: str) -> Result:
     seconds = round(time.monotonic() - start)
 
     output = log.read_text(errors="replace")
-    outcome, remarks = judge(code, output), remarks_in(output)
+    outcome, remarks = judge(name, code, output), remarks_in(output)
     if changes := changes_since(commit):
         remarks.append(f"{changes[0]} differs from the commit")
         if name in GATE and outcome == Outcome.PASSED:
@@ -99,9 +99,11 @@ def run_part(name: str, release: str) -> Result:
     return Result(outcome, release, commit, began.date().isoformat(), seconds, "; ".join(remarks))
 
 
-def judge(code: int, output: str) -> Outcome:
+def judge(name: str, code: int, output: str) -> Outcome:
     if code == 0:
-        return Outcome.SKIPPED if re.search(r"^SKIPPED", output, re.MULTILINE) else Outcome.PASSED
+        excuse = EXCUSED_SKIPS.get(name)
+        skips = re.findall(r"^SKIPPED.*", output, re.MULTILINE)
+        return Outcome.PASSED if all(excuse and re.search(excuse, skip) for skip in skips) else Outcome.SKIPPED
     return Outcome.INCONCLUSIVE if code == 2 else Outcome.FAILED
 
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from parts import WEEKLY
+from parts import GATE, WEEKLY
 from proof import HERE, PARTS, commands_of
 from results import PAGE
 
@@ -20,6 +20,7 @@ FILES = {
     ".ci/proof/parts.py": """
 GATE = {"one": "step one", "two": "step two", "three": "step three"}
 WEEKLY = {"soak": "step soak"}
+EXCUSED_SKIPS = {"three": "as root"}
 OUTPUTS = ["docs/proof"]
 LIMIT_S = 600
 """,
@@ -96,6 +97,7 @@ def daemon_has_ended():
         ("exit 1", 1, "^FAILED +three"),
         ("exit 2", 2, "^INCONCLUSIVE +three"),
         ("echo ok; echo 'SKIPPED Java | Go'", 2, "^SKIPPED +three .* SKIPPED Java"),
+        ("echo SKIPPED as root; echo SKIPPED a verdict", 2, "^SKIPPED +three"),
         ("echo more >main.rs", 2, "^INCONCLUSIVE +three .* main.rs differs"),
     ],
 )
@@ -106,6 +108,12 @@ def test_part_without_a_pass_runs_again(text, code, shows):
     script("three", "")
     git("restore", "main.rs")
     expect(ran="three")
+
+
+def test_skip_is_excused_only_in_its_part():
+    script("two", "echo SKIPPED as root")
+    script("three", "echo SKIPPED as root")
+    expect(code=2, ran="one two three", shows="^SKIPPED +two.*\npassed +three .* SKIPPED as root")
 
 
 def test_results_keep_their_commits_and_hold_only_for_their_release():
@@ -187,6 +195,17 @@ def test_real_parts_are_recipes_that_take_the_released_build(monkeypatch):
     monkeypatch.chdir(ROOT)
     for name in PARTS:
         assert not re.search(r"\bjust \w|target/(release|debug)/meridian(?!-sim)", commands_of(name)), name
+
+
+def test_gate_workflow_and_guide_have_each_part_of_ci():
+    def find(pattern, path):
+        return re.findall(pattern, (ROOT / path).read_text(), re.MULTILINE)
+
+    parts = find(r"^part_(\w+)\(", ".ci/run")
+    assert find(r"^PARTS=\((.*)\)", ".ci/run") == [" ".join(parts)]
+    assert find(r"part: \[(.*)\]", ".github/workflows/ci.yml") == [", ".join(parts)]
+    assert find(r"^\| `(\w+)` \|", "CONTRIBUTING.md") == parts
+    assert [words for words in GATE.values() if words.startswith("ci ")] == [f"ci {part}" for part in parts]
 
 
 def test_workflow_runs_each_weekly_part():

@@ -41,7 +41,7 @@ jobs:
               sdks) options=(--python venv/bin/python) ;;
               *) options=() ;;
           esac
-          sudo target/release/meridian-chaos run --scenario "$SCENARIO" --report report "${options[@]}"
+          sudo target/release/meridian-chaos run --scenario "$SCENARIO" --seed "$((16#${GITHUB_SHA:0:7}))" --report report "${options[@]}"
       - name: Summary
         if: always()
         run: cat report/summary.md >>"$GITHUB_STEP_SUMMARY"

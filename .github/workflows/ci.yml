@@ -1,4 +1,4 @@
-# Runs .ci/run, which every change must pass.
+# Runs all parts of .ci/run side by side.
 name: ci
 on:
   pull_request:
@@ -15,7 +15,12 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    # .ci/run ends itself earlier, so that its summary and its logs are kept.
+    timeout-minutes: 105
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [default, simulation, clients, deployment, outages, api]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -24,6 +29,7 @@ jobs:
       - run: rustup default "$(cat .ci/rust-version)" && rustup component add clippy rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
+          key: ${{ matrix.part }}
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - uses: hashicorp/setup-terraform@v3
         with:
@@ -40,7 +46,7 @@ jobs:
       - run: mvn --version || { sudo apt-get update && sudo apt-get install --yes maven; }
       # Without root, the steps that need namespaces or loop devices print SKIPPED.
       - name: .ci/run
-        run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true .ci/run
+        run: sudo env "PATH=$PATH" "HOME=$HOME" "JAVA_HOME=$JAVA_HOME" CI=true .ci/run ${{ matrix.part }}
       - name: Give root's files to the runner, which saves the cache
         if: always()
         run: sudo chown --recursive "$(id --user)" "$HOME"
@@ -49,8 +55,8 @@ jobs:
         run: |
           { echo '```'; cat target/ci/summary; echo '```'; } >>"$GITHUB_STEP_SUMMARY"
       - uses: actions/upload-artifact@v7
-        if: failure()
+        if: always()
         with:
-          name: chaos
-          path: target/chaos
+          name: ${{ matrix.part }}
+          path: target/ci
           if-no-files-found: ignore

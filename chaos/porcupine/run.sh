@@ -6,6 +6,6 @@ source "$(dirname "$0")/../../node/tests/harness.sh" "$0"
 
 require go
 program=$target/porcupine/porcupine
-log=$(go_build "$here" "$program" 2>&1) || { echo "INCONCLUSIVE porcupine: Go cannot build $here: $log" >&2; exit 2; }
+log=$(go_build "$here" "$program" 2>&1) || fail "porcupine: Go cannot build $here: $log"
 # The harness removes the copy of the history even if the program is interrupted.
 TMPDIR=$work "$program" "$@"

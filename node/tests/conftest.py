@@ -12,6 +12,13 @@ def pytest_addoption(parser):
     parser.addoption("--word", action="append", default=[], help="an argument of the tests, such as a seed")
 
 
+def pytest_sessionfinish(session, exitstatus):
+    """A run without tests fails, unless its files have said why they are skipped."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and reporter.stats.get("skipped"):
+        session.exitstatus = pytest.ExitCode.OK
+
+
 def pytest_exception_interact(node, report):
     if directory := getattr(node, "funcargs", {}).get("tmp_path"):
         report.sections.append(("logs", "\n".join(map(tail, [*directory.glob("*.log"), *directory.glob("*/*.log")]))))

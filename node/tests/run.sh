@@ -6,6 +6,5 @@ source "$(dirname "$0")/harness.sh"
 suite=${2:?name a directory, such as cdn} words=("${@:3}")
 
 reason=$(install_packages pip "$target/pytest" 'pytest==9.*') || skip "$suite: $reason"
-# Exit code 5 says that all files are skipped.
 PATH=$PATH:/usr/sbin CARGO_TARGET_DIR=$target "$target/pytest/bin/pytest" "$here/$suite"/test_*.py \
-    --basetemp="$work/tests" --binary="$binary" "${words[@]/#/--word=}" || [ $? = 5 ]
+    --basetemp="$work/tests" --binary="$binary" "${words[@]/#/--word=}"

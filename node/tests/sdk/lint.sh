@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lints the drivers: node/tests/sdk/lint.sh [--proof]. With --proof it runs clippy too, which compiles Unleash's SDK for Rust.
 #
-# javac lints while install.sh compiles, and ruff covers the drivers for Python.
+# ruff covers the drivers for Python.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh" "$0"
 
@@ -12,6 +12,8 @@ if has go; then
     [ -z "$(gofmt -l go)" ] || fail "run gofmt -w $PWD/go"
     CGO_ENABLED=0 go -C go vet "${go_flags[@]}" ./...
 fi
+# javac lints while it compiles.
+"$here/run.sh" - --install flagd-java
 if has ruby; then
     said=$(ruby -wc ruby/main.rb 2>&1) && [ "$said" = "Syntax OK" ] || fail "$said"
 fi

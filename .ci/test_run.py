@@ -1,0 +1,141 @@
+"""Holds .ci/run to its law, with stand-ins for its steps: exit code 0 only if every step ran and none failed. A skip is not a pass."""
+
+import os
+import random
+import re
+import shutil
+import subprocess
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).resolve().parent
+RUN = (HERE / "run").read_text()
+PARTS = re.findall(r"(?m)^part_(\w+)\(", RUN)
+SEED = int(os.environ.get("CI_SEED", "1"))
+SCRIPTS = set(re.findall(r"[\w./]+\.sh", RUN)) - {".ci/steps.sh"}
+# A call takes its fate from a file that is named after its command. A second call would pass, as a rare bug does.
+STAND_IN = """
+call=$(echo "$0 $*" | sed 's/target.ci[^ ]*//' | tr -c 'a-zA-Z0-9\\n' _)
+echo "$call" >>calls
+if mv "fates/$call" "met/$call" 2>/dev/null; then . "met/$call"; fi
+"""
+FAILURES = ["exit 1", "exit 2", "exit 124", "kill -9 $$", "echo SKIPPED one; exit 101"]
+SKIPS = ["echo SKIPPED one", r"printf 'test a ... \0\nSKIPPED a: root\nSKIPPED b: root'", "echo SKIPPED: one >&2"]
+
+
+@pytest.fixture(autouse=True)
+def checkout(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    shutil.copytree(HERE, ".ci")
+    for path in [*SCRIPTS, "target/debug/meridian-sim", "target/tools/bin/cargo", "target/tools/bin/just"]:
+        program(path, STAND_IN)
+    program("target/debug/meridian", "")
+    program("target/tools/bin/clippy-driver", "")
+    program("target/tools/bin/rustc", 'echo "rustc $(cat .ci/rust-version) stand-in"')
+    Path("fates").mkdir()
+    Path("met").mkdir()
+
+
+def program(path, text):
+    Path(path).parent.mkdir(parents=True, exist_ok=True)
+    Path(path).write_text(f"#!/bin/sh\n{text}\n")
+    Path(path).chmod(0o755)
+
+
+def run(command):
+    Path("calls").write_text("")
+    variables = {"PATH": os.environ["PATH"], "HOME": os.getcwd()}
+    done = subprocess.run(["bash", "-c", command], env=variables, capture_output=True, text=True, timeout=120, check=False)
+    done.calls = Path("calls").read_text().splitlines()
+    return done
+
+
+def counts(done):
+    return tuple(map(int, re.search(r"\n(\d+) passed, (\d+) failed, (\d+) skipped\n\Z", done.stdout).groups()))
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + 2 * len(PARTS)))
+def test_run_passes_only_if_every_step_ran_and_none_failed(seed):
+    dice = random.Random(seed)
+    parts = list(dict.fromkeys([PARTS[seed % len(PARTS)], dice.choice(PARTS)]))
+    command = f"CI_SEED={seed} .ci/run {' '.join(parts)}"
+    clean = run(command)
+    # One step of the default part calls no stand-in.
+    steps = len(clean.calls) + ("default" in parts)
+    assert (clean.returncode, counts(clean)) == (0, (steps, 0, 0))
+
+    for call in dice.choices(sorted(clean.calls), k=dice.randint(1, 3)):
+        Path("fates", call).write_text(dice.choice(dice.choice([FAILURES, SKIPS])))
+    done = run(command)
+    fates = [file.read_text() for file in Path("met").iterdir()]
+    failures = sum(fate in FAILURES for fate in fates)
+    assert done.returncode == (1 if failures else 0)
+    assert Counter(done.calls) <= Counter(clean.calls)
+    if "FAILED the remaining steps" in done.stdout:
+        assert re.search(r"(?m)^FAILED \w+: (build|packages)", done.stdout)
+    else:
+        assert Counter(done.calls) == Counter(clean.calls)
+        assert counts(done) == (steps - len(fates), failures, "".join(fates).count("SKIPPED"))
+    assert (f"repeat the run: {command}\n" in done.stdout) == bool(failures)
+    assert len(list(Path("target/ci").glob("*/summary"))) == 2
+
+
+@pytest.mark.parametrize(
+    ("variables", "step"),
+    [("CI_MINUTES=0", ""), ("CI_MINUTES=1 SECONDS=58", "sleep 600"), ("", "kill $(cat pid); sleep 600")],
+)
+def test_run_without_time_or_with_a_signal_fails(variables, step):
+    program(".ci/api.sh", step)
+    done = run(f"echo $$ >pid; exec env {variables} .ci/run api")
+    assert (done.returncode, counts(done)[0]) == (1, 0)
+    assert re.search(r"repeat the step: .*\.ci/api\.sh", done.stdout)
+
+
+def test_seeds_follow_from_the_commit():
+    commit = "git -c user.name=test -c user.email=test@example.com commit --allow-empty --message change"
+    first = run(f"git init && {commit} && .ci/run simulation").calls
+    assert run(".ci/run simulation").calls == first
+    assert run(f"{commit} && .ci/run simulation").calls != first
+
+
+@pytest.mark.parametrize(("command", "hint"), [(".ci/run api nothing", " ".join(PARTS)), ("CI_SEED=x .ci/run", "whole number")])
+def test_wrong_command_runs_nothing(command, hint):
+    done = run(command)
+    assert (done.returncode, done.calls) == (64, [])
+    assert hint in done.stderr
+
+
+PASS = "echo events >$report/history.jsonl; echo PASS"
+INCONCLUSIVE = "echo events >$report/history.jsonl; echo INCONCLUSIVE; exit 2"
+FAIL = "echo FAIL; exit 1"
+
+
+@pytest.mark.parametrize(
+    ("runs", "porcupine", "outcome"),
+    [
+        ([PASS], "", "passed"),
+        ([INCONCLUSIVE, PASS], "", "passed"),
+        ([INCONCLUSIVE, INCONCLUSIVE], "echo INCONCLUSIVE porcupine: gaps; exit 2", "skipped"),
+        ([PASS, PASS], "echo INCONCLUSIVE porcupine: Porcupine did not decide; exit 2", "skipped"),
+        (["echo SKIPPED: run: no root; exit 2"], "", "skipped"),
+        ([FAIL], "", "failed"),
+        ([INCONCLUSIVE, FAIL], "", "failed"),
+        (["echo error: the run was killed; exit 2"], "", "failed"),
+        (["echo PASS"], "", "failed"),
+        ([PASS], "exit 1", "failed"),
+        ([PASS], "echo INCONCLUSIVE porcupine: an unknown event; exit 2", "failed"),
+        ([INCONCLUSIVE], "exit 1", "failed"),
+        ([INCONCLUSIVE], "echo panic; exit 2", "failed"),
+    ],
+)
+def test_only_an_inconclusive_scenario_runs_again(runs, porcupine, outcome):
+    for number, text in enumerate(runs, 1):
+        Path(f"fates/{number}").write_text(text)
+    program("target/debug/meridian-chaos", 'for report; do :; done; echo "$*" >>calls; . fates/$(wc -l <calls)')
+    program("chaos/porcupine/run.sh", porcupine)
+    shutil.copy(HERE / "chaos.sh", ".ci")
+    done = run(".ci/chaos.sh ci 7 kept")
+    assert (done.returncode, "SKIPPED" in done.stdout) == (outcome == "failed", outcome == "skipped")
+    assert [call.partition("--seed ")[2] for call in done.calls] == [f"7 --report kept/ci-{n + 1}" for n in range(len(runs))]

@@ -7,7 +7,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::{
-    Cluster, Fixture, SOON, eventually, http_exchange, http_get_with, http_post_with, shared, signal, until,
+    Cluster, Fixture, LAPSE, SOON, eventually, http_exchange, http_get_with, http_post_with, shared, signal,
+    until,
 };
 
 /// An admin port, and the header with a token.
@@ -142,7 +143,7 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
 #[test]
 fn refusal_without_a_majority_names_the_quorum_and_no_leader() {
     for survivor_leads in [false, true] {
-        let cluster = Cluster::start(&[]);
+        let cluster = Cluster::with_elections(&[]);
         let survivor = eventually("a node has this role", SOON, || {
             cluster.admin.keys().find(|region| cluster.node(region)["is_leader"] == survivor_leads)
         });
@@ -155,8 +156,10 @@ fn refusal_without_a_majority_names_the_quorum_and_no_leader() {
         until("the sign-in page knows", is_lost);
 
         let abort = port.post("/rollout/demo/production", r#"{"action": "abort", "reason": "errors"}"#, 503);
-        let stop = ["flag", "disable", "demo/production", "checkout", "--deadline", "2s"];
-        // On a busy machine the deadline can end an attempt, whose outcome is then unknown.
+        let id = "87e55044-10b1-426f-9247-bb680e5fe0c8";
+        let stop =
+            ["flag", "disable", "demo/production", "checkout", "--deadline", LAPSE, "--request-id", id];
+        // The deadline can end an attempt. The manual says to repeat such a command with its request id.
         let stop = eventually("the stop is refused", SOON, || {
             Some(cluster.meridian(&stop)).filter(|ran| ran.code != 8)
         });

@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 
 use super::support::{
-    ManualCluster, Node, OPERATOR_TOKEN, SOON, eventually, file, http_get, http_get_with, http_post_with,
-    meridian_with, until,
+    ManualCluster, Node, OPERATOR_TOKEN, SOON, Staleness, eventually, file, http_get, http_get_with,
+    http_post_with, meridian_with, until,
 };
 
 const CONFIG: &str = "/v1/projects/shop/environments/live/config";
@@ -43,11 +43,10 @@ fn agent_fails_over_starts_from_disk_and_never_goes_back() {
     cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "r1", "--bake", "1h"]).ok();
     cluster.publish("2").ok();
     wait_serves(&agent, &key, "2");
+    cluster.transfer_leadership(2);
     cluster.nodes[0].kill();
     until("the agent has another node", || agent.metric("meridian_edge_connects_total") >= Some(2.0));
-    until("that node is fresh", || {
-        meridian_with(&variables, &["get", "shop/live", "--linearizable"]).code == 0
-    });
+    meridian_with(&variables, &["get", "shop/live", "--linearizable"]).ok();
     assert_eq!(get(&agent, CONFIG, &key).1, "2");
     agent.kill();
     agent.start_ready();
@@ -171,9 +170,11 @@ fn agent_that_keeps_a_staged_version_keeps_its_lists() {
     publish(&cluster, project(["web", "billing"]).replace("web_users", "other_users"));
     let lines = eventually("the agent has the new list", SOON, || list(&agent, &key, "other_users"));
 
+    cluster.transfer_leadership(2);
     cluster.nodes[0].kill();
     until("the agent has the list of another region", || list(&agent, &key, "web_users").is_some());
-    assert!(agent.kill_and_read().contains("the agent keeps its own"));
+    agent.wait_says("the agent keeps its own");
+    agent.kill();
     agent.start_ready();
     assert!(get(&agent, "/v2/download_config_specs", &key).1.contains("other_users"));
     assert_eq!(list(&agent, &key, "other_users"), Some(lines));
@@ -192,6 +193,7 @@ fn agent_serves_what_is_safe_and_says_what_is_wrong() {
     agent.kill();
 
     let mut agent = cluster.agent(0, &endpoints, &first);
+    agent.staleness = Staleness::AfterFiveSeconds;
     agent.start_ready();
     let mut twin = cluster.agent(1, &endpoints, &first);
     std::os::unix::fs::symlink(&agent.data_dir, &twin.data_dir).unwrap();
@@ -204,14 +206,16 @@ fn agent_serves_what_is_safe_and_says_what_is_wrong() {
     cluster.publish("2").ok();
     wait_fresh(&agent, 503);
     assert_eq!(get(&agent, CONFIG, &first), (200, "1".to_owned()));
+    agent.wait_says("restart with a valid one");
     let log = agent.kill_and_read();
-    assert!(log.contains("restart with a valid one") && !log.contains(&first), "{log}");
+    assert!(!log.contains(&first), "{log}");
 
     let mut agent = cluster.agent(0, &nowhere, &second);
     agent.start();
     agent.wait_unready("no copy");
     assert_eq!(get(&agent, CONFIG, &first).0, 503, "the cache of another key is not served");
-    assert!(agent.kill_and_read().contains("another credential"));
+    agent.wait_says("another credential");
+    agent.kill();
 
     let cache = agent.data_dir.join("relayed");
     let mut agent = cluster.agent(0, &endpoints, &second);
@@ -222,13 +226,15 @@ fn agent_serves_what_is_safe_and_says_what_is_wrong() {
     fs::write(&cache, bytes).unwrap();
     agent.start_ready();
     wait_serves(&agent, &second, "2");
-    assert!(agent.kill_and_read().contains("is damaged"));
+    agent.wait_says("is damaged");
+    agent.kill();
 
     let mut bytes = fs::read(&cache).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&cache, bytes).unwrap();
     agent.start_ready();
-    assert!(agent.kill_and_read().contains("dropping the last change"));
+    agent.wait_says("dropping the last change");
+    agent.kill();
 
     let holder = TcpListener::bind(twin.listen.http).unwrap();
     assert_eq!(twin.refuses_start(&["listen.http", "--base-port"]), 1);
@@ -258,5 +264,5 @@ fn agent_refuses_another_cluster_with_the_same_key() {
         agent.metric("meridian_edge_connects_total").filter(|count| *count >= 2.0)
     });
     assert_eq!(get(&agent, CONFIG, KEY).1, "1");
-    assert!(agent.kill_and_read().contains("empty its --cache-dir"));
+    agent.wait_says("empty its --cache-dir");
 }

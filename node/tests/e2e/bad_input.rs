@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use meridian_proto::admin::{CreateEnvironmentRequest, CreateProjectRequest, PublishRequest};
 use meridian_proto::config::Format;
+use meridian_testing::skip;
 use rustix::process::geteuid;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -213,7 +214,7 @@ fn start_with_unusable_data_directory_fails() {
     node.refuses_start(&[node.data_dir.to_str().unwrap(), "not a directory"]);
 
     if geteuid().is_root() {
-        println!("SKIPPED: a directory without permissions: root reads it all the same");
+        skip("a directory without permissions: root reads it all the same");
         return;
     }
     fs::remove_file(&node.data_dir).unwrap();
@@ -289,6 +290,7 @@ fn peer_of_other_cluster_is_refused() {
     let node = &mut stranger.nodes[0];
     node.start();
     node.wait_unready("belongs to cluster");
+    node.wait_says("belongs to cluster");
     let said = node.kill_and_read();
     assert!(said.contains("belongs to cluster \"acme\"") && said.contains("\"other\""), "{said}");
     let nodes = home.status();

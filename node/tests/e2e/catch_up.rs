@@ -7,6 +7,7 @@ use std::thread;
 
 use meridian_proto::flagd::FetchAllFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
+use meridian_testing::Timers;
 use serde_json::json;
 use tonic::{Code, Status};
 
@@ -97,8 +98,9 @@ struct Fixture {
     behind_link: [(&'static str, String); 2],
 }
 
-fn fixture() -> Fixture {
+fn fixture(timers_of_node_3: Timers) -> Fixture {
     let mut cluster = ManualCluster::new(3);
+    cluster.nodes[2].timers = timers_of_node_3;
     let back = cluster.joiner(1, "r1", "learner", "none").listen.peer;
     let link = Link::between(cluster.nodes[2].listen.peer, back);
     link.allow(usize::MAX);
@@ -107,7 +109,6 @@ fn fixture() -> Fixture {
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     cluster.nodes[2].start_with(&behind_link.each_ref().map(|(name, value)| (*name, value.as_str())));
     cluster.nodes.iter().for_each(Node::wait_ready);
-    cluster.transfer_leadership(1);
     cluster.meridian(&["project", "create", "shop"]).ok();
     cluster.meridian(&["env", "create", "shop/live"]).ok();
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
@@ -118,7 +119,7 @@ fn fixture() -> Fixture {
 
 #[test]
 fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
-    let Fixture { mut cluster, link, key, behind_link } = fixture();
+    let Fixture { mut cluster, link, key, behind_link } = fixture(Timers::NO_ELECTIONS);
     let mut agent = cluster.agent(0, &cluster.nodes[2].listen.grpc.to_string(), &key);
     agent.start();
     until("the agent has the flag", || value(&agent, &key).as_deref() == Some("old"));
@@ -158,7 +159,8 @@ fn hidden_index(node: &Node, key: &str) -> Option<f64> {
 
 /// Lets node 3 apply `step`, but not the publish after it, and then ends the other voters.
 fn lose_leader_after(step: impl FnOnce(&ManualCluster)) -> Fixture {
-    let mut fixture = fixture();
+    // Node 3 soon gives up on a lost leader. It causes no election, because the others refuse their votes.
+    let mut fixture = fixture(Timers::ELECTIONS);
     let Fixture { cluster, link, key, .. } = &mut fixture;
     cluster.meridian(&["env", "create", "shop/test"]).ok();
     link.allow(0);
@@ -184,6 +186,7 @@ fn node_that_loses_its_leader_on_the_way_keeps_its_old_state() {
     assert_eq!(value(&cluster.nodes[2], &key).as_deref(), Some("old"));
 
     link.allow(usize::MAX);
+    cluster.nodes[0].timers = Timers::ELECTIONS;
     cluster.nodes[0].start();
     until("node 3 has the present state", || value(&cluster.nodes[2], &key).as_deref() == Some("launched"));
 }

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 use std::{env, fs};
 
+use meridian_testing::skip;
+
 use super::support::{CommandOutput, ManualCluster, Node, SOON, eventually, meridian_with, until};
 
 const LIBRARIES: [&str; 3] = [
@@ -17,7 +19,7 @@ fn clock_jump_affects_neither_freshness_nor_order() {
     let given = env::var("FAKETIME_LIBRARY").ok();
     let known = LIBRARIES.into_iter().find(|path| Path::new(path).exists()).map(str::to_owned);
     let Some(library) = given.or(known) else {
-        println!("SKIPPED: libfaketime is not installed (Debian: apt-get install libfaketime)");
+        skip("libfaketime is not installed (Debian: apt-get install libfaketime)");
         return;
     };
     let directory = tempfile::tempdir().unwrap();
@@ -44,16 +46,14 @@ fn clock_jump_affects_neither_freshness_nor_order() {
 
     let secrets = key_and_token(&cluster).map(|(_, secret)| secret);
 
+    cluster.wait_equal();
     let mut version = 1;
     let mut publish_and_read = || {
         version += 1;
         cluster.publish(&version.to_string()).ok();
         for (node, secret) in cluster.nodes.iter().zip(secrets.iter().cycle()) {
             let line = ["get", "shop/live", "--linearizable", "--output", "json"];
-            let told = eventually("each node proves that it is fresh", SOON, || {
-                let ran = with_secret(node, secret, &line);
-                (ran.code == 0).then(|| ran.json())
-            });
+            let told = with_secret(node, secret, &line).json();
             assert_eq!(told["version"], version, "node {}", node.id);
         }
     };

@@ -137,6 +137,7 @@ fn cert_renew_keeps_the_authority() {
 #[test]
 fn serve_says_once_that_it_is_unoptimised() {
     let mut cluster = ManualCluster::new(1).start();
+    cluster.nodes[0].wait_says("ready to serve");
     let log = cluster.nodes[0].kill_and_read();
     let is_unoptimised = env!("MERIDIAN_OPT_LEVEL") == "0";
     assert_eq!(log.matches("not for production").count(), usize::from(is_unoptimised), "{log}");

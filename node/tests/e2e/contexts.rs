@@ -172,7 +172,7 @@ fn require_tls_sends_no_plaintext() {
     let bare = url(cluster).replace("http://", "");
     let run = |endpoint: &str, required: &str| {
         let variables = [("MERIDIAN_TOKEN", &*cluster.operator_token), ("MERIDIAN_REQUIRE_TLS", required)];
-        meridian_with(&variables, &["whoami", "--endpoints", endpoint, "--deadline", "3s"])
+        meridian_with(&variables, &["whoami", "--endpoints", endpoint])
     };
     run(&bare, "").ok();
     run(&bare, "0").ok();

@@ -5,9 +5,12 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use meridian_testing::Timers;
 use rustix::process::Signal;
 
-use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, reserve_ports, signal, until};
+use super::support::{
+    Cluster, Process, SOON, eventually, is_alive, meridian, patience, reserve_ports, signal, until,
+};
 
 #[test]
 fn dev_stop_leaves_no_process_or_file() {
@@ -40,7 +43,7 @@ fn dev_with_data_dir_resumes_cluster() {
     first.meridian(&["project", "create", "mine"]).ok();
     assert_eq!(first.stop().code(), Some(0));
 
-    let second = Cluster::start_at(0, &["--data-dir", kept.to_str().unwrap()]);
+    let second = Cluster::start_at(0, Timers::ELECTIONS, &["--data-dir", kept.to_str().unwrap()]);
     assert_eq!(second.grpc, first.grpc);
     assert_eq!((&second.sdk_key, &second.operator_token), (&first.sdk_key, &first.operator_token));
     assert!(second.meridian(&["project", "list"]).ok().contains("mine"));
@@ -94,7 +97,7 @@ fn dev_fourth_region_and_spare_node_join_as_learners() {
 
     let _more = cluster.start_spare();
     until("the spare node joins", || roles().len() == 5);
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
+    cluster.meridian(&["status", "--wait", "healthy"]).ok();
 }
 
 #[test]
@@ -156,7 +159,13 @@ fn dev_suggestions_work_when_pasted_with_a_space_in_the_path() {
     let in_backticks = banner.iter().filter_map(|line| line.split('`').nth(1));
     let script = Vec::from_iter(indented.chain(in_backticks)).join("\n");
     let mut shell = Command::new("sh");
-    let pasted = shell.args(["-ec", &script]).env_clear().env("HOME", directory.path()).output().unwrap();
+    let pasted = shell
+        .args(["-ec", &script])
+        .env_clear()
+        .envs(patience())
+        .env("HOME", directory.path())
+        .output()
+        .unwrap();
     let printed = String::from_utf8_lossy(&pasted.stdout);
     assert!(pasted.status.success(), "{script}: {pasted:?}");
     assert!(printed.contains("new_search") && printed.contains("# Quick start"), "{printed}");

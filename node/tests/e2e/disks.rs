@@ -6,12 +6,15 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use meridian_ctl::exit;
+use meridian_testing::skip;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
-use super::support::{ManualCluster, Node, OPERATOR_TOKEN, file, http_get_with, until};
+use super::support::{
+    LAPSE, ManualCluster, Node, OPERATOR_TOKEN, SOON, eventually, file, http_get_with, until,
+};
 
 /// Killed on drop.
-struct Tool(Child);
+pub(crate) struct Tool(Child);
 
 impl Drop for Tool {
     fn drop(&mut self) {
@@ -21,13 +24,13 @@ impl Drop for Tool {
 }
 
 /// A file system for one node. A shell holds it in a mount namespace, and the node reaches it through `/proc`.
-struct SmallDisk {
+pub(crate) struct SmallDisk {
     shell: Tool,
     root: PathBuf,
 }
 
 impl SmallDisk {
-    fn of(node: &Node) -> Option<Self> {
+    pub(crate) fn of(node: &Node) -> Option<Self> {
         let mount = node.data_dir.with_extension("disk");
         fs::create_dir(&mount).unwrap();
         let mut shell = Command::new("unshare");
@@ -56,7 +59,7 @@ impl SmallDisk {
 }
 
 /// Injects a fault into the syncs of the log that is open now.
-fn inject(node: &Node, fault: &str) -> Option<Tool> {
+pub(crate) fn inject(node: &Node, fault: &str) -> Option<Tool> {
     let mut threads = fs::read_dir(format!("/proc/{}/task", node.pid())).ok()?.flatten();
     let is_writer = |name: String| name.starts_with("chunked_wal");
     let writer = threads.find(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(is_writer));
@@ -65,7 +68,7 @@ fn inject(node: &Node, fault: &str) -> Option<Tool> {
 }
 
 /// Delays each sync of a directory and each read of the log, in all threads. Snapshots use the same calls.
-fn delay_directories_and_reads(node: &Node, delay: &str) -> Option<Tool> {
+pub(crate) fn delay_directories_and_reads(node: &Node, delay: &str) -> Option<Tool> {
     let fault = format!("inject=fsync,pread64:delay_enter={delay}");
     let trace = node.data_dir.with_extension("trace");
     let pid = node.pid().to_string();
@@ -73,7 +76,7 @@ fn delay_directories_and_reads(node: &Node, delay: &str) -> Option<Tool> {
 }
 
 /// Counts the delayed calls whose line in the trace has both texts.
-fn count_delayed(node: &Node, call: &str, file: &str) -> usize {
+pub(crate) fn count_delayed(node: &Node, call: &str, file: &str) -> usize {
     let trace = fs::read_to_string(node.data_dir.with_extension("trace")).unwrap();
     trace.lines().filter(|line| line.contains(call) && line.contains(file)).count()
 }
@@ -93,15 +96,21 @@ fn first_release(node: &Node) -> String {
     http_get_with(&node.listen.http.to_string(), path, &[&token]).unwrap().1
 }
 
+/// The manual says to retry after the exit code `busy`.
+fn publish_when_there_is_room(cluster: &ManualCluster, document: &str) {
+    let publish = || Some(cluster.publish(document)).filter(|ran| ran.code != i32::from(exit::BUSY));
+    eventually("the disks have room", SOON, publish).ok();
+}
+
 fn wait_read_only(node: &Node, expected: bool) {
     until("the metric follows the disk", || node.metric("meridian_read_only") == Some(expected.into()));
 }
 
 #[test]
 fn full_disks_refuse_publishes_serve_reads_and_recover() {
-    let cluster = ManualCluster::new(3);
+    let cluster = ManualCluster::new(3).with_elections();
     let Some(disks) = cluster.nodes.iter().map(SmallDisk::of).collect::<Option<Vec<_>>>() else {
-        return println!("SKIPPED: cannot mount a file system in a user namespace");
+        return skip("cannot mount a file system in a user namespace");
     };
     let mut cluster = cluster.start();
     cluster.seed_release("1");
@@ -111,7 +120,7 @@ fn full_disks_refuse_publishes_serve_reads_and_recover() {
     let leader = cluster.leader();
     disks[leader].fill();
     wait_read_only(&cluster.nodes[leader], true);
-    cluster.nodes[leader].meridian(&["project", "create", "other", "--deadline", "20s"]).ok();
+    cluster.nodes[leader].meridian(&["project", "create", "other"]).ok();
 
     disks.iter().for_each(SmallDisk::fill);
     cluster.nodes.iter().for_each(|node| wait_read_only(node, true));
@@ -123,7 +132,7 @@ fn full_disks_refuse_publishes_serve_reads_and_recover() {
 
     disks.iter().for_each(SmallDisk::free);
     cluster.nodes.iter().for_each(|node| wait_read_only(node, false));
-    until("a publish works", || cluster.publish("3").code == 0);
+    publish_when_there_is_room(&cluster, "3");
     cluster.nodes.iter().for_each(|node| node.wait_serves("3"));
     cluster.wait_equal();
 }
@@ -132,7 +141,7 @@ fn full_disks_refuse_publishes_serve_reads_and_recover() {
 fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     let cluster = ManualCluster::new(3);
     let Some(disks) = cluster.nodes.iter().map(SmallDisk::of).collect::<Option<Vec<_>>>() else {
-        return println!("SKIPPED: cannot mount a file system in a user namespace");
+        return skip("cannot mount a file system in a user namespace");
     };
     let cluster = cluster.start();
     let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
@@ -175,27 +184,27 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     run("flag enable pay/live checkout").ok();
     run("rollback shop/live --to 1").ok();
     run("env set shop/live --keep-releases 2").ok();
-    until("publishes pass again", || cluster.publish("3").code == 0);
+    publish_when_there_is_room(&cluster, "3");
     assert!(cluster.nodes.iter().all(|node| node.metric("meridian_raft_restarts_total") == Some(0.0)));
 }
 
 #[test]
 fn backup_waits_while_the_node_makes_progress() {
     let cluster = ManualCluster::seeded(1, "1");
-    for _ in 0..8 {
+    for _ in 0..10 {
         let noise = String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(500_000));
         cluster.publish(&format!("\"{noise}\"")).ok();
     }
     let node = &cluster.nodes[0];
-    let backup = |name| {
+    let backup = |name, deadline| {
         cluster.meridian(&[
             "backup",
             node.data_dir.with_extension(name).to_str().unwrap(),
             "--deadline",
-            "4s",
+            deadline,
         ])
     };
-    backup("first").ok();
+    backup("first", "2m").ok();
     let delay_reads = |delay: &str| {
         let fault = format!("inject=pread64:delay_enter={delay}");
         attach(&["-f", "-o", "/dev/null", "-e", "trace=pread64", "-e", &fault, "-p", &node.pid().to_string()])
@@ -204,22 +213,22 @@ fn backup_waits_while_the_node_makes_progress() {
     let outdate = || cluster.meridian(&["key", "create", "shop/live"]).ok();
 
     outdate();
-    let Some(slow) = delay_reads("700ms") else { return println!("SKIPPED: strace cannot attach") };
+    let Some(slow) = delay_reads("700ms") else { return skip("strace cannot attach") };
     let before = revision();
-    backup("slow").ok();
+    backup("slow", LAPSE).ok();
     assert!(revision() > before);
     drop(slow);
 
     outdate();
     let _hung = delay_reads("1000s").unwrap();
-    backup("hung").fails(1, &["no answer in time"]);
+    backup("hung", LAPSE).fails(1, &["no answer in time"]);
 }
 
 #[test]
 fn node_and_edge_start_on_read_only_disks_and_recover() {
     let cluster = ManualCluster::new(1);
     let Some(disk) = SmallDisk::of(&cluster.nodes[0]) else {
-        return println!("SKIPPED: cannot mount a file system in a user namespace");
+        return skip("cannot mount a file system in a user namespace");
     };
     let mut cluster = cluster.start();
     cluster.seed_release("1");
@@ -249,7 +258,7 @@ fn node_and_edge_start_on_read_only_disks_and_recover() {
 fn failed_sync_restarts_raft_and_loses_no_publish() {
     let cluster = ManualCluster::seeded(1, "1");
     let node = &cluster.nodes[0];
-    let Some(_strace) = inject(node, "error=EIO") else { return println!("SKIPPED: strace cannot attach") };
+    let Some(_strace) = inject(node, "error=EIO") else { return skip("strace cannot attach") };
     until("Raft restarts", || {
         assert_eq!(node.meridian(&["get", "shop/live"]).ok(), "1");
         node.metric("meridian_raft_restarts_total") == Some(1.0)
@@ -258,26 +267,8 @@ fn failed_sync_restarts_raft_and_loses_no_publish() {
     assert_eq!(first_release(node), "1");
 }
 
-#[test]
-fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
-    let cluster = ManualCluster::seeded(3, "1");
-    let stalls: Option<Vec<_>> = cluster.nodes.iter().map(|node| inject(node, "delay_enter=60s")).collect();
-    let Some(stalls) = stalls else { return println!("SKIPPED: strace cannot attach") };
-    until("status names the disks", || cluster.meridian(&["status"]).ok().matches("is slow").count() == 3);
-    assert_eq!(cluster.meridian(&["get", "shop/live", "--linearizable"]).ok(), "1");
-    cluster.publish_within("2", "1s").fails(exit::OUTCOME_UNKNOWN.into(), &[]);
-    drop(stalls);
-    cluster.publish("3").ok();
-}
-
-#[test]
-fn slow_sync_of_a_new_log_file_keeps_the_leader() {
-    // strace slows a node on a busy machine by seconds. A follower campaigns after 6 s, which each delay still exceeds.
-    let timers = [
-        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "2900"),
-        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "3000"),
-    ];
-    publish_on_slow_disks(&ManualCluster::new(3).start_with(&timers), "7s", 1);
+pub(crate) fn terms(nodes: &[Node]) -> Vec<f64> {
+    nodes.iter().map(|node| node.metric("meridian_raft_term").unwrap()).collect()
 }
 
 #[test]
@@ -298,17 +289,16 @@ fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
     nodes.iter().for_each(|node| node.wait_serves("1"));
     let delays = nodes.iter().map(|node| delay_directories_and_reads(node, delay));
     let Some(_delays) = delays.collect::<Option<Vec<_>>>() else {
-        return println!("SKIPPED: strace cannot attach");
+        return skip("strace cannot attach");
     };
-    let terms = || Vec::from_iter(nodes.iter().map(|node| node.metric("meridian_raft_term").unwrap()));
-    let first_terms = terms();
+    let first_terms = terms(nodes);
     let mut random = fastrand::Rng::with_seed(1);
     // It compresses to 3 MB.
     let noise = String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(4_100_000));
     let publishes = (files << 26) / 3_000_000 + 1;
     for number in 1..=publishes {
         cluster.publish_within(&format!(r#"[{number},"{noise}"]"#), "2m").ok();
-        assert_eq!(terms(), first_terms, "after publish {number}");
+        assert_eq!(terms(nodes), first_terms, "after publish {number}");
     }
     cluster.publish_within("2", "2m").ok();
     for node in nodes {
@@ -321,7 +311,7 @@ fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
         );
         assert!(syncs >= files, "the test does not reach the sync of the directory");
     }
-    assert_eq!(terms(), first_terms);
+    assert_eq!(terms(nodes), first_terms);
 }
 
 #[test]
@@ -340,7 +330,7 @@ fn edge_with_a_hung_disk_serves_changes_and_writes_them_later() {
     let (fault, pid) = ("inject=fdatasync:delay_enter=1000s", edge.pid().to_string());
     let Some(strace) = attach(&["-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", fault, "-p", &pid])
     else {
-        return println!("SKIPPED: strace cannot attach");
+        return skip("strace cannot attach");
     };
     for document in ["2", "3", "4"] {
         cluster.publish(document).ok();

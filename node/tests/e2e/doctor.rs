@@ -56,7 +56,7 @@ fn doctor_healthy_cluster_exits_with_0() {
         ("votes", "ok", "r1 1, r2 1, r3 1"),
         ("members", "ok", "all 3 answer"),
         ("versions", "ok", env!("CARGO_PKG_VERSION")),
-        ("latency", "ok", "the timers allow 600 ms"),
+        ("latency", "ok", "the timers allow 12040 ms"),
         ("disk", "ok", "are free"),
         ("configuration", "warning", "node 1, node 2, node 3: insecure = true"),
     ];

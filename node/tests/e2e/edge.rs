@@ -4,12 +4,14 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{CommandOutput, ManualCluster, Node, Process, SOON, eventually, meridian_with};
+use super::support::{
+    CommandOutput, LAPSE, ManualCluster, Node, Process, SOON, Staleness, eventually, meridian_with,
+};
 
 /// Reads `shop/live` from this edge alone, with an SDK key.
 fn read(edge: &Node, key: &str, demands: &[&str]) -> CommandOutput {
     let endpoint = edge.listen.grpc.to_string();
-    let line = [&["get", "shop/live", "--output", "json", "--deadline", "5s"], demands].concat();
+    let line = [&["get", "shop/live", "--output", "json"], demands].concat();
     meridian_with(&[("MERIDIAN_ENDPOINTS", &endpoint), ("MERIDIAN_TOKEN", key)], &line)
 }
 
@@ -45,11 +47,12 @@ fn edge_serves_without_upstream_and_catches_up() {
         cluster.nodes.iter().map(|node| format!("r{}={}", node.id, node.listen.grpc)).collect();
     let mut near = cluster.edge(0, &regions.join(","), &token);
     let mut far = cluster.edge(1, &near.listen.grpc.to_string(), &token);
+    far.staleness = Staleness::AfterFiveSeconds;
 
     // The far edge reports that it waits for the near one.
     far.start();
     let waits = far.wait_unready("no copy of the state");
-    assert!(read(&far, &key, &[]).code == 7, "{waits:?}");
+    assert!(read(&far, &key, &["--deadline", "1s"]).code == 7, "{waits:?}");
     near.start();
     far.wait_ready();
     let of_region = cluster.nodes[0].meridian(&["get", "shop/live", "--output", "json"]).json();
@@ -69,8 +72,8 @@ fn edge_serves_without_upstream_and_catches_up() {
     near.kill();
     let old = serves(&far, &key, 2, true);
     let staleness_ms = old["staleness_ms"].as_u64().expect("the edge has had an upstream");
-    assert!(staleness_ms >= 2_000, "{old}");
-    read(&far, &key, &["--max-staleness", "1s"]).fails(9, &["version 2"]);
+    assert!(staleness_ms >= 5_000, "{old}");
+    read(&far, &key, &["--max-staleness", "1s", "--deadline", LAPSE]).fails(9, &["version 2"]);
     eventually("health says so too", SOON, || far.http("/freshz").filter(|(status, _)| *status == 503));
     assert!(far.is_ready(), "a stale edge stays ready");
 
@@ -79,11 +82,10 @@ fn edge_serves_without_upstream_and_catches_up() {
     far.start_ready();
     let alone = serves(&far, &key, 2, true);
     assert_eq!((&alone["document"], &alone["staleness_ms"]), (&2.into(), &Value::Null), "{alone}");
-    read(&far, &key, &["--max-staleness", "1h"]).fails(9, &["version 2"]);
+    read(&far, &key, &["--max-staleness", "1h", "--deadline", LAPSE]).fails(9, &["version 2"]);
 
     // The cluster moves on. The far edge still has no upstream and stays degraded.
-    cluster.nodes.iter_mut().for_each(Node::start);
-    cluster.nodes.iter().for_each(Node::wait_ready);
+    let cluster = cluster.with_elections().start();
     cluster.publish("3").ok();
     assert_eq!(serves(&far, &key, 2, true)["staleness_ms"], Value::Null);
     near.start();
@@ -123,6 +125,7 @@ fn edge_with_unusable_upstream_reports_reason() {
         follower.start();
         follower.wait_unready(says);
         // The log escapes quotes.
+        follower.wait_says(says.split('"').next().unwrap());
         let log = follower.kill_and_read().replace("\\\"", "\"");
         assert!(log.contains(says) && !log.contains(token), "{log}");
     }

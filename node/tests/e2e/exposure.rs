@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::support::{
-    JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN, http_exchange, meridian, reserve_ports, until,
+    JOIN_TOKEN, LAPSE, ManualCluster, Node, OPERATOR_TOKEN, http_exchange, meridian, reserve_ports, until,
 };
 
 #[test]
@@ -15,7 +15,7 @@ fn sdk_listener_serves_reads_and_refuses_operators_and_edges() {
     let ask = |line: &[&str]| cluster.meridian(&[line, &["--endpoints", &public]].concat());
     assert_eq!(ask(&["get", "shop/live"]).ok(), "1");
     until("the port reports ready", || ask(&["health"]).code == 0);
-    ask(&["project", "create", "other", "--deadline", "3s"]).fails(7, &["serves only SDKs", "listen.grpc"]);
+    ask(&["project", "create", "other", "--deadline", LAPSE]).fails(7, &["serves only SDKs", "listen.grpc"]);
     let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
     let mut edge = cluster.edge(0, &public, token.trim());
     edge.start();
@@ -81,7 +81,7 @@ fn hidden_names_need_a_token_that_may_read_them() {
     edge.start_with(&HIDDEN);
     edge.wait_ready();
     let names_upstream = |token: &str| {
-        let refused = edge.meridian(&["project", "list", "--token", token, "--deadline", "3s"]);
+        let refused = edge.meridian(&["project", "list", "--token", token]);
         assert!(refused.stderr.contains("this is an edge"), "{}", refused.stderr);
         refused.stderr.contains(&upstream)
     };
@@ -127,5 +127,7 @@ fn node_with_learner_certificate_serves_and_gets_no_vote() {
 
     learner.kill();
     start(&mut learner, directory, "voters");
-    until("the node is promoted with its new certificate", || promote().code == 0);
+    learner.wait_ready();
+    cluster.wait_healthy();
+    promote().ok();
 }

@@ -3,12 +3,12 @@
 
 use rustix::process::Signal;
 
-use super::support::{ManualCluster, Process, signal, until};
+use super::support::{Cut, ManualCluster, NO_PAUSES, Process, Staleness, signal, until};
 
 #[test]
 fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
-    let mut cluster = ManualCluster::seeded(3, "1");
-    cluster.meridian(&["status", "--wait", "healthy"]).ok();
+    let mut cluster = ManualCluster::new(3).with_staleness().start_seeded("1");
+    cluster.wait_healthy();
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
     let token = cluster.meridian(&["operator", "create", "edges", "--role", "edge"]).ok().trim().to_owned();
     let leader = cluster.leader();
@@ -22,18 +22,17 @@ fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
         Process::start_with(&variables, ["follow", "shop/live", file.to_str().unwrap(), "--output", "json"]),
     ];
     let mut edge = cluster.edge(0, &endpoints, &token);
+    edge.staleness = Staleness::AfterFiveSeconds;
     edge.start_ready();
     readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 1));
 
-    let id = (apart + 1).to_string();
-    let is_cut = || cluster.nodes[apart].metric("meridian_drill_cut_peers") > Some(0.0);
-    let mut drill = cluster.start_drill(&["peer-cut", &id], is_cut);
+    let cut = Cut::between(&cluster.nodes[apart], &[leader, bystander].map(|index| index as u64 + 1));
     cluster.publish("2").ok();
     readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 2));
     let at_edge = ["get", "shop/live", "--token", &key, "--at-least-version", "2"];
     until("the edge has it", || edge.meridian(&at_edge).code == 0);
 
-    drill.kill();
+    drop(cut);
     cluster.nodes[leader].kill();
     cluster.nodes[apart].kill();
     for reader in &mut readers {
@@ -44,13 +43,19 @@ fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
 
 #[test]
 fn paused_leader_names_the_cause_of_the_election() {
-    let cluster = ManualCluster::seeded(3, "1");
+    let cluster = ManualCluster::new(3).with_elections().start_with(&[NO_PAUSES]);
     let leader = cluster.leader();
     let follower = &cluster.nodes[(leader + 1) % 3];
     let leader = &cluster.nodes[leader];
-    let term = leader.metric("meridian_raft_term");
     signal(leader.pid(), Signal::STOP);
-    until("the others elect a leader", || follower.metric("meridian_raft_term") > term);
+    until("the others have a leader", || {
+        let status = follower.meridian(&["status", "--output", "json"]).json();
+        status["nodes"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|node| node["is_leader"] == true && node["id"] != leader.id)
+    });
     signal(leader.pid(), Signal::CONT);
     leader.wait_says("raft's thread was late by more than a heartbeat");
 }

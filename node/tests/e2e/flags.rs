@@ -2,11 +2,12 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, ManualCluster, Team, file, http_get_with, http_post_with, shared, until};
+use crate::support::{
+    Fixture, ManualCluster, SOON, Team, file, http_get_with, http_post_with, shared, until,
+};
 
 fn flag(default: &str) -> Value {
     json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": default})
@@ -332,7 +333,7 @@ fn console_has_the_rollouts_of_all_projects_that_a_token_sees() {
     own.run("project create aardvark").ok();
     let token = own.run("operator create watcher --role reader --project aardvark --project zebra").ok();
     let mut stream = TcpStream::connect(&own.cluster.admin["solo"]).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
     write!(stream, "GET /console/events HTTP/1.0\r\nauthorization: Bearer {}\r\n\r\n", token.trim()).unwrap();
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap).take(100);
     let data = lines.find(|line| line == "event: overview").and_then(|_| lines.next()).unwrap();
@@ -343,7 +344,7 @@ fn console_has_the_rollouts_of_all_projects_that_a_token_sees() {
 
 #[test]
 fn node_without_a_leader_says_that_its_list_may_be_old() {
-    let mut cluster = ManualCluster::seeded(3, r#"{"cart":{"enabled":true}}"#);
+    let mut cluster = ManualCluster::new(3).with_staleness().start_seeded(r#"{"cart":{"enabled":true}}"#);
     cluster.wait_equal();
     let list = ["flag", "list", "shop/live", "--output", "json"];
     until("the list is fresh", || cluster.nodes[0].meridian(&list).stdout.contains(r#""stale":false"#));

@@ -48,7 +48,7 @@ fn follow_failed_check_reverts_rollout() {
     let (at, mut follow) = following("judged", &["--check", "! grep 3 {}"]);
     at.cluster.publish(&at.environment, "json", "[2]", &["--now", "--reason", "seed"]).ok();
     assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
-    let waited = at.cluster.publish(&at.environment, "json", "[3]", &["--wait", "--wait-for", "60s"]);
+    let waited = at.cluster.publish(&at.environment, "json", "[3]", &["--wait", "--wait-for", "2m"]);
     assert!(
         waited.code == 13 && waited.stderr.contains("rejected") && waited.stderr.contains("[3]"),
         "{waited:?}"

@@ -152,7 +152,7 @@ fn history_protects_below_state_version_4() {
     let files = tempfile::tempdir().unwrap();
     fs::create_dir(files.path().join("shop")).unwrap();
     fs::write(files.path().join("shop/live.json"), shop(10, 1).to_string()).unwrap();
-    let apply = ["apply", files.path().to_str().unwrap(), "--deadline", "1m"];
+    let apply = ["apply", files.path().to_str().unwrap()];
     cluster.meridian(&apply).ok();
     cluster.meridian(&["flag", "disable", "shop/live", "cart"]).ok();
     cluster.meridian(&apply).fails(4, &["entry/cart was changed by hand (version 2"]);

@@ -10,7 +10,7 @@ use crate::support::{CommandOutput, Fixture, until};
 /// Runs `meanwhile` once the command has published `PROJECT/free`, which shows that it has checked its plan.
 fn waiting(at: &Fixture, line: &str, meanwhile: impl FnOnce()) -> CommandOutput {
     thread::scope(|scope| {
-        let apply = scope.spawn(|| at.run(&format!("{line} --wait-for 30s")));
+        let apply = scope.spawn(|| at.run(&format!("{line} --wait-for 2m")));
         let free = at.environment.replace("/live", "/free");
         until("the free environment is published", || {
             apply.is_finished() || at.run(&format!("get {free}")).code == 0

@@ -4,9 +4,12 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 use meridian::commands::dev::Ports;
+use meridian_testing::Timers;
 use serde_json::Value;
 
-use crate::support::{CommandOutput, Process, SOON, eventually, meridian_with, reserve_ports, until};
+use crate::support::{
+    CommandOutput, LAPSE, Process, SOON, Staleness, eventually, http_get, meridian_with, reserve_ports, until,
+};
 
 /// The machines are `10.1.0.5` to `10.6.0.5`.
 const MACHINES: usize = 6;
@@ -14,10 +17,15 @@ const MACHINES: usize = 6;
 const INIT: &str = "meridian init ./cluster --cluster-id acme --profile wan --join-token --output json \
     --node 1=us-east/a@10.1.0.5 --node 2=eu-west/a@10.2.0.5 --node 3=ap-south/a@10.3.0.5";
 
-/// Added to the founders' `[raft]`, so that a busy machine causes no elections. Variables cannot serve here,
-/// because `init --add` copies the settings from a file.
-const SLOW_TIMERS: &str =
-    "[raft]\nheartbeat_interval_ms = 400\nelection_timeout_min_ms = 2000\nelection_timeout_max_ms = 2500";
+/// Replaces the founders' `[raft]`. Variables cannot serve here, because `init --add` copies the settings from a file.
+fn raft_section() -> String {
+    let Timers { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } =
+        Timers::NO_ELECTIONS;
+    format!(
+        "[raft]\nheartbeat_interval_ms = {heartbeat_interval_ms}\nelection_timeout_min_ms = {election_timeout_min_ms}\n\
+         election_timeout_max_ms = {election_timeout_max_ms}"
+    )
+}
 
 /// An operator's shell, in which each machine is a block of ports on loopback.
 struct Shell {
@@ -43,7 +51,7 @@ impl Shell {
         fs::write(shell.local("./join-token"), text("join_token")).unwrap();
         for node in 1..=3 {
             let file = shell.local(&format!("./cluster/node-{node}/node.toml"));
-            fs::write(&file, fs::read_to_string(&file).unwrap().replace("[raft]", SLOW_TIMERS)).unwrap();
+            fs::write(&file, fs::read_to_string(&file).unwrap().replace("[raft]", &raft_section())).unwrap();
             shell.follow(&format!("meridian serve --config ./cluster/node-{node}/node.toml"));
         }
         shell.wait_healthy();
@@ -72,22 +80,24 @@ impl Shell {
     }
 
     fn start(&self, line: &str) -> Process {
-        Process::start(self.words(line).iter().map(String::as_str).chain(["--until-stdin-closes"]))
+        Process::start_with(
+            &Staleness::Never.variables(),
+            self.words(line).iter().map(String::as_str).chain(["--until-stdin-closes"]),
+        )
     }
 
-    /// Types a line. Repeats a command that fails, because an operator waits until a node has caught up.
+    /// Types a line. A node that it starts listens afterwards.
+    #[track_caller]
     fn follow(&mut self, line: &str) -> String {
-        if line.starts_with("meridian serve ") {
-            self.daemons.push(self.start(line));
-            return String::new();
+        if !line.starts_with("meridian serve ") {
+            return self.run(line).ok();
         }
-        eventually(line, SOON, || {
-            let ran = self.run(line);
-            (ran.code == 0).then_some(ran.stdout).or_else(|| {
-                println!("{line}: {}", ran.stderr);
-                None
-            })
-        })
+        self.daemons.push(self.start(line));
+        let machine =
+            (0..MACHINES).find(|machine| line.contains(&format!("/node-{}/", machine + 1))).unwrap();
+        let admin = self.ports.of_region(machine).admin.to_string();
+        until("the node listens", || http_get(&admin, "/livez").is_some());
+        String::new()
     }
 
     /// Types the commands that a command has printed as the next steps.
@@ -98,7 +108,7 @@ impl Shell {
     }
 
     fn wait_healthy(&self) {
-        self.run("meridian status --wait healthy --timeout 60s").ok();
+        self.run("meridian status --wait healthy --timeout 2m").ok();
     }
 
     fn members(&self, role: &str) -> Vec<u64> {
@@ -146,17 +156,17 @@ fn node_with_other_settings_gets_no_vote_until_they_agree() {
     let file = shell.local("./cluster/node-4/node.toml");
     let steps = shell.follow("meridian init ./cluster --add 4=us-east/b@10.4.0.5 --role voter");
     let right = fs::read_to_string(&file).unwrap();
-    let other_lease = right.replace("max_ms = 2500", "max_ms = 2600");
+    let lease_ms = Timers::NO_ELECTIONS.election_timeout_max_ms;
+    let other_lease = right.replace(&format!("max_ms = {lease_ms}"), "max_ms = 45000");
     let mut wrong: toml::Table = other_lease.parse().unwrap();
     wrong.remove("auth");
     fs::write(&file, wrong.to_string()).unwrap();
     shell.follow_steps(&steps);
-    until("the promotion is refused for the settings", || {
-        let refusal = shell.run("meridian member promote 4 --force").fails(1, &[]);
-        ["`auth.operator_token_sha256` lacks", "`raft.profile`", "2600 ms and not 2500"]
-            .iter()
-            .all(|part| refusal.contains(part))
-    });
+    shell.wait_healthy();
+    let leases = format!("45000 ms and not {lease_ms}");
+    shell
+        .run("meridian member promote 4 --force")
+        .fails(1, &["`auth.operator_token_sha256` lacks", "`raft.profile`", &leases]);
     let unfit = shell.daemons.pop();
 
     // The waiting node does not hold up two others.
@@ -170,6 +180,7 @@ fn node_with_other_settings_gets_no_vote_until_they_agree() {
     drop(unfit);
     fs::write(&file, other_lease).unwrap();
     shell.follow("meridian serve --config ./cluster/node-4/node.toml");
+    shell.wait_healthy();
     let forced = shell.follow("meridian member replace 6 4 --force --dry-run");
     assert!(
         forced.contains("overridden by --force: node 4 differs from the leader (`raft.profile`"),
@@ -178,6 +189,7 @@ fn node_with_other_settings_gets_no_vote_until_they_agree() {
     shell.daemons.pop();
     fs::write(&file, right).unwrap();
     shell.follow("meridian serve --config ./cluster/node-4/node.toml");
+    shell.wait_healthy();
     shell.follow("meridian member replace 6 4");
 }
 
@@ -196,10 +208,9 @@ fn advice_leads_a_node_in_out_of_service_and_away() {
     shell.follow(&advice(&node.said(), "meridian member add "));
     node.wait_says("ready to serve");
 
-    until("only the even number speaks against the vote", || {
-        let refusal = shell.run("meridian member promote 4").fails(1, &["`--force`"]);
-        !refusal.contains("node 4 ")
-    });
+    shell.wait_healthy();
+    let refusal = shell.run("meridian member promote 4").fails(1, &["`--force`"]);
+    assert!(!refusal.contains("node 4 "), "only the even number speaks against the vote: {refusal}");
     shell.follow("meridian member promote 4 --force");
     shell.follow(&doctor(&shell, "meridian member demote").replace("NODE", "4"));
     assert_eq!(shell.members("learner"), [4]);
@@ -213,8 +224,8 @@ fn advice_leads_a_node_in_out_of_service_and_away() {
     shell.wait_healthy();
     assert_eq!(shell.members("learner"), [0; 0]);
 
-    shell.daemons.drain(1..);
-    let refused = shell.run("meridian project create shop --deadline 3s");
+    shell.daemons.drain(..2);
+    let refused = shell.run(&format!("meridian project create shop --deadline {LAPSE}"));
     until("the advice leads to the cause", || {
         shell.run(&advice(&refused.stderr, "meridian status")).stdout.contains("quorum lost")
     });

@@ -13,7 +13,7 @@ fn healthz(node: &Node) -> u16 {
 
 #[test]
 fn health_without_peers_separates_live_ready_and_fresh() {
-    let mut cluster = ManualCluster::new(2);
+    let mut cluster = ManualCluster::new(2).with_staleness();
     let [node, peer] = &mut cluster.nodes[..] else { unreachable!() };
     health(node, "live").fails(1, &["is not live"]);
     meridian(&["health", "live"]).fails(2, &["--admin"]);
@@ -62,13 +62,14 @@ fn node_joining_drained_region_is_live_and_drained() {
     health(&joined, "live").ok();
     assert_eq!(healthz(&joined), 503);
     cluster.meridian(&["undrain", "--region", "r2"]).ok();
+    joined.wait_ready();
     joined.wait_serves("1");
 }
 
 #[test]
 fn node_joining_during_abandoned_drill_returns_to_service() {
     let cluster = ManualCluster::seeded(3, "1");
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
+    cluster.wait_healthy();
     let mut drill = cluster.start_drill(&["region-drain", "r2"], || !cluster.nodes[1].is_ready());
     cluster.nodes[1].wait_unready("drain");
     let joined = join_drained(&cluster);

@@ -16,7 +16,7 @@ fn refusals_during_a_rollout_name_whole_commands() {
     team.ann.publish(11, 1, "").ok();
     team.ann.run("rollout pause ENV --reason lunch").ok();
     let paused = team.bob.publish(12, 1, "").fails(4, &["lunch"]);
-    let late = team.bob.run("rollout wait ENV --wait-for 1s").fails(11, &["the rollout waits"]);
+    let late = team.bob.run("rollout wait ENV --version 2 --wait-for 1s").fails(11, &["the rollout waits"]);
     assert_eq!(advised(&late, "rollout resume"), advised(&paused, "rollout resume"));
     team.bob.run(advised(&paused, "rollout resume")).ok();
 

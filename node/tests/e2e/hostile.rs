@@ -1,7 +1,7 @@
 //! Abusive clients are disconnected in bounded time and counted, while a bystander is served.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -12,35 +12,36 @@ use tokio::net::{TcpSocket, TcpStream};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use super::support::{SOON, bearer, stretched, until};
+use super::support::{SOON, bearer, until};
 
-mod frames;
-mod target;
+pub(crate) mod frames;
+pub(crate) mod target;
 mod tls;
 
-use frames::{
-    CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, PRIORITY, RST_STREAM, SETTINGS,
-    WINDOW_UPDATE, call, field, frame, hello, message, post,
-};
+use frames::{PING, PREFACE, call, frame, hello, message, post};
 use target::{Target, connect_from};
 
 /// Small enough for any window.
-const DOCUMENT: &str = "\"a config\"";
+pub(crate) const DOCUMENT: &str = "\"a config\"";
 
-/// Normal variation of resident memory.
-const NOISE_BYTES: u64 = 48 << 20;
+/// A test shortens only the timeout that ends its attack, because the bystander has to meet it too.
+const SHORT_TIMEOUT_MS: &str = "3000";
+
+const SHORT_HEADER_TIMEOUT: (&str, &str) = ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", SHORT_TIMEOUT_MS);
+
+const SHORT_FLOOR_GRACE: (&str, &str) = ("MERIDIAN_LIMITS__FLOOR_GRACE_MS", SHORT_TIMEOUT_MS);
 
 /// Asserts that the node ends the attack, counts it `at_least` times, and keeps serving the bystander.
-async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, attack: impl Future) {
+pub(crate) async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, attack: impl Future) {
     let before = target.refused(listener, reason);
     let bystander = target.bystander().await;
-    tokio::time::timeout(stretched(SOON), attack).await.expect("the node ends the attack");
+    tokio::time::timeout(SOON, attack).await.expect("the node ends the attack");
     target.wait_refused(listener, reason, before + at_least);
     bystander.was_served().await;
 }
 
 /// Sends until the node closes the connection, and returns the bytes received.
-async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+pub(crate) async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let (mut read, mut write) = TcpStream::connect(address).await.unwrap().into_split();
     let mut received = Vec::new();
     let speak = async {
@@ -62,7 +63,7 @@ async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<
 
 /// Sends `first` and then repeats `then`, one byte at a time, until the node closes the connection.
 async fn trickle(address: SocketAddr, first: &[u8], then: &[u8]) {
-    const SEND_INTERVAL: Duration = Duration::from_millis(50);
+    const SEND_INTERVAL: Duration = Duration::from_millis(150);
     let mut socket = TcpStream::connect(address).await.unwrap();
     let _ = socket.set_nodelay(true);
     for byte in first.iter().chain(then.iter().cycle()) {
@@ -76,7 +77,7 @@ async fn trickle(address: SocketAddr, first: &[u8], then: &[u8]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_headers_time_out() {
     const EACH: usize = 50;
-    let target = Target::start(&[], DOCUMENT);
+    let target = Target::start(&[SHORT_HEADER_TIMEOUT], DOCUMENT);
     let slow = (0..EACH).map(|_| trickle(target.http(), b"GET / HTTP/1.1\r\n", b"x: y\r\n"));
     check(&target, "http", "RequestLate", EACH as u64, join_all(slow)).await;
     // Clients that never finish the HTTP/2 preface, then clients that finish it and send no request.
@@ -90,94 +91,14 @@ async fn slow_headers_time_out() {
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_body_times_out() {
     const EACH: u32 = 50;
-    let target = Target::start(&[], DOCUMENT);
+    let target = Target::start(&[SHORT_HEADER_TIMEOUT], DOCUMENT);
     let calls = (0..EACH).flat_map(|n| call(2 * n + 1, &target.key, 0));
-    let half =
-        send_for(stretched(Duration::from_secs(3)), target.grpc(), [hello(65_535), calls.collect()].concat());
+    let half = async {
+        let mut socket = TcpStream::connect(target.grpc()).await.unwrap();
+        socket.write_all(&[hello(65_535), calls.collect()].concat()).await.unwrap();
+        target.wait_refused("grpc", "BodyLate", EACH.into());
+    };
     check(&target, "grpc", "BodyLate", u64::from(EACH), half).await;
-}
-
-/// Sends the bytes and keeps the connection open for `time`.
-async fn send_for(time: Duration, address: SocketAddr, bytes: Vec<u8>) -> Vec<u8> {
-    let mut socket = TcpStream::connect(address).await.unwrap();
-    socket.write_all(&bytes).await.unwrap();
-    let mut received = Vec::new();
-    let _ = tokio::time::timeout(time, socket.read_to_end(&mut received)).await;
-    received
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn huge_headers_are_refused() {
-    let target = Target::start(&[], DOCUMENT);
-    let line = [&b"GET / HTTP/1.1\r\nx: "[..], &[b'a'; 1 << 20], b"\r\n\r\n"].concat();
-    check(&target, "http", "Protocol", 1, send(target.http(), std::iter::once(line))).await;
-    let lines =
-        std::iter::once(b"GET / HTTP/1.1\r\n".to_vec()).chain(std::iter::repeat(b"x: y\r\n".repeat(100)));
-    check(&target, "http", "Protocol", 1, send(target.http(), lines)).await;
-
-    let block = field("x", &[b'a'; 200_000]);
-    let mut parts = block.chunks(16_384);
-    let mut bytes = [hello(65_535), frame(HEADERS, END_STREAM, 1, parts.next().unwrap())].concat();
-    bytes.extend(parts.flat_map(|part| frame(CONTINUATION, 0, 1, part)));
-    bytes.extend(frame(CONTINUATION, END_HEADERS, 1, &[]));
-    check(&target, "grpc", "Protocol", 1, send(target.grpc(), std::iter::once(bytes))).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn continuation_flood_is_disconnected() {
-    let target = Target::start(&[], DOCUMENT);
-    for part in [Vec::new(), field("x", b"y")] {
-        let before = target.resident_bytes();
-        let first = [hello(65_535), frame(HEADERS, 0, 1, &field("x", b"y"))].concat();
-        let more = std::iter::repeat(frame(CONTINUATION, 0, 1, &part).repeat(100));
-        let endless = send(target.grpc(), std::iter::once(first).chain(more));
-        check(&target, "grpc", "Protocol", 1, endless).await;
-        assert!(target.resident_bytes() < before + NOISE_BYTES);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn tiny_frame_flood_is_disconnected() {
-    const FRAMES: usize = 1_000_000;
-    const AT_ONCE: usize = 1_000;
-    let target = Target::start(&[], DOCUMENT);
-    let before = target.resident_bytes();
-    let one = 1_u32.to_be_bytes();
-    let kinds = [
-        ("ping", frame(PING, 0, 0, &[0; 8])),
-        ("settings", frame(SETTINGS, 0, 0, &[])),
-        ("connection window", frame(WINDOW_UPDATE, 0, 0, &one)),
-        ("stream window", frame(WINDOW_UPDATE, 0, 1, &one)),
-        ("priority", frame(PRIORITY, 0, 3, &[0, 0, 0, 0, 7])),
-        ("empty data", frame(DATA, 0, 1, &[])),
-        ("one byte of data", frame(DATA, 0, 1, &[0])),
-        ("of no known kind", frame(0xee, 0, 0, &[])),
-        ("reset", frame(RST_STREAM, 0, 1, &[0; 4])),
-    ];
-    for (kind, tiny) in kinds {
-        println!("{kind}");
-        // Opens a call first, so that the header timeout does not end the connection.
-        let first = [hello(65_535), call(1, &target.key, 0)].concat();
-        let flood = std::iter::repeat_n(tiny.repeat(AT_ONCE), FRAMES / AT_ONCE);
-        let flood = send(target.grpc(), std::iter::once(first).chain(flood));
-        check(&target, "grpc", "Protocol", 1, flood).await;
-    }
-    let after = target.resident_bytes();
-    assert!(after < before + NOISE_BYTES, "from {before} to {after} bytes");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rapid_reset_is_disconnected() {
-    let target = Target::start(&[], DOCUMENT);
-    let before = target.resident_bytes();
-    // `GET http:///` in HPACK. All pairs come in one write, because a node that keeps up sees mere requests.
-    let pairs = (0..100_000_u32).map(|n| 2 * n + 1).flat_map(|stream| {
-        let request = frame(HEADERS, END_HEADERS | END_STREAM, stream, &[0x82, 0x86, 0x84]);
-        [request, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
-    });
-    let flood = send(target.grpc(), [hello(65_535), pairs.collect()].into_iter());
-    check(&target, "grpc", "Protocol", 1, flood).await;
-    assert!(target.resident_bytes() < before + NOISE_BYTES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,7 +107,7 @@ async fn stalled_readers_are_disconnected() {
     /// Enough to fill the kernel's socket buffers.
     const ANSWERS: u32 = 4;
     // A large byte budget, because this test is about the minimum throughput.
-    let settings = [("MERIDIAN_LIMITS__DELIVERY_BYTES", "1000000000")];
+    let settings = [("MERIDIAN_LIMITS__DELIVERY_BYTES", "1000000000"), SHORT_FLOOR_GRACE];
     let target = Target::start(&settings, &format!("\"{}\"", "x".repeat(4_000_000)));
     let before = target.resident_bytes();
     let get = format!(
@@ -215,7 +136,7 @@ async fn stalled_readers_are_disconnected() {
 /// A proxy multiplexes many clients on one connection, and one of them stalls.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_stream_is_reset_without_closing_connection() {
-    let target = Target::start(&[], &format!("\"{}\"", "x".repeat(1_000_000)));
+    let target = Target::start(&[SHORT_FLOOR_GRACE], &format!("\"{}\"", "x".repeat(1_000_000)));
     let proxy = Endpoint::from_shared(format!("http://{}", target.grpc())).unwrap();
     let proxy = proxy.initial_stream_window_size(65_535).initial_connection_window_size(1 << 24);
     let mut proxy = ConfigServiceClient::new(proxy.connect_lazy());
@@ -249,32 +170,19 @@ async fn stop_reading(address: SocketAddr, bytes: &[u8], poke: &[u8]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn ping_flood_without_reading_is_disconnected() {
-    let target = Target::start(&[], DOCUMENT);
-    let before = target.resident_bytes();
-    let flood = async {
-        let mut socket = TcpStream::connect(target.grpc()).await.unwrap();
-        let _ = socket.write_all(&[hello(65_535), call(1, &target.key, 0)].concat()).await;
-        let pings = frame(PING, 0, 0, &[0; 8]).repeat(1_000);
-        while socket.write_all(&pings).await.is_ok() {}
-    };
-    check(&target, "grpc", "Protocol", 1, flood).await;
-    assert!(target.resident_bytes() < before + NOISE_BYTES);
-}
-
 /// A proxy shares one connection between tenants, so one tenant over its quota must not close it.
 #[tokio::test(flavor = "multi_thread")]
 async fn late_bodies_of_rate_limited_calls_keep_connection() {
-    /// The burst, plus one request per second of the test.
-    const ADMITTED: u32 = 80;
+    let began = Instant::now();
+    // The burst, plus one request per second of the test.
+    let admitted = || 51 + began.elapsed().as_secs();
     let settings = [("MERIDIAN_LIMITS__PEER_PER_S", "1"), ("MERIDIAN_LIMITS__PEER_BURST", "50")];
     let target = Target::start(&settings, DOCUMENT);
     let refused = || target.metric(r#"meridian_admission_decisions_total{limit="peer",outcome="refused"}"#);
     send_bodies_late(
         target.grpc(),
         |stream| call(stream, &target.key, 0),
-        |sent| refused() >= sent.saturating_sub(ADMITTED).into(),
+        |sent| refused() >= u64::from(sent).saturating_sub(admitted()),
     )
     .await;
 }
@@ -324,7 +232,7 @@ async fn send_bodies_late(
     };
     tokio::select! {
         () = speak => {}
-        ended = tokio::time::timeout(stretched(SOON), listen) => ended.expect("an answer to the last words"),
+        ended = tokio::time::timeout(SOON, listen) => ended.expect("an answer to the last words"),
     }
 }
 
@@ -346,9 +254,6 @@ async fn abandoned_long_polls_release_all_resources() {
         ("MERIDIAN_LIMITS__PEER_PER_S", "0"),
         ("MERIDIAN_LIMITS__PROJECT_PER_S", "0"),
         ("MERIDIAN_LIMITS__KEY_PER_S", "0"),
-        ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", "0"),
-        ("MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS", "0"),
-        ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "60000"),
     ];
     let target = Target::start(&settings, DOCUMENT);
     target::open_many_files();
@@ -394,11 +299,7 @@ async fn abandoned_long_polls_release_all_resources() {
 async fn connections_over_per_address_limit_are_refused() {
     const ALLOWED: usize = 200;
     const ATTEMPTS: usize = 3_000;
-    // The long header timeout keeps admitted connections from freeing their slots.
-    let settings = [
-        ("MERIDIAN_LIMITS__CONNECTIONS_PER_PEER", &*ALLOWED.to_string()),
-        ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "600000"),
-    ];
+    let settings = [("MERIDIAN_LIMITS__CONNECTIONS_PER_PEER", &*ALLOWED.to_string())];
     let target = Target::start(&settings, DOCUMENT);
     // A lower bound, because connections of the setup commands may still be open.
     let refused = (ATTEMPTS - ALLOWED) as u64;
@@ -418,17 +319,13 @@ async fn connections_over_per_address_limit_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_listener_evicts_silent_connections() {
     const PLACES: usize = 20;
-    // The long header timeout keeps the silent connections from freeing their places.
-    let settings = [
-        ("MERIDIAN_LIMITS__CONNECTIONS", &*PLACES.to_string()),
-        ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "600000"),
-    ];
+    let settings = [("MERIDIAN_LIMITS__CONNECTIONS", &*PLACES.to_string())];
     let target = Target::start(&settings, DOCUMENT);
     let mut held = Vec::new();
     for _ in 0..3 * PLACES {
         held.push(TcpStream::connect(target.grpc()).await.unwrap());
     }
-    let bystander = tokio::time::timeout(stretched(SOON), target.bystander()).await.expect("a place");
+    let bystander = tokio::time::timeout(SOON, target.bystander()).await.expect("a place");
     bystander.was_served().await;
     let evicted = || target.metric("meridian_listener_full_total{listener=\"grpc\"}");
     until("the others are closed", || evicted() > 2 * PLACES as u64);

@@ -8,7 +8,9 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::support::{ManualCluster, SOON, command, eventually, http_get_with, signal, until};
+use crate::support::{
+    ManualCluster, SOON, command, eventually, http_get_with, is_alive, patience, signal, until,
+};
 
 /// A process whose stdout and stderr are full from its start. Killed on drop.
 struct Unread {
@@ -55,17 +57,26 @@ fn agent_and_follow_deliver_changes_while_their_output_and_systemd_hang() {
     agent.args(["agent", "--base-port", &listen.grpc.port().to_string(), "--cache-dir"]).arg(cache);
     let mut processes = [
         Unread::start(agent.envs(variables.clone()).env("NOTIFY_SOCKET", &notify)),
-        Unread::start(command().args(["follow", "shop/live"]).arg(&followed).envs(variables)),
+        Unread::start(
+            command().args(["follow", "shop/live"]).arg(&followed).envs(variables).envs(patience()),
+        ),
     ];
+    // The waits do not watch these processes, because no thread reads their stderr.
+    let assert_running =
+        || assert!(processes.iter().all(|it| is_alive(it.child.id())), "a process has ended");
     for document in ["2", "3"] {
         cluster.publish(document).ok();
         until("the agent has the change", || {
+            assert_running();
             let path = "/v1/projects/shop/environments/live/config";
             let served =
                 http_get_with(&listen.http.to_string(), path, &[&format!("authorization: Bearer {key}")]);
             served == Some((200, document.to_owned()))
         });
-        until("the file has the change", || fs::read_to_string(&followed).is_ok_and(|text| text == document));
+        until("the file has the change", || {
+            assert_running();
+            fs::read_to_string(&followed).is_ok_and(|text| text == document)
+        });
     }
     for Unread { child, .. } in &mut processes {
         signal(child.id(), Signal::TERM);

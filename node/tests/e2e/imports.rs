@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{command, file, http_get_with, shared};
+use crate::support::{command, file, http_get_with, patience, shared};
 
 /// Creates `PROJECT/live` with Unleash's projects `web` and `finance`, from its environment `production`.
 fn mirrored(project: &str) -> String {
@@ -18,8 +18,13 @@ fn mirrored(project: &str) -> String {
 fn with_secret(line: &str, secret: &str) -> String {
     let saved = file(format!("\u{feff}{secret} \r\n"));
     let variables = [("MERIDIAN_ENDPOINTS", shared().solo()), ("MERIDIAN_TOKEN", &shared().operator_token)];
-    let output =
-        command().args(line.split(' ')).envs(variables).stdin(saved.reopen().unwrap()).output().unwrap();
+    let output = command()
+        .args(line.split(' '))
+        .envs(variables)
+        .envs(patience())
+        .stdin(saved.reopen().unwrap())
+        .output()
+        .unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && !said.contains(secret), "{line}: {said}");
     said

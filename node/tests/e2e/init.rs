@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use meridian::commands::dev::Ports;
+use meridian_testing::Timers;
 use serde_json::Value;
 
 use crate::support::{
-    CommandOutput, PATIENT_TIMERS, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with,
-    reserve_ports,
+    CommandOutput, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with, reserve_ports,
 };
 
 /// A running cluster that `init` configured.
@@ -37,7 +37,11 @@ impl InitCluster {
         let configs = output["nodes"].as_array().unwrap().iter().map(|node| node["config"].as_str().unwrap());
         let start = |config| {
             meridian(&["check-config", config]).ok();
-            Process::start_with(&PATIENT_TIMERS, ["serve", "--config", config, "--until-stdin-closes"])
+            Process::start_member(
+                Timers::NO_ELECTIONS,
+                &[],
+                ["serve", "--config", config, "--until-stdin-closes"],
+            )
         };
         let processes = configs.map(start).collect();
         Self { output, ports, processes, _directory: directory }
@@ -78,7 +82,7 @@ fn init_cluster_requires_client_certificates() {
     let cluster = InitCluster::start(&["--client-certificates", "required"]);
     cluster.wait_ready();
     cluster.meridian(&TLS_FILES, &["project", "create", "shop"]).ok();
-    let status = cluster.meridian(&TLS_FILES, &["status", "--output", "json"]).json();
+    let status = cluster.meridian(&TLS_FILES, &["status", "--wait", "healthy", "--output", "json"]).json();
     let nodes = status["nodes"].as_array().unwrap();
     assert_eq!(nodes.len(), 3);
     assert!(nodes.iter().all(|node| node["healthy"] == true), "{status}");

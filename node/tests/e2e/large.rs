@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use meridian_client::{Client, Options};
-
 use super::support::{
-    CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, file, http_get_with, meridian, meridian_with, shared,
-    until,
+    CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, file, http_get_with, meridian, meridian_with,
+    patient_client, shared, until,
 };
 
 const CONFIG: &str = "/v1/projects/shop/environments/live/config";
@@ -25,7 +23,7 @@ fn switched(document: &str) -> String {
 }
 
 fn words(line: &str) -> Vec<&str> {
-    line.split(' ').chain(["--deadline", "2m"]).collect()
+    line.split(' ').collect()
 }
 
 fn wait_serves(node: &Node, key: &str, document: &str) {
@@ -56,7 +54,7 @@ async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
     run("env set shop/live --large-documents on").says(&["25 MB"]);
     run(&apply).ok();
     run("rollout policy set default --stages r1 --bake 1h --guard watch").ok();
-    cluster.publish_within(&second, "2m").ok();
+    cluster.publish(&second).ok();
     run("flag disable shop/live cart --now --reason test").ok();
     wait_serves(&edge, &key, &switched(&second));
     wait_serves(&agent, &key, &switched(&second));
@@ -65,8 +63,7 @@ async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
     wait_serves(&edge, &key, &settled);
     wait_serves(&agent, &key, &settled);
 
-    let options = Options::new([agent.listen.grpc.to_string().parse().unwrap()]);
-    let client = Client::new(Options { token: Some(key.as_str().into()), ..options }).unwrap();
+    let client = patient_client(agent.listen.grpc, Some(&key));
     let (subscription, _) = client.subscribe("", "").cache_file(&cache).init().await;
     until("the client has written its cache", || cache.exists());
     drop(subscription);

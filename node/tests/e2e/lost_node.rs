@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::support::{JOIN_TOKEN, ManualCluster, SOON, eventually, until};
+use super::support::{JOIN_TOKEN, ManualCluster, until};
 
 const PROCEDURE: &str = "`meridian help replace-a-lost-node`";
 
@@ -32,10 +32,7 @@ fn lost_voter_is_replaced_at_its_address_without_force() {
     assert_eq!(successor.refuses_start(&[&removal, PROCEDURE]), 2);
     cluster.meridian(&["member", "replace", &lost_id, "4"]).fails(1, &["not a member yet", PROCEDURE]);
 
-    let removed = eventually("the node counts as silent", SOON, || {
-        Some(cluster.meridian(&remove)).filter(|ran| ran.code == 0)
-    });
-    removed.says(&["2 voters remain", PROCEDURE]);
+    cluster.meridian(&remove).says(&["2 voters remain", PROCEDURE]);
     cluster.meridian(&remove).ok();
     successor.start();
     until("three nodes vote", || cluster.status().iter().filter(|node| node["role"] == "voter").count() == 3);

@@ -3,7 +3,7 @@
 //! Each command is tested once here. Rules are tested in `replication`, and status codes in `tests/services`.
 //!
 //! All tests are in one program, because each test program links the whole daemon. They run in parallel and
-//! share only [`support::shared`].
+//! share only [`support::shared`]. Those of [`wall_clock`] run alone.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
@@ -45,6 +45,7 @@ mod id_lists;
 mod imports;
 mod init;
 mod large;
+mod late_nodes;
 mod lost_node;
 mod members;
 mod mirrors;
@@ -81,3 +82,4 @@ mod traffic;
 mod unleash;
 mod unsettled;
 mod upgrades;
+mod wall_clock;

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually, until};
+use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually};
 
 fn role(cluster: &ManualCluster, id: usize) -> Option<String> {
     let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
@@ -27,21 +27,20 @@ fn member_joins_is_promoted_and_is_removed() {
         assert_eq!(node.meridian(&["get", "shop/live"]).ok(), "1");
         wait_for_role(&cluster, node, "learner");
     }
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
+    cluster.wait_healthy();
 
     // Promoting one node would give an even number of voters.
     cluster.meridian(&["member", "promote", "4"]).fails(1, &["4 voters"]);
     let dry = cluster.meridian(&["member", "promote", "4", "5", "--dry-run"]).ok();
     assert!(dry.starts_with("valid: nodes 4, 5 can be promoted; nothing was changed"), "{dry}");
     assert_eq!(role(&cluster, 4).as_deref(), Some("learner"));
-    // The leader refuses a learner that a busy machine has stalled.
-    until("both are promoted", || cluster.meridian(&["member", "promote", "4", "5"]).code == 0);
+    cluster.meridian(&["member", "promote", "4", "5"]).ok();
     assert_eq!(role(&cluster, 4).as_deref(), Some("voter"));
     // Promotion is idempotent.
     cluster.meridian(&["member", "promote", "4", "5"]).ok();
 
     cluster.meridian(&["member", "remove", "4"]).fails(1, &["4 voters"]);
-    until("both are demoted", || cluster.meridian(&["member", "demote", "4", "5"]).code == 0);
+    cluster.meridian(&["member", "demote", "4", "5"]).ok();
     cluster.meridian(&["member", "remove", "4"]).ok();
     let (code, said) = fourth.end();
     assert_eq!(code, 2, "{said}");
@@ -53,7 +52,7 @@ fn member_joins_is_promoted_and_is_removed() {
     fs::remove_dir_all(&fourth.data_dir).unwrap();
     assert_eq!(fourth.refuses_start(&[]), 2);
     cluster.publish("2").ok();
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
+    cluster.wait_healthy();
 
     let journal = cluster.meridian(&["journal"]).ok();
     assert!(journal.contains("node 4 left the cluster for good"), "{journal}");
@@ -63,7 +62,7 @@ fn member_joins_is_promoted_and_is_removed() {
     // A voter that is asked to leave only stops, and keeps its vote.
     assert!(cluster.nodes[0].leave().success());
     cluster.nodes[0].start();
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
+    cluster.wait_healthy();
     assert_eq!(role(&cluster, 1).as_deref().map(|role| role == "learner"), Some(false));
     for node in &mut cluster.nodes {
         assert!(node.stop().success());
@@ -92,13 +91,12 @@ fn learner_replaces_lost_voter_in_one_step() {
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
     fourth.start_ready();
     wait_for_role(&cluster, &fourth, "learner");
+    cluster.wait_healthy();
     let lost = (0..3).find(|index| *index != cluster.leader()).unwrap();
     cluster.nodes[lost].kill();
-    let replaced = eventually("it has caught up", SOON, || {
-        let ran = cluster.meridian(&["member", "replace", &(lost + 1).to_string(), "4"]);
-        (ran.code == 0).then_some(ran)
-    });
-    assert!(replaced.stdout.contains("node 4 votes in the place of node"), "{replaced:#?}");
+    cluster
+        .meridian(&["member", "replace", &(lost + 1).to_string(), "4"])
+        .says(&["node 4 votes in the place of node"]);
     assert_eq!((role(&cluster, 4).as_deref(), role(&cluster, lost + 1)), (Some("voter"), None));
     cluster.publish("2").ok();
 }
@@ -131,7 +129,7 @@ fn join_without_token_waits_for_member_add() {
     wait_for_role(&cluster, &second, "learner");
     assert_eq!(second.meridian(&["get", "shop/live"]).ok(), "1");
     // An address without a listener.
-    cluster.meridian(&["member", "add", "127.0.0.1:1", "--deadline", "5s"]).fails(1, &["127.0.0.1:1"]);
+    cluster.meridian(&["member", "add", "127.0.0.1:1"]).fails(1, &["127.0.0.1:1"]);
 }
 
 #[test]

@@ -1,11 +1,9 @@
 //! `meridian object` and `meridian flag`.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::support::{Cluster, CommandOutput, ManualCluster, file, shared, stretched, until};
+use super::support::{Cluster, CommandOutput, ManualCluster, file, shared, until};
 
 struct Environment<'a>(&'a Cluster, String);
 
@@ -174,7 +172,7 @@ fn plain_json_has_entries_whose_names_stay_text() {
 fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
     let cluster = Cluster::start(&["--regions", "first,other"]);
     let policy = ["rollout", "policy", "set", "default", "--stages", "first", "--bake", "1h"];
-    until("all members know rollouts", || cluster.meridian(&policy).code == 0);
+    cluster.meridian(&policy).ok();
     let live = Environment(&cluster, cluster.environment("shop"));
     let document = |a, b| json!({"a": {"enabled": a}, "b": {"enabled": b}}).to_string();
     let serve = |first: String, other: String| {
@@ -230,8 +228,7 @@ fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
 fn writers_lose_nothing_and_one_rival_wins_while_leaders_die() {
     const WRITERS: usize = 4;
     const RIVALS: usize = 3;
-    let mut cluster = ManualCluster::seeded(3, r#"{"shared":0}"#);
-    let deadline = format!("{}s", stretched(Duration::from_secs(25)).as_secs());
+    let mut cluster = ManualCluster::new(3).with_elections().start_seeded(r#"{"shared":0}"#);
     let (mut expected, mut version) = (json!({}), 1);
     for _ in 0..3 {
         let names = (0..WRITERS).map(|writer| format!("w{writer}")).chain(vec!["shared".to_owned(); RIVALS]);
@@ -242,16 +239,7 @@ fn writers_lose_nothing_and_one_rival_wins_while_leaders_die() {
         let mut requests: Vec<_> = requests.collect();
         fastrand::shuffle(&mut requests);
         let lines = Vec::from_iter(requests.iter().map(|(objects, _, id)| {
-            [
-                "object",
-                "set",
-                "shop/live",
-                objects.path().to_str().unwrap(),
-                "--request-id",
-                id,
-                "--deadline",
-                &deadline,
-            ]
+            ["object", "set", "shop/live", objects.path().to_str().unwrap(), "--request-id", id]
         }));
         let leader = cluster.leader();
         let mut running = Vec::from_iter(lines.iter().map(|line| cluster.spawn(line))).into_iter();

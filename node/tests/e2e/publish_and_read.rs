@@ -27,7 +27,7 @@ fn publish_read_watch_and_rollback_work_across_regions() {
     assert_eq!((&dry["version"], &dry["validate_only"]), (&json!(1), &json!(true)));
     assert_eq!(cluster.version("shop/live"), 0);
     assert!(publish(first, &["--message", "first"]).ok().contains("version 1"));
-    assert_eq!(run(&["get", "shop/live"]).ok(), first);
+    assert_eq!(run(&["get", "shop/live", "--at-least-version", "1"]).ok(), first);
 
     // Every region serves the release, but only with a credential for its environment.
     let key = cluster.key("shop/live");

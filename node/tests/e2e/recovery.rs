@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use meridian_testing::Timers;
+
 use super::support::{JOIN_TOKEN, ManualCluster, meridian};
 
 /// Writes a stopped node's inspection to a file for `--survivor`.
@@ -70,6 +72,7 @@ fn recover_with_surviving_majority_is_refused() {
         .fails(1, &["no recovery is needed", "start them"]);
 
     // A killed node serves from its disk while all peers are down.
+    cluster.nodes[2].timers = Timers::ELECTIONS;
     cluster.nodes[2].start_ready();
     assert_eq!(cluster.nodes[2].meridian(&["get", "shop/live"]).ok(), "1");
 }

@@ -1,14 +1,10 @@
 //! Drained and lost regions: reads keep working, and `meridian status` reports the true state.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use serde_json::Value;
 
-use super::support::{Cluster, ManualCluster, Process, SOON, eventually, until};
-
-/// Five debug builds share few cores with other tests.
-const GENEROUS: &str = "60s";
+use super::support::{Cluster, LAPSE, ManualCluster, Process, SOON, Staleness, eventually, until};
 
 #[test]
 fn drain_moves_clients_to_other_regions() {
@@ -30,28 +26,26 @@ fn drain_moves_clients_to_other_regions() {
             }
             reads
         });
-        let drained = cluster.meridian(&["drain", "--region", "a", "--timeout", GENEROUS]);
+        let drained = cluster.meridian(&["drain", "--region", "a"]);
         over.store(true, Ordering::Relaxed);
         assert!(drained.stdout.contains("node 1 drained: safe to stop"), "{drained:#?}");
         assert!(reader.join().unwrap() > 0);
     });
 
-    // A busy machine can cause an election. A drained node may win it, and then hands the leadership over.
-    let node = eventually("node 1 is drained and does not lead", SOON, || {
-        Some(cluster.node("a")).filter(|node| node["service"] == "drained" && node["is_leader"] == false)
-    });
+    let node = cluster.node("a");
+    assert!(node["service"] == "drained" && node["is_leader"] == false, "{node}");
     assert_eq!((&node["streams"], &node["role"]), (&0.into(), &"voter".into()), "{node}");
-    until("a drained node is not a problem", || cluster.meridian(&["status", "--check"]).code == 0);
+    cluster.meridian(&["status", "--check"]).ok();
     let read = cluster.meridian(&["get", "demo/production", "--output", "json"]).json();
     assert_ne!(read["region"], "a");
 
     let document = cluster.meridian(&["get", "demo/production"]).ok().replace("everyone", "all");
-    cluster.publish("demo/production", "statsig", document, &["--deadline", "20s"]).ok();
+    cluster.publish("demo/production", "statsig", document, &[]).ok();
     let second = watch.json_line();
     assert_eq!(second["version"], 2);
     assert_ne!(second["region"], "a", "a stream was left open on a drained node");
 
-    cluster.meridian(&["undrain", "1", "--timeout", GENEROUS]).ok();
+    cluster.meridian(&["undrain", "1"]).ok();
     assert_eq!(cluster.node("a")["service"], "serving");
     let alone =
         cluster.meridian_at(&cluster.grpc["a"], &["get", "demo/production", "--output", "json"]).json();
@@ -67,12 +61,12 @@ fn drain_of_unknown_or_last_node_is_refused() {
     cluster.meridian(&["drain", "7"]).fails(1, &["node 7"]);
     cluster.meridian(&["drain", "1"]).fails(1, &["--force"]);
     cluster.meridian(&["placement", "set", "nowhere"]).fails(1, &["nowhere", "a"]);
-    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
+    cluster.meridian(&["status", "--check"]).ok();
 }
 
 #[test]
 fn reads_survive_quorum_loss_and_cluster_heals() {
-    let mut cluster = ManualCluster::seeded(5, "1");
+    let mut cluster = ManualCluster::new(5).with_elections().with_staleness().start_seeded("1");
     cluster.wait_equal();
 
     // Two nodes fail, including the leader. Reads and publishes continue.
@@ -85,14 +79,17 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
     assert_eq!(cluster.meridian(&["get", "shop/live", "--at-least-version", "2"]).ok(), "2");
     let check = eventually("the status is that of three", SOON, || {
         let ran = cluster.meridian(&["status", "--check"]);
-        (ran.code == 10 && ran.stdout.contains("leader")).then_some(ran)
+        let has_majority = ran.stdout.contains("leader") && !ran.stdout.contains("quorum lost");
+        (ran.code == 10 && has_majority).then_some(ran)
     });
     for lost in [first, second] {
         let row = check.stdout.lines().find(|line| line.starts_with(&format!("{} ", lost + 1))).unwrap();
         assert!(row.contains("unhealthy"), "{}", check.stdout);
     }
-    assert!(!check.stdout.contains("quorum lost"), "{}", check.stdout);
-    cluster.meridian(&["leader", "show"]).ok();
+    until("a node leads", || cluster.meridian(&["leader", "show"]).code == 0);
+    for index in (0..5).filter(|index| ![first, second].contains(index)) {
+        cluster.nodes[index].wait_serves("2");
+    }
 
     // The new leader fails too. Publishes stop and reads continue.
     let third = cluster.leader();
@@ -118,9 +115,9 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
             let ran = node.meridian(&["get", "shop/live"]);
             ran.stderr.contains("newer versions may be missing")
         });
-        node.meridian(&["get", "shop/live", "--max-staleness", "1s", "--deadline", "3s"])
+        node.meridian(&["get", "shop/live", "--max-staleness", "1s", "--deadline", LAPSE])
             .fails(9, &["version 2"]);
-        node.meridian(&["get", "shop/live", "--linearizable"]).fails(9, &[]);
+        node.meridian(&["get", "shop/live", "--linearizable", "--deadline", LAPSE]).fails(9, &[]);
         eventually("health says so too", SOON, || node.http("/freshz").filter(|(status, _)| *status == 503));
         assert!(node.is_ready(), "a region without a quorum serves");
     }
@@ -130,21 +127,21 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
     assert_eq!(cluster.meridian(&["get", "shop/live"]).ok(), "2");
     cluster.meridian(&["status"]).ok();
     cluster.nodes[left[1]].kill();
-    let all_down = cluster.meridian(&["status", "--deadline", "2s"]).fails(7, &["no node could answer"]);
+    let all_down = cluster.meridian(&["status"]).fails(7, &["no node could answer"]);
     for node in &cluster.nodes {
         assert!(all_down.contains(&node.listen.grpc.to_string()), "each endpoint is told: {all_down}");
     }
 
     for node in &mut cluster.nodes {
+        node.staleness = Staleness::Never;
         node.start();
     }
-    cluster.meridian(&["status", "--wait", "healthy", "--timeout", GENEROUS]).ok();
+    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
     // The publish with the unknown outcome may have been committed.
     let healed = cluster.meridian(&["get", "shop/live", "--linearizable"]).ok();
     assert!(["2", "3"].contains(&healed.as_str()), "{healed}");
     cluster.publish("4").ok();
     cluster.wait_equal();
-    cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
     let healed = cluster.nodes[left[0]].http("/freshz");
     assert!(matches!(healed, Some((200, _))), "{healed:?}");
 }
@@ -153,25 +150,20 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
 fn leadership_follows_transfer_and_placement() {
     let cluster = ManualCluster::seeded(3, "1");
     let to = (cluster.leader() + 1) % 3;
-    // On a busy machine, the third node may win the election.
-    until("the named node leads", || {
-        let moved =
-            cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]);
-        moved.code == 0 && moved.json()["leader"] == to + 1
-    });
+    let moved = cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]);
+    assert_eq!(moved.json()["leader"], to + 1);
     cluster.publish("2").ok();
     cluster.meridian(&["leader", "transfer", "--to", "9"]).fails(1, &["9"]);
 
     let set =
         cluster.meridian(&["placement", "set", "r3,r1", "--repair-after", "10m", "--output", "json"]).json();
     assert_eq!((&set["version"], &set["repair_after_ms"]), (&1.into(), &600_000.into()));
-    eventually("the leader is where it belongs", Duration::from_secs(60), || {
-        (cluster.leader() == 2).then_some(())
-    });
+    until("the leader is where it belongs", || cluster.leader() == 2);
     // Options that are left out keep their values.
     let set = cluster.meridian(&["placement", "set", "--no-repair", "--output", "json"]).json();
     assert_eq!((&set["regions"][0], &set["repair_after_ms"]), (&"r3".into(), &Value::Null));
     cluster.meridian(&["placement", "set", "r1", "--expect-version", "1"]).fails(4, &["placement show"]);
+    cluster.wait_equal();
     let shown = cluster.meridian(&["placement", "show"]).ok();
     assert_eq!(shown, "placement 2: the leader belongs in r3, else r1; lost voters are not replaced\n");
 }

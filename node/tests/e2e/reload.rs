@@ -37,8 +37,8 @@ fn hangup_reloads_lists_and_limits_of_node_and_edge() {
         assert!(node.is_ready() && response(node).is_empty());
         reload("[limits]\npeer_per_s = 1\npeer_burst = 1\ntracked_keys = 2000\n");
         until("the address is limited", || response(node).contains(" 429 "));
+        node.wait_says("limits.tracked_keys has changed");
         let log = node.kill_and_read();
-        assert!(log.contains("limits.tracked_keys has changed"), "{log}");
         assert!(!log.contains("per_s has changed") && !log.contains("deny has changed"), "{log}");
     }
 }

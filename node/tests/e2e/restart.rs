@@ -1,9 +1,10 @@
 //! Graceful stops, restarts without peers, and wrong data directories.
 
 use std::fs;
-use std::time::Duration;
 
-use super::support::ManualCluster;
+use meridian_testing::Timers;
+
+use super::support::{ManualCluster, SOON};
 
 #[test]
 fn node_restarted_without_peers_serves_from_disk() {
@@ -14,6 +15,7 @@ fn node_restarted_without_peers_serves_from_disk() {
     }
 
     let node = &mut cluster.nodes[1];
+    node.timers = Timers::ELECTIONS;
     node.start_ready();
     assert_eq!(node.meridian(&["get", "shop/live"]).ok(), r#"{"kept": true}"#);
     assert_eq!(node.http("/livez").unwrap().0, 200);
@@ -68,5 +70,5 @@ fn node_stops_when_stdin_closes() {
     let mut process = node.spawn();
     node.wait_ready();
     process.close_stdin();
-    assert_eq!(process.wait(Duration::from_secs(10)).code(), Some(0));
+    assert_eq!(process.wait(SOON).code(), Some(0));
 }

@@ -8,10 +8,11 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
 
+use meridian_testing::skip;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use super::support::{
-    ManualCluster, Node, OPERATOR_TOKEN, SOON, command, eventually, http_get_with, meridian, until,
+    ManualCluster, Node, OPERATOR_TOKEN, SOON, command, eventually, http_get_with, meridian, patience, until,
 };
 
 const CONFIG: &str = "/v1/projects/shop/environments/live/config";
@@ -131,7 +132,12 @@ fn backup_passes_through_pipe_and_replaces_only_regular_files() {
     ];
     for line in [&["backup", "verify", "/dev/stdin"][..], &restore] {
         let mut backup = command();
-        backup.args(["backup", "-"]).envs(variables).current_dir(&files).stderr(Stdio::null());
+        backup
+            .args(["backup", "-"])
+            .envs(variables)
+            .envs(patience())
+            .current_dir(&files)
+            .stderr(Stdio::null());
         let mut backup = backup.stdout(Stdio::piped()).spawn().unwrap();
         let read = command().args(line).stdin(backup.stdout.take().unwrap()).output().unwrap();
         assert!(backup.wait().unwrap().success() && read.status.success(), "{read:?}");
@@ -169,7 +175,7 @@ fn scheduled_backup_is_private_and_needs_no_temporary_directory() {
 #[test]
 fn doctor_run_by_root_tries_restored_files_as_their_owner() {
     if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: only root can act as another user");
+        skip("only root can act as another user");
         return;
     }
     const SERVICE: Option<u32> = Some(65_534);

@@ -1,6 +1,6 @@
 //! Bake times of single stages, required checks, and what publishers hear about a rollout.
 
-use meridian_client::{Client, Options, with_details};
+use meridian_client::{Client, with_details};
 use meridian_proto::admin::rollout_policy::Stage;
 use meridian_proto::admin::{ListRolloutsRequest, PublishRequest, RolloutPolicy, SetRolloutPolicyRequest};
 use meridian_proto::admin_v2::{Remedy, StageVerdict};
@@ -8,11 +8,10 @@ use meridian_proto::config::Format;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::support::{CommandOutput, Fixture, admin, bearer, until};
+use crate::support::{CommandOutput, Fixture, Process, admin, bearer, patient_client, until};
 
 fn client(at: &Fixture) -> Client {
-    let options = Options::new([at.cluster.solo().parse().unwrap()]);
-    Client::new(Options { token: Some(at.cluster.operator_token.as_str().into()), ..options }).unwrap()
+    patient_client(at.cluster.solo(), Some(&at.cluster.operator_token))
 }
 
 /// An environment with a policy of its own name. The guards are not the subject, and a loaded machine misses its service levels.
@@ -65,20 +64,30 @@ fn required_check_holds_until_it_passes_after_the_bake_time() {
     check(&at, "errors", " ", &[]).fails(2, &["write a shell command"]);
 
     let reader = at.run("operator create looks --role reader --project passes").ok();
-    std::thread::scope(|scope| {
-        for (command, note) in
-            [("echo no data; exit 2", "exit status: 2: no data"), ("sleep 60", "no result within")]
-        {
-            let at = &at;
-            scope.spawn(move || {
-                let said = check(at, "errors", command, &["--run-timeout", "1s", "--wait-for", "4s"]);
-                assert!(said.code == 11 && said.stderr.contains(note), "{said:#?}");
-            });
-        }
-        for command in ["true", "false"] {
-            check(&at, "errors", command, &["--token", reader.trim()]).fails(6, &["publisher"]);
-        }
-    });
+    let variables =
+        [("MERIDIAN_ENDPOINTS", at.cluster.solo()), ("MERIDIAN_TOKEN", &at.cluster.operator_token)];
+    for (command, timeout, note) in
+        [("echo no data; exit 2", "2m", "exit status: 2: no data"), ("sleep 60", "1s", "no result within")]
+    {
+        let line = [
+            "rollout",
+            "check",
+            &at.environment,
+            "errors",
+            "--run",
+            command,
+            "--run-timeout",
+            timeout,
+            "--version",
+            "2",
+        ];
+        Process::start_with(&variables, line).wait_says(note);
+        let late = at.cluster.meridian(&[&line[..], &["--wait-for", "1s"]].concat());
+        assert_eq!(late.code, 11, "{late:#?}");
+    }
+    for command in ["true", "false"] {
+        check(&at, "errors", command, &["--token", reader.trim()]).fails(6, &["publisher"]);
+    }
     assert_eq!((&rollout(&at)["stage"], &rollout(&at)["missing_checks"]), (&json!(1), &json!(["errors"])));
 
     let command = format!("echo {{stage}} {{regions}} {{version}} >> {}", at.path("runs").display());

@@ -9,8 +9,7 @@ use super::support::{Cluster, CommandOutput, Process, SOON, eventually, file, sh
 
 const REGIONS: [&str; 3] = ["ap-south", "eu-west", "us-east"];
 
-fn start() -> Cluster {
-    let cluster = Cluster::start(&["--restart"]);
+fn with_policies(cluster: Cluster) -> Cluster {
     for policy in ["manual --confirm", "slow --bake 1h", "quick --bake 1s"] {
         // A loaded machine misses its service levels.
         let line = format!("rollout policy set {policy} --stages ap-south,eu-west --guard service-level=off");
@@ -31,7 +30,7 @@ struct Case<'a> {
 
 fn case(project: &str, policy: &str) -> Case<'static> {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    let case = Case::new(CLUSTER.get_or_init(start), project);
+    let case = Case::new(CLUSTER.get_or_init(|| with_policies(Cluster::start(&[]))), project);
     case.run(&format!("rollout use ENV {policy}")).ok();
     case
 }
@@ -96,7 +95,7 @@ fn publish_under_policy_goes_stage_by_stage() {
     assert_has(&case.get("us-east").stderr, "version 2 is on its way");
     assert!(!case.get("ap-south").stderr.contains("on its way"));
     case.run("rollout wait ENV --until stage").ok();
-    assert_eq!(case.run("rollout wait ENV --until regions --wait-for 1ms").code, 11);
+    assert_eq!(case.run("rollout wait ENV --version 2 --until regions --wait-for 1ms").code, 11);
 
     let id = "--reason fine --request-id 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66";
     for _ in 0..2 {
@@ -213,13 +212,9 @@ fn emergency_publish_needs_reason_and_ends_rollout() {
 fn wait_follows_rollout_across_switch() {
     let case = case("switch", "manual");
     let waiting = case.publish_and_wait(&json!({ "v": 2, "a": { "enabled": true } }));
-    case.run("flag disable ENV a --now --reason INC-1 --wait-for 30s").ok();
+    case.run("flag disable ENV a --now --reason INC-1 --wait-for 2m").ok();
     assert_has(&case.run("rollout status ENV").ok(), "version 2 (now 4)");
-    let unavailable = 7;
-    let code = eventually("a node answers within the second", SOON, || {
-        Some(case.run("rollout wait ENV --until regions --wait-for 1s").code)
-            .filter(|code| *code != unavailable)
-    });
+    let code = case.run("rollout wait ENV --version 2 --until regions --wait-for 1s").code;
     assert_eq!(code, 11, "version 3 lacks the change");
     (0..3).for_each(|_| case.advance());
     case.publish(3, "").ok();
@@ -280,6 +275,7 @@ fn wait_for_hanging_client_lists_it_as_laggard() {
     case.advance();
     case.advance();
     case.run("rollout wait ENV --until regions").ok();
+
     let late = case.publish(2, "--wait clients:100% --wait-for 1s --output json");
     assert_eq!(late.code, 11, "{late:#?}");
     let laggard = &serde_json::from_str::<Value>(&late.stdout).unwrap()["wait"]["laggards"][0];
@@ -305,7 +301,7 @@ fn publish_without_policy_hints_on_stderr_only() {
 
 #[test]
 fn default_policy_stops_drill_and_outlasts_leader() {
-    let cluster = start();
+    let cluster = with_policies(Cluster::with_elections(&["--restart"]));
     assert_has(
         &cluster.meridian(&words("rollout policy set default")).ok(),
         "ap-south → eu-west → all others (us-east)",
@@ -318,8 +314,9 @@ fn default_policy_stops_drill_and_outlasts_leader() {
         .fails(1, &["rollout use demo/drill now"]);
 
     case.run("rollout use ENV quick").ok();
-    let mut nodes = REGIONS.iter().cycle().map(|region| cluster.node(region)).take(100);
-    let leader = nodes.find(|node| node["is_leader"] == true).unwrap();
+    let leader = eventually("a node leads", SOON, || {
+        REGIONS.iter().map(|region| cluster.node(region)).find(|node| node["is_leader"] == true)
+    });
     let waiting = case.publish_and_wait(&json!({ "v": 2 }));
     until("the second stage begins", || case.rollout()["stage"] != 1);
     signal(leader["pid"].as_u64().unwrap().try_into().unwrap(), Signal::KILL);

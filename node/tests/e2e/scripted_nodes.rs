@@ -13,12 +13,13 @@ use meridian_client::Endpoint;
 use meridian_ctl::exit;
 use tonic::{Code, Status};
 
+use crate::support::{LAPSE, command, patience};
+
 /// `meridian LINE` at this endpoint.
 fn meridian(endpoint: &Endpoint, line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+    let mut command = command();
     command.env("MERIDIAN_ENDPOINTS", endpoint.to_string()).env("MERIDIAN_TOKEN", "t");
-    command.env("XDG_CONFIG_HOME", "/dev/null").env_remove("MERIDIAN_CONTEXT");
-    command.args(line.split(' ')).args(["--deadline", "900ms"]);
+    command.args(line.split(' ')).envs(patience());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -29,6 +30,11 @@ fn exits_with(code: u8, endpoint: &Endpoint, line: &str) -> Output {
     let output = meridian(endpoint, line).spawn().unwrap().wait_with_output().unwrap();
     assert_exit(&output, code);
     output
+}
+
+/// Starts a command that ends only at its deadline. A test starts all of them first, so that their deadlines overlap.
+fn start_lapsing(endpoint: &Endpoint, line: &str) -> Child {
+    meridian(endpoint, line).args(["--deadline", LAPSE]).stdin(Stdio::null()).spawn().unwrap()
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -68,6 +74,7 @@ async fn closed_pipe_exits_with_success() {
 #[tokio::test]
 async fn each_failure_has_its_exit_code() {
     let publish = "publish shop/live - --format json";
+    let mut running = Vec::new();
     for (act, line, code) in [
         (Act::Serve, "get shop", exit::USAGE),
         (Act::Say(Status::not_found("no such environment")), "get shop/live", exit::NOT_FOUND),
@@ -99,10 +106,20 @@ async fn each_failure_has_its_exit_code() {
         (Act::Serve, "limit set shop --rate 5 --burst 5", exit::OK),
         (Act::Serve, "limit clear --key 9f86d081884c7d65", exit::OK),
         (Act::Serve, "limit show shop", exit::OK),
-        (Act::Say(limited("LIMIT_KEY", Duration::from_secs(60))), "limit show", exit::BUSY),
+        (Act::Say(limited("LIMIT_KEY", Duration::from_secs(60))), "limit show --deadline 50s", exit::BUSY),
     ] {
+        let lapses = [exit::UNAVAILABLE, exit::OUTCOME_UNKNOWN, exit::STALE].contains(&code);
         let node = Node::start(act).await;
-        let output = exits_with(code, &node.endpoint, line);
+        let child = if lapses {
+            start_lapsing(&node.endpoint, line)
+        } else {
+            meridian(&node.endpoint, line).stdin(Stdio::null()).spawn().unwrap()
+        };
+        running.push((node, child, code));
+    }
+    for (_node, child, code) in running {
+        let output = child.wait_with_output().unwrap();
+        assert_exit(&output, code);
         assert_eq!(text(&output.stderr).contains("error: "), code != exit::OK, "{}", text(&output.stderr));
         assert_eq!(output.stdout.is_empty(), code != exit::OK, "{}", text(&output.stdout));
     }
@@ -142,7 +159,11 @@ async fn status_unhealthy_sets_exit_code() {
 #[tokio::test]
 async fn unknown_outcome_hints_at_lookup() {
     let node = Node::start(Act::Hang).await;
-    let output = exits_with(exit::OUTCOME_UNKNOWN, &node.endpoint, "project create shop --output json");
+    let output = exits_with(
+        exit::OUTCOME_UNKNOWN,
+        &node.endpoint,
+        &format!("project create shop --output json --deadline {LAPSE}"),
+    );
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
     let id = error["error"]["request_id"].as_str().unwrap();
     let hint = error["error"]["hint"].as_str().unwrap();
@@ -164,6 +185,7 @@ async fn publish_reads_stdin() {
 
 #[tokio::test]
 async fn new_secret_is_printed_once_on_stdout() {
+    let mut unanswered = Vec::new();
     for (line, start) in [
         ("key create shop/live --label web --expires 90d", "secret-"),
         ("key rotate 9f86d081884c7d65 --overlap 1w", "secret-"),
@@ -184,7 +206,11 @@ async fn new_secret_is_printed_once_on_stdout() {
         assert!(wanted.starts_with(start) && wanted != secret, "{line}: made anew");
 
         node.will(Act::Hang);
-        let lost = exits_with(exit::OUTCOME_UNKNOWN, &node.endpoint, line);
+        unanswered.push((start_lapsing(&node.endpoint, line), node));
+    }
+    for (child, _node) in unanswered {
+        let lost = child.wait_with_output().unwrap();
+        assert_exit(&lost, exit::OUTCOME_UNKNOWN);
         assert!(text(&lost.stderr).contains("is lost"), "{}", text(&lost.stderr));
     }
 }
@@ -192,7 +218,7 @@ async fn new_secret_is_printed_once_on_stdout() {
 #[tokio::test]
 async fn busy_error_reports_retry_after() {
     let node = Node::start(Act::Say(limited("LIMIT_PROJECT", Duration::from_secs(60)))).await;
-    let shown = exits_with(exit::BUSY, &node.endpoint, "get shop/live --output json");
+    let shown = exits_with(exit::BUSY, &node.endpoint, "get shop/live --output json --deadline 50s");
     let error: serde_json::Value = serde_json::from_slice(&shown.stderr).unwrap();
     let wait = error["error"]["retry_after_ms"].as_u64().unwrap();
     assert!((50_000..=60_001).contains(&wait), "{error}");
@@ -246,6 +272,7 @@ async fn watch_interrupted_exits_with_success() {
 
 #[tokio::test]
 async fn watch_without_nodes_is_unavailable() {
-    let output = exits_with(exit::UNAVAILABLE, &closed_port().await, "watch shop/live");
+    let output =
+        exits_with(exit::UNAVAILABLE, &closed_port().await, &format!("watch shop/live --deadline {LAPSE}"));
     assert!(text(&output.stderr).contains("cannot connect"), "{}", text(&output.stderr));
 }

@@ -126,7 +126,7 @@ fn rotated_keys_are_picked_up_and_unknown_ids_cause_no_flood() {
         assert_ne!(login(&cluster, &token, &["--deadline", "300ms"]).code, 0);
     }
     signer.rotate();
-    login(&cluster, &signer.token(&json!({})), &["--deadline", "30s"]).ok();
+    login(&cluster, &signer.token(&json!({})), &[]).ok();
     assert_ne!(login(&cluster, &before, &["--deadline", "1s"]).code, 0, "the issuer has withdrawn that key");
     let allowed = 1 + began.elapsed().as_secs() as usize / 5;
     assert!((2..=allowed).contains(&signer.key_fetches()), "{} fetches", signer.key_fetches());

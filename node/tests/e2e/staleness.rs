@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::support::{JOIN_TOKEN, ManualCluster, until};
+use super::support::{Cut, JOIN_TOKEN, ManualCluster, until};
 
 const FLAGS: &str = r#"{"checkout": true}"#;
 
@@ -13,12 +13,12 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
-    let cluster = ManualCluster::seeded(3, FLAGS);
-    cluster.transfer_leadership(1);
+    let cluster = ManualCluster::new(3).with_staleness().start_seeded(FLAGS);
     let [near, third, far] = &cluster.nodes[..] else { panic!("three nodes") };
     let is_stale = || far.metric(r#"meridian_member_current{node="3"}"#) == Some(0.0);
     until("node 3 is current", || !is_stale());
-    let _drill = cluster.start_drill(&words("peer-cut 3 --from 1"), is_stale);
+    let _cut = Cut::between(far, &[1]);
+    until("node 3 is stale", is_stale);
 
     let stop = third.meridian(&words("flag stop shop/live checkout --now --reason INC-1"));
     stop.says(&["counted clients have the stop; node 3 in r3 does not answer, so its clients may lack it"]);
@@ -41,12 +41,13 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
 
 #[test]
 fn reads_prefer_a_current_node_to_the_cut_off_first_one() {
-    let cluster = ManualCluster::seeded(3, FLAGS);
+    let cluster = ManualCluster::new(3).with_staleness().start_seeded(FLAGS);
     cluster.transfer_leadership(2);
     let cut_off = &cluster.nodes[0];
     let is_stale = || cut_off.metric(r#"meridian_member_current{node="1"}"#) == Some(0.0);
     until("node 1 is current", || !is_stale());
-    let _drill = cluster.start_drill(&words("peer-cut 1"), is_stale);
+    let _cut = Cut::between(cut_off, &[2, 3]);
+    until("node 1 is stale", is_stale);
     cluster.meridian(&words("project create blog")).ok();
     cluster.meridian(&words("env create blog/live")).ok();
 
@@ -73,7 +74,6 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
     let mut cluster = ManualCluster::seeded(3, FLAGS);
     let mut learner = cluster.joiner(0, "r3", "learner", JOIN_TOKEN);
     learner.start_ready();
-    cluster.transfer_leadership(1);
     cluster.nodes[2].kill();
 
     let stop = cluster.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
@@ -81,15 +81,15 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
     assert!(last.starts_with("done: ") && !last.contains("all regions"), "{stop}");
     assert!(last.ends_with("node 3 in r3 does not answer, so its clients may lack it"), "{stop}");
 
-    let drain = |node| cluster.meridian(&["drain", node, "--timeout", "2s"]);
-    drain("2").fails(11, &["the majority needs node 3, which does not answer"]);
-    until("the learner is safe to stop", || drain("4").stdout.contains("node 4 drained: safe to stop"));
+    cluster
+        .meridian(&words("drain 2 --timeout 2s"))
+        .fails(11, &["the majority needs node 3, which does not answer"]);
+    cluster.meridian(&words("drain 4")).says(&["node 4 drained: safe to stop"]);
 }
 
 #[test]
 fn voter_from_an_old_image_of_its_disk_is_reported_and_catches_up() {
     let mut cluster = ManualCluster::seeded(3, "1");
-    cluster.transfer_leadership(1);
     let disk = cluster.nodes[2].data_dir.clone();
     let image = disk.with_extension("image");
     cluster.nodes[2].kill();

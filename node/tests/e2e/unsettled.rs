@@ -16,8 +16,7 @@ fn forming_cluster_names_only_the_missing_founder() {
     let doctor = first.meridian(&["doctor"]);
     assert!(doctor.code == 10 && doctor.stdout.contains(waits), "{doctor:#?}");
     assert!(doctor.stdout.ends_with("needs a human: 1, warnings: 0, ok: 0\n"), "{doctor:#?}");
-    let waiting = || first.meridian(&["status", "--wait", "healthy", "--timeout", "6s"]).stderr;
-    until("a long wait names its reason", || waiting().contains(waits));
+    cluster.spawn(&["status", "--wait", "healthy"]).wait_says(waits);
 
     cluster.nodes[2].start();
     cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
@@ -37,7 +36,7 @@ fn only_voter_of_three_members_fails_the_check_until_the_advice_is_followed() {
     until("the advice names both learners", || {
         cluster.meridian(&["doctor"]).stdout.contains("`meridian member promote 2 3`")
     });
-    until("both are promoted", || cluster.meridian(&["member", "promote", "2", "3"]).code == 0);
+    cluster.meridian(&["member", "promote", "2", "3"]).ok();
     cluster.meridian(&["status", "--wait", "healthy", "--check"]).ok();
 }
 
@@ -52,6 +51,7 @@ fn policy_gets_a_note_while_its_region_has_neither_member_nor_edge() {
     assert!(!status().contains(note));
 
     cluster.meridian(&["member", "remove", "2"]).ok();
+    learner.kill();
     assert!(status().contains(&format!("NOTE: {note}")));
     let doctor = cluster.meridian(&["doctor"]).stdout;
     assert!(doctor.contains(&format!("policies: {note}")), "{doctor}");

@@ -13,7 +13,7 @@ use super::support::{CommandOutput, ManualCluster, file};
 const MAX_STATE_VERSION: &str = "MERIDIAN_MAX_STATE_VERSION";
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
-    cluster.meridian(&Vec::from_iter(line.split(' ').chain(["--deadline", "1m"])))
+    cluster.meridian(&Vec::from_iter(line.split(' ')))
 }
 
 fn state_version(cluster: &ManualCluster) -> Value {
@@ -33,7 +33,6 @@ fn new_cluster_beside_a_member_of_state_version_5_has_stops() {
     cluster.nodes[1].start();
     cluster.nodes[2].start_with(&[(MAX_STATE_VERSION, "5")]);
     run(&cluster, "status --wait healthy").ok();
-    cluster.transfer_leadership(1);
     run(&cluster, "project create shop").ok();
     cluster.wait_equal();
     assert_eq!(state_version(&cluster), 5);

@@ -11,93 +11,84 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 
-use crate::support::{ManualCluster, SOON, bearer, eventually, stretched};
+use crate::support::{ManualCluster, SOON, bearer, eventually};
 
 /// A separate address, so that the per-address limits of the attack do not apply.
 const BYSTANDER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-/// Allows for a machine that is busy with the attack and with other tests.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-
 const SEND_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Ends an attack soon, and leaves the bystander time for its handshake.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The highest threshold for shedding that a node accepts.
-const MAX_SHED_LAG: Duration = Duration::from_millis(400);
-
-pub(super) struct Target {
+pub(crate) struct Target {
     cluster: ManualCluster,
-    pub(super) key: String,
+    pub(crate) key: String,
+    /// How long the bystander waits for each answer.
+    pub(crate) response_timeout: Duration,
 }
 
 impl Target {
-    /// Starts a single node with short timeouts that serves this document.
-    pub(super) fn start(settings: &[(&str, &str)], document: &str) -> Self {
-        let Self { cluster, .. } = Self::start_bare(settings);
-        cluster.seed_release(document);
-        let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
-        Self { cluster, key }
+    /// Starts a single node that serves this document.
+    pub(crate) fn start(settings: &[(&str, &str)], document: &str) -> Self {
+        let target = Self::start_bare(settings);
+        target.cluster.seed_release(document);
+        let key = target.cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+        Self { key, ..target }
     }
 
-    pub(super) fn start_bare(settings: &[(&str, &str)]) -> Self {
-        let timeout_ms = stretched(SHORT_TIMEOUT).as_millis().to_string();
-        // An attack must not make the node shed the bystander. On an idle machine these are the defaults.
-        let [fetches_ms, streams_ms] = [100, 250]
-            .map(|ms| stretched(Duration::from_millis(ms)).min(MAX_SHED_LAG).as_millis().to_string());
+    pub(crate) fn start_bare(settings: &[(&str, &str)]) -> Self {
+        // No timeout ends a connection, unless the test shortens it.
         let common = [
-            ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", &*timeout_ms),
-            ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", &timeout_ms),
-            ("MERIDIAN_LIMITS__FLOOR_GRACE_MS", &timeout_ms),
-            ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", &fetches_ms),
-            ("MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS", &streams_ms),
+            ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "600000"),
+            ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "600000"),
             ("MERIDIAN_LOG__LEVEL", "info"),
         ];
-        Self { cluster: ManualCluster::new(1).start_with(&[&common, settings].concat()), key: String::new() }
+        Self {
+            cluster: ManualCluster::new(1).start_with(&[&common, settings].concat()),
+            key: String::new(),
+            response_timeout: SOON,
+        }
     }
 
-    pub(super) fn grpc(&self) -> SocketAddr {
+    pub(crate) fn grpc(&self) -> SocketAddr {
         self.cluster.nodes[0].listen.grpc
     }
 
-    pub(super) fn http(&self) -> SocketAddr {
+    pub(crate) fn http(&self) -> SocketAddr {
         self.cluster.nodes[0].listen.http
     }
 
-    pub(super) fn metric(&self, name: &str) -> u64 {
+    pub(crate) fn metric(&self, name: &str) -> u64 {
         self.cluster.nodes[0].metric(name).unwrap_or_default() as u64
     }
 
-    pub(super) fn refused(&self, listener: &str, reason: &str) -> u64 {
+    pub(crate) fn refused(&self, listener: &str, reason: &str) -> u64 {
         let labels = format!("{{listener=\"{listener}\",reason=\"{reason}\"}}");
         self.metric(&format!("meridian_listener_refused_total{labels}"))
     }
 
-    pub(super) fn wait_refused(&self, listener: &str, reason: &str, at_least: u64) {
+    pub(crate) fn wait_refused(&self, listener: &str, reason: &str, at_least: u64) {
         eventually(&format!("{at_least} turned away from {listener} for {reason}"), SOON, || {
             (self.refused(listener, reason) >= at_least).then_some(())
         });
     }
 
-    pub(super) fn resident_bytes(&self) -> u64 {
+    pub(crate) fn resident_bytes(&self) -> u64 {
         self.metric("process_resident_memory_bytes")
     }
 
     #[cfg(target_os = "linux")]
-    pub(super) fn threads(&self) -> Vec<String> {
+    pub(crate) fn threads(&self) -> Vec<String> {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.cluster.nodes[0].pid())).unwrap();
         // A thread may exit while the list is read.
         let names = tasks.filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
         names.map(|name| name.trim_end().to_owned()).collect()
     }
 
-    pub(super) fn end(mut self) -> String {
+    pub(crate) fn end(mut self) -> String {
         self.cluster.nodes[0].kill_and_read()
     }
 
     /// Starts a client that watches its config and fetches it in a loop.
-    pub(super) async fn bystander(&self) -> Bystander {
+    pub(crate) async fn bystander(&self) -> Bystander {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.grpc())).unwrap();
         let channel = endpoint.local_address(Some(BYSTANDER)).connect_lazy();
         let mut client = ConfigServiceClient::new(channel);
@@ -107,8 +98,8 @@ impl Target {
         watch.message().await.unwrap().expect("the config");
         let enough = CancellationToken::new();
         let asked = enough.clone();
+        let patience = self.response_timeout;
         let reading = tokio::spawn(async move {
-            let patience = stretched(RESPONSE_TIMEOUT);
             let mut served = 0_u64;
             let mut slowest = Duration::ZERO;
             loop {
@@ -118,7 +109,9 @@ impl Target {
                 answer.expect("an answer in time").expect("a config");
                 slowest = slowest.max(began.elapsed());
                 served += 1;
-                if asked.run_until_cancelled(tokio::time::sleep(SEND_INTERVAL)).await.is_none() {
+                // Fetches of a large document would otherwise take a whole core.
+                let pause = SEND_INTERVAL.max(4 * began.elapsed());
+                if asked.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                     return (served, slowest);
                 }
             }
@@ -128,7 +121,7 @@ impl Target {
     }
 }
 
-pub(super) struct Bystander {
+pub(crate) struct Bystander {
     enough: CancellationToken,
     reading: JoinHandle<(u64, Duration)>,
     watching: JoinHandle<Result<Option<meridian_proto::config::WatchConfigResponse>, tonic::Status>>,
@@ -136,7 +129,7 @@ pub(super) struct Bystander {
 
 impl Bystander {
     /// Asserts that all calls succeeded and that the stream is still open.
-    pub(super) async fn was_served(self) {
+    pub(crate) async fn was_served(self) {
         assert!(!self.watching.is_finished(), "the stream ended: {:?}", self.watching.await);
         self.watching.abort();
         self.enough.cancel();
@@ -146,13 +139,13 @@ impl Bystander {
 }
 
 /// Raises this process's file descriptor limit to the maximum.
-pub(super) fn open_many_files() {
+pub(crate) fn open_many_files() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
 }
 
 /// Connects from `127.0.0.<last>`.
-pub(super) async fn connect_from(last: u8, address: SocketAddr) -> TcpStream {
+pub(crate) async fn connect_from(last: u8, address: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(SocketAddr::from(([127, 0, 0, last], 0))).unwrap();
     socket.connect(address).await.unwrap()

@@ -13,8 +13,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::target::Target;
-use super::{SOON, send};
-use crate::support::stretched;
+use super::{SHORT_TIMEOUT_MS, send};
+use crate::support::SOON;
 
 /// A TLS node, and a connector that trusts it.
 struct Encrypted {
@@ -54,7 +54,7 @@ impl Encrypted {
             stream.read_exact(&mut answer).await.unwrap();
             &answer == b"HTTP/1.1 404"
         };
-        tokio::time::timeout(stretched(SOON), asked).await.expect("an answer in time")
+        tokio::time::timeout(SOON, asked).await.expect("an answer in time")
     }
 
     /// Runs many attacks at once, and asserts that a valid client is served meanwhile.
@@ -67,9 +67,7 @@ impl Encrypted {
             self.is_serving().await
         };
         let ((), served) = tokio::join!(
-            async {
-                drop(tokio::time::timeout(stretched(SOON), attacks).await.expect("the node ends the attack"))
-            },
+            async { drop(tokio::time::timeout(SOON, attacks).await.expect("the node ends the attack")) },
             beside
         );
         assert!(served);
@@ -110,7 +108,7 @@ async fn garbage_handshakes_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unfinished_handshakes_time_out() {
-    let node = Encrypted::start(&[]);
+    let node = Encrypted::start(&[("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", SHORT_TIMEOUT_MS)]);
     let hello = client_hello(&node.connector).await;
     for beginning in [Vec::new(), hello[..40].to_vec(), hello] {
         let attack = async |address| drop(send(address, std::iter::once(beginning.clone())).await);
@@ -121,10 +119,7 @@ async fn unfinished_handshakes_time_out() {
 /// The node has room for more silent connections than one address may have handshakes.
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_keep_no_handshake_of_their_address_waiting() {
-    let node = Encrypted::start(&[
-        ("MERIDIAN_LIMITS__CONNECTIONS", "300"),
-        ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "600000"),
-    ]);
+    let node = Encrypted::start(&[("MERIDIAN_LIMITS__CONNECTIONS", "300")]);
     let mut silent = Vec::new();
     for _ in 0..350 {
         silent.push(TcpStream::connect(node.target.http()).await.unwrap());

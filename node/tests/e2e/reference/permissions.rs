@@ -6,7 +6,6 @@
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut};
 use meridian::grpc::permission::{self, Permission};
@@ -20,7 +19,7 @@ use tonic::Code;
 use tonic::transport::Endpoint;
 
 use super::{check_page, interface};
-use crate::support::{Cluster, bearer};
+use crate::support::{Cluster, SOON, bearer, eventually};
 
 const INTRODUCTION: &str = "# Permissions
 
@@ -207,12 +206,7 @@ impl Tokens {
 
     /// `passes` gives `None` while the node is too busy to tell.
     fn cells(&self, name: &str, mut passes: impl FnMut(&str) -> Option<bool>) -> Vec<&'static str> {
-        let mut passes = |token: &str| {
-            let deadline = Instant::now() + Duration::from_secs(30);
-            let mut tries =
-                std::iter::repeat_with(|| passes(token)).take_while(|_| Instant::now() < deadline);
-            tries.find_map(|passed| passed).unwrap_or_else(|| panic!("{name}: the node stays busy"))
-        };
+        let mut passes = |token: &str| eventually(name, SOON, || passes(token));
         if passes("op-that-was-never-created") {
             return vec!["open"; COLUMNS.len()];
         }
@@ -335,7 +329,7 @@ fn add_routes(page: &mut String, cluster: &Cluster, tokens: &Tokens) {
 /// Reads only the status, because some routes stream.
 fn http_status(address: &str, request: &str, token: &str, body: &str) -> u16 {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
     let head = format!("Host: {address}\r\nAuthorization: Bearer {token}\r\nContent-Length: {}", body.len());
     stream.write_all(format!("{request} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).unwrap();
     let mut line = String::new();

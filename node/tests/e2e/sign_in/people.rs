@@ -1,13 +1,15 @@
 //! What only people have: `login --browser`, the user-info endpoint, and the reading rights of lower rules.
 
-use meridian_client::{Client, Error, Options};
+use meridian_client::Error;
 use meridian_proto::admin_v2::SignInRequest;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::issuer::{AUDIENCE, Issuer, SUBJECT, encode, parameter};
 use super::{Browser, FROM_THE_PAGE, PAGE, login, own_cluster, trust, with_token, words};
-use crate::support::{Cluster, ManualCluster, Process, SOON, eventually, http_get, meridian_with, until};
+use crate::support::{
+    Cluster, ManualCluster, Process, SOON, eventually, http_get, meridian_with, patient_client, until,
+};
 
 /// `meridian login --browser`, while it waits for the browser.
 struct Waiting {
@@ -18,7 +20,7 @@ struct Waiting {
 
 impl Waiting {
     fn start(cluster: &Cluster) -> Self {
-        let line = words("login --browser=0 --print-token --deadline 30s --output json");
+        let line = words("login --browser=0 --print-token --output json");
         let command = Process::start_with(&[("MERIDIAN_ENDPOINTS", cluster.solo())], line);
         let asked: Value = eventually("the command names a page", SOON, || command.said().parse().ok());
         Self { command, location: asked["confirm"]["url"].as_str().unwrap().to_owned() }
@@ -73,7 +75,7 @@ fn access_token_counts_only_with_its_identity_token() {
     let issuer = trust_people(&cluster);
     let claims = json!({ "repository": null, "at_hash": encode(&Sha256::digest("own")[..16]) });
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = Client::new(Options::new([cluster.solo().parse().unwrap()])).unwrap();
+        let client = patient_client(cluster.solo(), None);
         let sign_in = |access_token: &str| {
             let mut request = SignInRequest::default();
             request.identity_token = issuer.signer.token(&claims);

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::sync::OnceLock;
 
+use meridian_testing::Timers;
 use serde_json::Value;
 
 use super::command::{CommandOutput, meridian_with};
 use super::process::Process;
-use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, reserve_ports};
+use super::{SOON, reserve_ports};
 
 /// Nine regions and the spare node.
 const MAX_NODES: usize = 10;
@@ -44,16 +45,20 @@ pub(crate) fn shared() -> &'static Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster on free ports and waits until it is ready.
+    /// Starts a cluster on free ports and waits until it is ready. The first region leads until it hands over.
     pub(crate) fn start(options: &[&str]) -> Self {
-        Self::start_at(reserve_ports(MAX_NODES).base(), options)
+        Self::start_at(reserve_ports(MAX_NODES).base(), Timers::NO_ELECTIONS, options)
     }
 
-    pub(crate) fn start_at(base_port: u16, options: &[&str]) -> Self {
+    /// For a test that loses a leader. Any node may lead at any time.
+    pub(crate) fn with_elections(options: &[&str]) -> Self {
+        Self::start_at(reserve_ports(MAX_NODES).base(), Timers::ELECTIONS, options)
+    }
+
+    pub(crate) fn start_at(base_port: u16, timers: Timers, options: &[&str]) -> Self {
         let base_port = base_port.to_string();
         let common = ["dev", "--base-port", &base_port, "--output", "json", "--until-stdin-closes"];
-        let variables = [&PATIENT_TIMERS[..], &NO_SHEDDING].concat();
-        let mut dev = Process::start_with(&variables, common.into_iter().chain(options.iter().copied()));
+        let mut dev = Process::start_member(timers, &[], common.into_iter().chain(options.iter().copied()));
         let Some(line) = dev.line() else { panic!("dev did not start: {}", dev.stderr(SOON)) };
         let ready: Value = serde_json::from_str(&line).unwrap();
         let by_region = |key: &str| serde_json::from_value(ready[key].clone()).unwrap();
@@ -75,15 +80,17 @@ impl Cluster {
 
     /// Starts the node that `meridian dev` has only configured.
     pub(crate) fn start_spare(&self) -> Process {
-        Process::start_with(
-            &PATIENT_TIMERS,
+        Process::start_member(
+            Timers::NO_ELECTIONS,
+            &[],
             ["serve", "--config", &self.one_more_config, "--until-stdin-closes"],
         )
     }
 
-    /// Runs a command as the operator; any node may answer.
+    /// Runs a command as the operator. It asks the first region first, because a follower may lack the last change.
     pub(crate) fn meridian(&self, line: &[&str]) -> CommandOutput {
-        let endpoints: Vec<_> = self.grpc.values().map(String::as_str).collect();
+        let mut endpoints: Vec<_> = self.grpc.values().map(String::as_str).collect();
+        endpoints.sort_unstable();
         self.meridian_at(&endpoints.join(","), line)
     }
 

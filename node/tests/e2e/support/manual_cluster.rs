@@ -1,4 +1,4 @@
-//! A cluster whose nodes the test configures, starts and stops one by one.
+//! A cluster whose nodes the test configures, starts and stops one by one. Node 1 leads until it hands over.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use meridian::commands::dev::Ports;
 use meridian::config::Listen;
+use meridian_testing::Timers;
 use rustix::process::Signal;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -15,8 +16,9 @@ use tempfile::TempDir;
 
 use super::command::{CommandOutput, meridian_with};
 use super::process::{Process, signal};
+use super::settings::NO_SHEDDING;
 use super::wire::http_get;
-use super::{NO_SHEDDING, PATIENT_TIMERS, SOON, eventually, reserve_ports, stretched, until};
+use super::{SOON, Staleness, eventually, reserve_ports, until};
 
 pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
 
@@ -24,12 +26,6 @@ pub(crate) const JOIN_TOKEN: &str = "join-the-cluster-of-the-tests";
 
 /// Port blocks reserved for nodes and edges that a test adds.
 const SPARE: usize = 2;
-
-/// Outlasts several elections.
-const PUBLISH_DEADLINE: Duration = Duration::from_secs(20);
-
-/// Short, to keep tests fast.
-const FRESHNESS: &str = "degraded_after_ms = 2000\nbound_ms = 4000\n";
 
 pub(crate) struct ManualCluster {
     pub(crate) nodes: Vec<Node>,
@@ -45,6 +41,10 @@ pub(crate) struct Node {
     pub(crate) config: PathBuf,
     pub(crate) data_dir: PathBuf,
     pub(crate) arguments: Vec<String>,
+    /// For the next start. A member that starts without a leader is ready only after two election timeouts.
+    pub(crate) timers: Timers,
+    /// For the next start.
+    pub(crate) staleness: Staleness,
     process: Option<Process>,
 }
 
@@ -56,7 +56,22 @@ impl ManualCluster {
 
     /// Starts `count` founders and publishes this document to `shop/live`.
     pub(crate) fn seeded(count: usize, document: &str) -> Self {
-        let cluster = Self::new(count).start();
+        Self::new(count).start_seeded(document)
+    }
+
+    /// For a test that loses a leader. Any node may lead at any time.
+    pub(crate) fn with_elections(mut self) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.timers = Timers::ELECTIONS);
+        self
+    }
+
+    pub(crate) fn with_staleness(mut self) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.staleness = Staleness::AfterFiveSeconds);
+        self
+    }
+
+    pub(crate) fn start_seeded(self, document: &str) -> Self {
+        let cluster = self.start();
         cluster.seed_release(document);
         cluster
     }
@@ -108,8 +123,7 @@ impl ManualCluster {
         let text = format!(
             "cluster_id = \"{}\"\nregion = \"r1\"\ndata_dir = \"{}\"\n\
              [listen]\ngrpc = \"{grpc}\"\nhttp = \"{http}\"\nadmin = \"{admin}\"\n\
-             [upstream]\ntoken = \"{token}\"\n\
-             [freshness]\n{FRESHNESS}",
+             [upstream]\ntoken = \"{token}\"\n",
             self.cluster_id,
             data_dir.display(),
         );
@@ -117,7 +131,7 @@ impl ManualCluster {
         let arguments =
             ["edge", "--upstream", upstream, "--config", config.to_str().unwrap(), "--until-stdin-closes"];
         let arguments = arguments.map(str::to_owned).to_vec();
-        Node { id: 0, listen, config, data_dir, arguments, process: None }
+        Node::new(0, listen, config, data_dir, arguments)
     }
 
     /// Configures an agent on the spare port block `spare`.
@@ -126,7 +140,7 @@ impl ManualCluster {
         let listen = self.ports.of_region(self.nodes.len() + spare);
         let data_dir = self.directory.path().join(format!("agent-cache-{spare}"));
         let config = self.directory.path().join(format!("agent-{spare}.toml"));
-        fs::write(&config, format!("[freshness]\n{FRESHNESS}")).unwrap();
+        fs::write(&config, "").unwrap();
         let arguments = vec![
             "agent".to_owned(),
             format!("--cache-dir={}", data_dir.display()),
@@ -136,7 +150,7 @@ impl ManualCluster {
             format!("--key={key}"),
             "--until-stdin-closes".to_owned(),
         ];
-        Node { id: 0, listen, config, data_dir, arguments, process: None }
+        Node::new(0, listen, config, data_dir, arguments)
     }
 
     fn node(&self, id: usize, region: &str, listen: Listen, join: &str, founders: &str) -> Node {
@@ -150,7 +164,6 @@ impl ManualCluster {
              [listen]\ngrpc = \"{grpc}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\nadmin = \"{admin}\"\n\
              [auth]\noperator_token_sha256 = [\"{}\"]\n\
              [join]\ntoken_sha256 = [\"{}\"]\n{join}\
-             [freshness]\n{FRESHNESS}\
              [drain]\nwindow_ms = 1000\n\
              {founders}",
             self.cluster_id,
@@ -161,7 +174,7 @@ impl ManualCluster {
         fs::write(&config, text).unwrap();
         let arguments = ["serve", "--config", config.to_str().unwrap(), "--until-stdin-closes"];
         let arguments = arguments.map(str::to_owned).to_vec();
-        Node { id, listen, config, data_dir, arguments, process: None }
+        Node::new(id, listen, config, data_dir, arguments)
     }
 
     pub(crate) fn start(self) -> Self {
@@ -190,18 +203,18 @@ impl ManualCluster {
         Process::start_with(&variables, line.iter().copied())
     }
 
-    /// Starts a drill that lasts until it is killed, and waits for its effect. Starts it again if it was refused,
-    /// because a node that answers late on a busy machine counts as not well.
-    pub(crate) fn start_drill(&self, line: &[&str], mut has_begun: impl FnMut() -> bool) -> Process {
-        let start = || self.spawn(&[&["drill"], line, &["--yes", "--for", "5m"]].concat());
-        let mut drill = start();
-        eventually("the drill begins", SOON, || {
-            if drill.said().contains("no drill now") {
-                drill = start();
-            }
-            has_begun().then_some(())
-        });
+    /// Starts a drill that lasts until it is killed, and waits for its effect. It is forced, because a stall
+    /// spends the error budget of a new cluster.
+    #[track_caller]
+    pub(crate) fn start_drill(&self, line: &[&str], has_begun: impl FnMut() -> bool) -> Process {
+        let drill = self.spawn(&[&["drill"], line, &["--yes", "--force", "--for", "5m"]].concat());
+        until("the drill begins", has_begun);
         drill
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_healthy(&self) {
+        self.meridian(&["status", "--wait", "healthy"]).ok();
     }
 
     /// The status of each node.
@@ -218,7 +231,7 @@ impl ManualCluster {
 
     /// Publishes to `shop/live`.
     pub(crate) fn publish(&self, document: &str) -> CommandOutput {
-        self.publish_within(document, &format!("{}s", stretched(PUBLISH_DEADLINE).as_secs()))
+        self.publish_within(document, &format!("{}s", SOON.as_secs()))
     }
 
     pub(crate) fn publish_within(&self, document: &str, deadline: &str) -> CommandOutput {
@@ -232,10 +245,9 @@ impl ManualCluster {
         eventually("a node leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
     }
 
-    /// Repeats the command, because the leader refuses it while that node answers late.
+    #[track_caller]
     pub(crate) fn transfer_leadership(&self, id: u64) {
-        let line = ["leader", "transfer", "--to", &id.to_string()];
-        until(&format!("node {id} leads"), || self.meridian(&line).code == 0);
+        self.meridian(&["leader", "transfer", "--to", &id.to_string()]).ok();
     }
 
     /// Waits until all nodes report a state digest at the same index, asserts equality, and returns the
@@ -262,6 +274,19 @@ impl ManualCluster {
 }
 
 impl Node {
+    fn new(id: usize, listen: Listen, config: PathBuf, data_dir: PathBuf, arguments: Vec<String>) -> Self {
+        Self {
+            id,
+            listen,
+            config,
+            data_dir,
+            arguments,
+            timers: Timers::NO_ELECTIONS,
+            staleness: Staleness::Never,
+            process: None,
+        }
+    }
+
     pub(crate) fn start(&mut self) {
         self.start_with(&[]);
     }
@@ -282,10 +307,12 @@ impl Node {
     }
 
     fn spawn_with(&self, variables: &[(&str, &str)]) -> Process {
-        let is_member = self.id != 0;
-        let timers: &[_] = if is_member { &PATIENT_TIMERS } else { &[] };
-        let variables = [timers, &NO_SHEDDING, variables].concat();
-        Process::start_with(&variables, self.arguments.iter().map(String::as_str))
+        let variables = [&self.staleness.variables(), variables].concat();
+        let arguments = self.arguments.iter().map(String::as_str);
+        match self.id {
+            0 => Process::start_with(&[&NO_SHEDDING, &variables[..]].concat(), arguments),
+            _ => Process::start_member(self.timers, &variables, arguments),
+        }
     }
 
     /// Starts a node that must exit by itself, and returns its exit code and output.
@@ -303,8 +330,7 @@ impl Node {
 
     /// Waits until the node serves this document for `shop/live`.
     pub(crate) fn wait_serves(&self, document: &str) {
-        let serves = || (self.meridian(&["get", "shop/live"]).ok() == document).then_some(());
-        eventually("the node serves the document", SOON, serves);
+        until("the node serves the document", || self.meridian(&["get", "shop/live"]).stdout == document);
     }
 
     /// The value of a sample. `name` includes the labels.

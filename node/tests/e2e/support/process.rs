@@ -1,26 +1,26 @@
 //! A running `meridian`.
 
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex};
+use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use meridian_testing::Timers;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use super::{SOON, eventually, pause, stretched};
-
-/// The default of `--deadline`.
-const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
+use super::settings::{NO_SHEDDING, timer_variables};
+use super::turn::{runs_alone, wait_for_turn};
+use super::wait::{Transcript, pause};
+use super::{NO_PAUSES, SOON, Staleness, patience, until};
 
 /// Killed on drop.
 pub(crate) struct Process {
     child: Child,
     stdin: Option<ChildStdin>,
     stdout: Option<BufReader<ChildStdout>>,
-    stderr: Option<JoinHandle<String>>,
-    /// The lines of stderr so far.
-    said: Arc<Mutex<String>>,
+    stderr: Option<JoinHandle<()>>,
+    transcript: Arc<Transcript>,
 }
 
 impl Process {
@@ -28,24 +28,38 @@ impl Process {
         Self::start_with(&[], arguments)
     }
 
+    /// Starts `serve` or `dev`, whose nodes neither shed load nor become stale unless `variables` say so.
+    pub(crate) fn start_member<'a>(
+        timers: Timers,
+        variables: &[(&str, &str)],
+        arguments: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        let timers = timer_variables(timers);
+        let timers = timers.each_ref().map(|(name, value)| (*name, value.as_str()));
+        Self::start_with(
+            &[&timers[..], &NO_SHEDDING, &Staleness::Never.variables(), variables].concat(),
+            arguments,
+        )
+    }
+
     pub(crate) fn start_with<'a>(
         variables: &[(&str, &str)],
         arguments: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        let mut child = command_with(variables)
-            .args(arguments)
+        let line = Vec::from_iter(arguments);
+        let mut child = command_with(variables, &line)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
         let stderr = child.stderr.take().unwrap();
-        let said = Arc::<Mutex<String>>::default();
+        let transcript = Transcript::watched(line[0]);
         Self {
-            said: said.clone(),
+            transcript: transcript.clone(),
             stdin: child.stdin.take(),
             stdout: child.stdout.take().map(BufReader::new),
-            stderr: Some(std::thread::spawn(move || read_all(stderr, &said))),
+            stderr: Some(std::thread::spawn(move || transcript.record(stderr))),
             child,
         }
     }
@@ -78,24 +92,37 @@ impl Process {
         rest
     }
 
+    #[track_caller]
     pub(crate) fn wait(&mut self, within: Duration) -> ExitStatus {
-        eventually("the process ends", within, || self.child.try_wait().unwrap())
+        self.wait_quietly(within).expect("the process ends in time")
+    }
+
+    /// Does not fail when another process ends, because a test may wait for several.
+    fn wait_quietly(&mut self, within: Duration) -> Option<ExitStatus> {
+        self.transcript.expect_end();
+        let began = Instant::now();
+        while self.child.try_wait().ok()?.is_none() && began.elapsed() < within {
+            pause(began);
+        }
+        self.child.try_wait().ok()?
     }
 
     /// Waits for the exit and returns stderr.
     pub(crate) fn stderr(&mut self, within: Duration) -> String {
         self.wait(within);
-        self.stderr.take().expect("asked for once").join().unwrap()
+        self.stderr.take().expect("asked for once").join().unwrap();
+        self.said()
     }
 
     /// Waits until the running process has written this to stderr.
+    #[track_caller]
     pub(crate) fn wait_says(&self, text: &str) {
-        eventually(text, SOON, || self.said.lock().unwrap().contains(text).then_some(()));
+        until(text, || self.said().contains(text));
     }
 
     /// The lines of stderr so far.
     pub(crate) fn said(&self) -> String {
-        self.said.lock().unwrap().clone()
+        self.transcript.text()
     }
 
     pub(crate) fn close_stdin(&mut self) {
@@ -110,13 +137,11 @@ impl Process {
     /// Stops the process without panicking, because the test may already be unwinding.
     pub(crate) fn stop_quietly(&mut self, within: Duration) {
         self.close_stdin();
-        let began = Instant::now();
-        while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < stretched(within) {
-            pause(began);
-        }
+        self.wait_quietly(within);
     }
 
     pub(crate) fn kill(&mut self) {
+        self.transcript.expect_end();
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -127,7 +152,8 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
         if let Some(stderr) = self.stderr.take_if(|_| std::thread::panicking()) {
-            println!("process {} said:\n{}", self.pid(), stderr.join().unwrap_or_default());
+            let _ = stderr.join();
+            println!("process {} said:\n{}", self.pid(), self.said());
         }
     }
 }
@@ -135,6 +161,7 @@ impl Drop for Process {
 /// The program under test, without inherited `MERIDIAN_*` variables and without the user's contexts. Benchmarks name an
 /// optimized build.
 pub(crate) fn command() -> Command {
+    wait_for_turn();
     let program = std::env::var_os("BINARY_UNDER_TEST");
     let mut command = Command::new(program.unwrap_or(env!("CARGO_BIN_EXE_meridian").into()));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
@@ -142,16 +169,18 @@ pub(crate) fn command() -> Command {
         command.env_remove(name);
     }
     command.env("XDG_CONFIG_HOME", "/dev/null");
+    command.envs(runs_alone().then_some(NO_PAUSES));
     command
 }
 
-/// A command that calls nodes waits longer for them on an overloaded machine.
-pub(super) fn command_with(variables: &[(&str, &str)]) -> Command {
+/// Only a command that calls nodes gets [`patience`], because the help shows the values of variables.
+pub(super) fn command_with(variables: &[(&str, &str)], line: &[&str]) -> Command {
     let mut command = command();
-    if variables.iter().any(|(name, _)| *name == "MERIDIAN_ENDPOINTS") {
-        command.env("MERIDIAN_DEADLINE", format!("{}s", stretched(COMMAND_DEADLINE).as_secs()));
+    let names_nodes = |(name, _): &(&str, &str)| ["MERIDIAN_ENDPOINTS", "XDG_CONFIG_HOME"].contains(name);
+    if variables.iter().any(names_nodes) || line.contains(&"--endpoints") || line.contains(&"--admin") {
+        command.envs(patience());
     }
-    command.envs(variables.iter().copied());
+    command.envs(variables.iter().copied()).args(line);
     command
 }
 
@@ -166,11 +195,4 @@ pub(crate) fn is_alive(pid: u32) -> bool {
     // The state is the first word after the name, which stands in parentheses.
     let has_ended = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z'));
     exists && !has_ended
-}
-
-fn read_all(stderr: ChildStderr, said: &Mutex<String>) -> String {
-    for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
-        *said.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
-    }
-    said.lock().unwrap().clone()
 }

@@ -2,12 +2,8 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
 
-use super::stretched;
-
-/// Keeps a silent listener from hanging a test.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+use super::SOON;
 
 /// Returns status and body, or `None` if the connection fails.
 pub(crate) fn http_get(address: &str, path: &str) -> Option<(u16, String)> {
@@ -57,7 +53,7 @@ pub(crate) fn send_garbage(address: &str, garbage: &[u8]) {
 
 fn connect(address: &str) -> Option<TcpStream> {
     let stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(stretched(RESPONSE_TIMEOUT))).unwrap();
-    stream.set_write_timeout(Some(stretched(RESPONSE_TIMEOUT))).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_write_timeout(Some(SOON)).unwrap();
     Some(stream)
 }

@@ -91,7 +91,8 @@ def test_voter_installs_the_snapshot_of_the_other_release_and_leads(nodes):
         metrics = leader.metrics()
         return metrics["meridian_raft_last_index"] - metrics["meridian_log_entries"] > last_held + 1
 
-    until(fill_log, "the purge of the entries that the voter lacks")
+    # The bound is in publishes, because their time depends on the machine.
+    assert any(fill_log() for _ in range(200)), "the leader keeps the entries that the voter lacks"
     publish(leader, 1)
     assert raft(leader, "is_leader")
     voter.restart()

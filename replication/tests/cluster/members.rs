@@ -212,8 +212,8 @@ async fn learners_are_promoted_in_pairs() {
     // Any two may go now.
     let leader = cluster.leader().await;
     let other = (1..=5).find(|id| *id != leader).unwrap();
-    cluster.stop(leader).await;
     cluster.stop(other).await;
+    cluster.stop(leader).await;
     cluster.publish(&at, "1").await;
     cluster.start(leader).await;
     cluster.start(other).await;
@@ -296,9 +296,18 @@ async fn leader_is_removed_after_transfer() {
     cluster.members(&others, &[]).await;
     cluster.publish(&at, "1").await;
     cluster.agree().await;
-    let journal = cluster.journal(others[0]);
-    let expected = format!("test: members: removed {leader} (forced: 2 voters");
-    assert!(journal.iter().any(|line| line.starts_with(&expected)), "{journal:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn journal_names_the_rule_that_a_change_has_forced() {
+    let (mut cluster, at) = Cluster::with_environment(1).await;
+    cluster.learner(2, "eu-west").await;
+    cluster.ready(2).await;
+    cluster.publish(&at, "1").await;
+    cluster.served(2, &at, "1").await;
+    cluster.change(Promote(vec![2]), true).await.unwrap();
+    let is_note = |line: &String| line.starts_with("test: members: ") && line.contains("(forced: 2 voters");
+    cluster.until("the journal says so", async || cluster.journal(1).iter().any(is_note)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,6 +5,7 @@ stands in for it, held at the earlier state version.
 """
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -13,7 +14,9 @@ from site_of_page import Site
 PAGE = "docs/operations/upgrading.md"
 AFTER = ["first_cluster"]
 NODES = ["node-1", "node-2", "node-3"]
-EARLIER_STATE_VERSION = 5
+ROOT = Path(__file__).parents[4]
+# The column `state` in the page's table of releases.
+*_, EARLIER_STATE_VERSION, STATE_VERSION = re.findall(r"(?m)^\| [\d.]+ \| \S+ \| \d+ \| \d+ \| (\d+)", (ROOT / PAGE).read_text())
 
 TRAFFIC = """
 round=0
@@ -42,7 +45,7 @@ def wait_until_healthy(site: Site) -> None:
 
 
 def prepare(site: Site) -> None:
-    shutil.copy(Path(__file__).parents[4] / "terraform/roll.sh", site.home)
+    shutil.copy(ROOT / "terraform/roll.sh", site.home)
     if earlier := os.environ.get("MERIDIAN_EARLIER"):
         shutil.copy(earlier, site.work / "bin/earlier")
     for node in NODES:
@@ -74,8 +77,9 @@ def go_back_and_forth(site: Site, node: str) -> None:
     install_earlier(site, node)
     site.run("systemctl restart meridian", on=node)
     wait_until_healthy(site)
-    refusal = site.run("! meridian upgrade finish --output json")
-    assert '"reason":"upgrade-needed"' in refusal, refusal
+    if STATE_VERSION != EARLIER_STATE_VERSION:
+        refusal = site.run("! meridian upgrade finish --output json")
+        assert '"reason":"upgrade-needed"' in refusal, refusal
     install_new(site, node)
     site.run("systemctl restart meridian", on=node)
     wait_until_healthy(site)

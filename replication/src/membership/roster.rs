@@ -87,6 +87,7 @@ impl Coordinator {
         }
     }
 
+    /// With [`Silence::Tolerated`] a late member counts as answering, so the caller must probe it.
     pub(super) fn roster_within(&self, silence: Silence) -> Roster {
         self.raft.with_metrics(|metrics| {
             let config = &metrics.membership_config;

@@ -195,8 +195,11 @@ impl FailureDetector {
         node_id: u64,
         within: Silence,
     ) -> bool {
-        let acknowledged = metrics.heartbeat.as_ref().and_then(|by_node| *by_node.get(&node_id)?);
-        acknowledged.is_some_and(|at| at.elapsed() < self.bound(within))
+        match metrics.heartbeat.as_ref().and_then(|by_node| *by_node.get(&node_id)?) {
+            Some(at) => at.elapsed() < self.bound(within),
+            // The leader may be new, so the peer counts as late.
+            None => matches!(within, Silence::Tolerated),
+        }
     }
 
     /// The peers that have just answered a call or a heartbeat.

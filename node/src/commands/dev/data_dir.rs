@@ -149,6 +149,9 @@ impl DataDir {
         let endpoints = sites.iter().map(|site| site.grpc().parse().expect("an address is host:port"));
         let token = Some(self.record.operator_token.as_str().into());
         let mut options = Options { token, deadline, ..Options::new(endpoints) };
+        // All nodes share this machine, so leaving a slow node for another gains nothing.
+        options.attempt_timeout = options.attempt_timeout.max(deadline / 2);
+        options.keepalive.timeout = options.keepalive.timeout.max(deadline / 2);
         if let Some(folder) = self.certificates() {
             let ca_pem = Some(fs::read(folder.authority().certificate)?);
             let certificate_pem = fs::read(folder.client().certificate)?;

@@ -344,7 +344,8 @@ fn console_has_the_rollouts_of_all_projects_that_a_token_sees() {
 
 #[test]
 fn node_without_a_leader_says_that_its_list_may_be_old() {
-    let mut cluster = ManualCluster::new(3).with_staleness().start_seeded(r#"{"cart":{"enabled":true}}"#);
+    let mut cluster =
+        ManualCluster::new(3).with_elections().with_staleness().start_seeded(r#"{"cart":{"enabled":true}}"#);
     cluster.wait_equal();
     let list = ["flag", "list", "shop/live", "--output", "json"];
     until("the list is fresh", || cluster.nodes[0].meridian(&list).stdout.contains(r#""stale":false"#));

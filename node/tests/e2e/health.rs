@@ -13,7 +13,7 @@ fn healthz(node: &Node) -> u16 {
 
 #[test]
 fn health_without_peers_separates_live_ready_and_fresh() {
-    let mut cluster = ManualCluster::new(2).with_staleness();
+    let mut cluster = ManualCluster::new(2).with_elections().with_staleness();
     let [node, peer] = &mut cluster.nodes[..] else { unreachable!() };
     health(node, "live").fails(1, &["is not live"]);
     meridian(&["health", "live"]).fails(2, &["--admin"]);

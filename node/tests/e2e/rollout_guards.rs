@@ -85,14 +85,12 @@ fn correction_waits_for_the_lost_clients(shop: &Environment<'_>, edge: &Node) {
     set_policy(shop.cluster, "canary", "4s");
     // The client counts as established once it has lived through a stage.
     shop.publish(&["kept", "old_banner", "sound"], &["--wait"]).ok();
-    set_policy(shop.cluster, "canary", "1h");
     shop.publish(&["kept", "old_banner", "fatal"], &[]).ok();
     until("the client has the version", || service.line().unwrap().contains("version 3"));
     service.kill();
     until("the log has the loss", || {
         shop.cluster.meridian(&["audit", "tail"]).ok().contains("has lost clients")
     });
-    set_policy(shop.cluster, "canary", "4s");
     shop.publish(&["kept", "old_banner", "mended"], &["--replace"]).ok();
     shop.shows(&["held", "had 1 client until it got version 3, and 0 are back"]);
     let _service = start();

@@ -1,6 +1,6 @@
 //! This build opens what each release stored, shows users the same content, and goes on from it.
 
-use std::fs;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "paused", "size"
 
 #[test]
 fn data_directories_of_each_release_open_whole() {
-    for record in Record::all() {
+    with_each_record(|record| {
         let mut bench = workbench(&record);
         record.unpack("node", &bench.node().data_dir);
         bench.run("audit verify --data-dir {data}").ok();
@@ -55,12 +55,12 @@ fn data_directories_of_each_release_open_whole() {
         convert(&bench);
         assert!(bench.node().stop().success());
         bench.run("audit verify --data-dir {data}").ok();
-    }
+    });
 }
 
 #[test]
 fn backup_of_each_release_restores_whole() {
-    for record in Record::all() {
+    with_each_record(|record| {
         let mut bench = workbench(&record);
         bench.run("backup verify {dir}/backup").ok();
         bench.run("restore {dir}/backup --config {config}").ok();
@@ -91,7 +91,17 @@ fn backup_of_each_release_restores_whole() {
         }
         convert(&bench);
         bench.run("audit verify").ok();
-    }
+    });
+}
+
+/// Checks the records side by side, because the suite would otherwise end later with each release.
+fn with_each_record(check: impl Fn(Record) + Sync) {
+    thread::scope(|scope| {
+        for record in Record::all() {
+            let thread = thread::Builder::new().name(record.directory.display().to_string());
+            thread.spawn_scoped(scope, || check(record)).unwrap();
+        }
+    });
 }
 
 /// Checks that no write has closed the way back to the release, and that its stops outlast the rise.

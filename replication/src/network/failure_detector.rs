@@ -127,21 +127,26 @@ impl FailureDetector {
         let call_timeout = self.call_timeout();
         let silence = began - self.contacts.lock().entry(node_id).or_default().silent_since(began);
         let patience = patience.min(self.bound(Silence::Tolerated).saturating_sub(silence));
-        // The last call has its own time, because a stall of this process may have used up that of the others.
-        let last_call_at = began + patience.saturating_sub(call_timeout);
+        if patience.is_zero() {
+            return self.call(node_id, call_timeout, call()).await;
+        }
         let mut refusals = 0;
-        while Instant::now() < last_call_at {
-            let called_at = Instant::now();
-            let answer = self.call(node_id, last_call_at - called_at, call()).await;
-            // A call that fails after a wait has met a timeout of its connection, which is only silence.
-            let is_refusal =
-                matches!(answer, Err(NoAnswer::Failed(_))) && called_at.elapsed() < MIN_CALL_TIMEOUT;
-            refusals = if is_refusal { refusals + 1 } else { 0 };
-            if answer.is_ok() || refusals == FINAL_REFUSALS {
-                return answer;
+        // The second period has its own start, because a stall of this process may have used up the first.
+        for period in [patience.saturating_sub(call_timeout), call_timeout] {
+            let end = Instant::now() + period;
+            while Instant::now() < end {
+                let called_at = Instant::now();
+                let answer = self.call(node_id, end - called_at, call()).await;
+                // A call that fails after a wait has met a timeout of its connection, which is only silence.
+                let is_refusal =
+                    matches!(answer, Err(NoAnswer::Failed(_))) && called_at.elapsed() < MIN_CALL_TIMEOUT;
+                refusals = if is_refusal { refusals + 1 } else { 0 };
+                if answer.is_ok() || refusals == FINAL_REFUSALS {
+                    return answer;
+                }
             }
         }
-        self.call(node_id, call_timeout, call()).await
+        Err(NoAnswer::TimedOut)
     }
 
     /// Makes one call, and notes whether the peer answered it.

@@ -60,12 +60,13 @@ prop_compose! {
         round_trip in ms(1..350),
         is_pinged in any::<bool>(),
         fault in prop_oneof![
-            (0.0..1.0).prop_map(|share| Fault::Pause { share }),
+            prop_oneof![0.0..1.0, 0.9..1.0].prop_map(|share| Fault::Pause { share }),
             Just(Fault::Silence),
             Just(Fault::Refusal),
         ],
-        breaks_after in ms(1..3_000),
-        asked_after in prop::collection::vec(ms(0..4_000), 1..5),
+        // HTTP/2's keepalive ends a connection shortly before its peer is lost.
+        breaks_after in prop_oneof![ms(1..3_000), ms(1_500..2_000)],
+        asked_after in prop::collection::vec(prop_oneof![ms(0..200), ms(0..4_000)], 1..5),
     ) -> Case {
         Case { timing, round_trip, is_pinged, fault, breaks_after, asked_after }
     }
@@ -116,7 +117,8 @@ impl Case {
             let answer = detector.ask(PEER, Duration::MAX, || self.answer(fault_at)).await;
             assert_eq!(answer.is_ok(), matches!(self.fault, Fault::Pause { .. }), "{answer:?}");
             let due = match self.fault {
-                Fault::Refusal => began + 3 * self.round_trip,
+                // The end of the first period can cut the second call short.
+                Fault::Refusal => began + 4 * self.round_trip,
                 Fault::Silence if self.is_pinged && *after > 2 * PING_INTERVAL => {
                     (fault_at + PING_INTERVAL + self.tolerated()).max(began + detector.call_timeout())
                 }

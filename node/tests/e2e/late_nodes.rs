@@ -73,3 +73,17 @@ fn drained_voter_is_not_safe_to_stop_beside_one_that_was_frozen_just_now() {
     signal(cluster.nodes[2].pid(), Signal::STOP);
     drain("1s").fails(11, &["the majority needs node 3, which does not answer"]);
 }
+
+#[test]
+fn voter_that_dies_during_the_wait_for_another_does_not_count() {
+    let mut cluster = healthy(ManualCluster::new(3));
+    signal(cluster.nodes[1].pid(), Signal::STOP);
+    let demotion = cluster.spawn(&["member", "demote", "1", "2", "--dry-run"]);
+    // The leader has asked node 3 by then. On a slower machine, its first call already fails.
+    #[expect(clippy::disallowed_methods, reason = "the pause is the fault")]
+    thread::sleep(PAUSE);
+    cluster.nodes[2].kill();
+    signal(cluster.nodes[1].pid(), Signal::CONT);
+    let (code, said) = demotion.finish();
+    assert!(code == 1 && said.contains("0 of 1 voters would answer"), "{code}: {said}");
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_model::Fleet;
+use tokio::time::Instant;
 
 use super::Coordinator;
 use super::change::ListedMember;
@@ -65,14 +66,21 @@ impl Coordinator {
 
     /// Counts a member as answering only if it answers a new call, because it may have died since its last heartbeat.
     pub(super) async fn confirm(&self, roster: &mut Roster, nodes: &BTreeSet<u64>, patience: Duration) {
-        let peers = roster.members.iter_mut().filter(|(id, _)| nodes.contains(id) && **id != self.raft.id);
-        let probes = peers.map(|(id, progress)| async move {
-            let acknowledges =
-                |metrics: &_| self.peers.detector.acknowledges(metrics, *id, Silence::Tolerated);
-            progress.answers =
-                self.raft.with_metrics(acknowledges) && self.probe(*id, patience).await.is_ok();
-        });
-        join_all(probes).await;
+        let end = Instant::now() + patience;
+        let is_asked = |id: &u64| nodes.contains(id) && *id != self.raft.id;
+        let late = self.roster_within(Silence::Tolerated).members;
+        for (id, progress) in roster.members.iter_mut().filter(|(id, _)| is_asked(id)) {
+            progress.answers = late.get(id).is_some_and(|progress| progress.answers);
+        }
+        // The second round finds a member that has died while the first one waited for another.
+        for _ in 0..2 {
+            let asked = roster.members.iter_mut().filter(|(id, progress)| is_asked(id) && progress.answers);
+            let probes = asked.map(|(id, progress)| async move {
+                progress.answers =
+                    self.probe(*id, end.saturating_duration_since(Instant::now())).await.is_ok();
+            });
+            join_all(probes).await;
+        }
     }
 
     /// Checks by a new call that a member follows this leader, and waits for a late one.

@@ -104,6 +104,8 @@ impl Global {
             ..Options::new(endpoints.iter().cloned())
         };
         if let Some(timeout) = self.attempt_timeout {
+            // A lost node must leave time for another one, or a stop would fail.
+            let timeout = timeout.min(options.attempt_timeout.max(self.deadline / 2));
             options.attempt_timeout = timeout;
             options.keepalive.timeout = timeout;
         }

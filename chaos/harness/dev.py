@@ -21,7 +21,8 @@ class Dev(Client):
 
     def __init__(self, binary: str, *options: str, timers: Timers = NO_ELECTIONS) -> None:
         self.binary, self.options = binary, options
-        self.variables = ENVIRONMENT | as_variables(timers)
+        limits = {f"MERIDIAN_LIMITS__{name.upper()}": str(value) for name, value in NO_SHEDDING.items()}
+        self.variables = ENVIRONMENT | as_variables(timers) | limits
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:

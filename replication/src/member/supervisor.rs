@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 use super::MemberState;
 use crate::error::StartError;
 use crate::network::peer::{PeerFactory, Peers};
-use crate::options::Timing;
 use crate::platform::{block_in_place, offload};
 use crate::raft::{Engine, Raft};
 use crate::state::machine::StateMachine;
 use crate::state::{compaction, disk};
 use crate::storage::log::LogStore;
 use crate::storage::{Error, files};
+use crate::timing::Timing;
 
 /// How long a stopped Raft may go unnoticed.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
-use crate::options::Timing;
+use crate::timing::Timing;
 use crate::types::TypeConfig;
 
 /// Spans four pings. A busy machine can cause a shorter silence, which must not page an operator.

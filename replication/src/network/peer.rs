@@ -32,8 +32,8 @@ use super::route::Routes;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
 use crate::failpoint::planted;
-use crate::options::Timing;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
+use crate::timing::Timing;
 use crate::types::{Member, TypeConfig, Vote};
 use crate::wire::{MalformedError, Wire, heartbeat_result};
 

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use tokio::time::{advance, sleep, sleep_until};
 
 use super::*;
-use crate::options::Profile;
 use crate::time::ticker;
+use crate::timing::Profile;
 
 const PEER: u64 = 2;
 

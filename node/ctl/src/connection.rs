@@ -5,6 +5,7 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::time::Duration;
 
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
 
@@ -104,8 +105,7 @@ impl Global {
             ..Options::new(endpoints.iter().cloned())
         };
         if let Some(timeout) = self.attempt_timeout {
-            // A lost node must leave time for another one, or a stop would fail.
-            let timeout = timeout.min(options.attempt_timeout.max(self.deadline / 2));
+            let timeout = bounded_attempt(timeout, &options);
             options.attempt_timeout = timeout;
             options.keepalive.timeout = timeout;
         }
@@ -198,6 +198,11 @@ impl Global {
     }
 }
 
+/// A lost node must leave time for another one, or a stop would fail.
+fn bounded_attempt(asked: Duration, options: &Options) -> Duration {
+    asked.min(options.attempt_timeout.max(options.deadline / 2))
+}
+
 pub(crate) fn absolute(path: &Option<PathBuf>) -> Result<Option<PathBuf>, Error> {
     let made = given(path).map(std::path::absolute).transpose();
     made.map_err(|error| Error::Invalid { message: format!("cannot find the current directory: {error}") })
@@ -205,4 +210,17 @@ pub(crate) fn absolute(path: &Option<PathBuf>) -> Result<Option<PathBuf>, Error>
 
 fn given(path: &Option<PathBuf>) -> Option<&Path> {
     path.as_deref().filter(|path| !path.as_os_str().is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_attempt_is_cut_to_half_of_the_deadline_but_not_below_the_default() {
+        for (asked_s, deadline_s, expected_s) in [(6, 20, 6), (60, 20, 10), (6, 1, 2), (1, 20, 1)] {
+            let options = Options { deadline: Duration::from_secs(deadline_s), ..Options::new([]) };
+            assert_eq!(bounded_attempt(Duration::from_secs(asked_s), &options).as_secs(), expected_s);
+        }
+    }
 }

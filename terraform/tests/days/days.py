@@ -124,6 +124,8 @@ def missing_secret_is_told_and_awaited() -> None:
 def full_learner_grows_its_group_and_pages() -> None:
     [learner] = machines("learner")
     assert not cloud.growing_groups(EAST)
+    # Only one report has the refusal, and the cloud keeps only the last report. So the timer must send none in between.
+    learner.shell("systemctl stop meridian-report.timer meridian-machine@report.service")
     learner.shell("""cd /etc/meridian; cp node.json kept; sed -i 's/^{/{"limits":{"streams":1},/' node.json""")
     learner.shell("systemctl reload meridian")
     until("the lower limit", lambda: "meridian_config_streams_limit 1\n" in learner.probe("metrics").replace(".0\n", "\n"))
@@ -134,7 +136,9 @@ def full_learner_grows_its_group_and_pages() -> None:
     # A second client, with another address.
     learner.shell(f"! {shlex.join(stream)} --max-time 5")
     until("the failed read", lambda: re.search(r'slo_events_total.*"reads".*"bad".* 1', learner.probe("metrics")))
-    assert cloud.alarms(EAST) == {"light-clients-refused", "reads-fail"}
+    raised = cloud.alarms(EAST)
+    assert raised == {"light-clients-refused", "reads-fail"}, f"the alarms are {raised}"
+    learner.shell("systemctl start meridian-report.timer")
     assert cloud.growing_groups(EAST) == {"acme-learner"}
     first.terminate()
     learner.shell("mv /etc/meridian/kept /etc/meridian/node.json; systemctl reload meridian")

@@ -2,6 +2,7 @@
 
 mod hits;
 mod judge;
+mod layer;
 mod make;
 mod ruling;
 mod stops;
@@ -10,6 +11,15 @@ mod tests;
 
 pub use hits::{Effect, PinHit, Switched, Writer};
 pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
+pub use layer::{Layer, Layered, lifted};
 pub use make::{Maker, NewPins, Step};
 pub use ruling::Ruling;
-pub use stops::{Stops, held, published_at};
+pub use stops::{Stops, held, stop_of};
+
+#[cfg(test)]
+use tests::planted;
+
+#[cfg(not(test))]
+const fn planted(_bug: &str) -> bool {
+    false
+}

@@ -207,9 +207,14 @@ fn nested_flag_stays_stopped_and_has_a_history() {
     assert_eq!(staged.served(), document(5));
     staged.run(&format!("flag stop ENV features.cart {NOW}")).ok();
     assert!(publish(&staged, "json", &document(2), NOW).contains("pin/kept"));
-    publish(&staged, "json", &json!({"other": 1}), &format!("{NOW} --accept removed"));
-    assert_eq!(staged.served(), json!({"other": 1, "features": {"cart": false}}));
+    let said = publish(&staged, "json", &json!({"other": 1}), &format!("{NOW} --accept removed"));
+    assert!(said.contains("stop/no-flag") && !said.contains("pin/kept"), "{said}");
+    assert_eq!(staged.served(), json!({"other": 1}));
+    staged.run(&format!("flag resume ENV features.cart {NOW} --dry-run")).ok();
     publish(&staged, "json", &document(3), &format!("{NOW} --accept removed"));
+    assert_eq!(staged.served()["features"]["cart"], false);
+    staged.write("patch", json!({"entry/features": {"cart": {"share": 5}}}));
+    staged.run(&format!("object set ENV DIR/patch --merge {NOW}")).fails(4, &["flag resume"]);
     staged.run(&format!("flag resume ENV features.cart {NOW}")).ok();
     assert_eq!(staged.served(), document(3));
     let history = staged.run("flag history ENV features.cart").ok();
@@ -273,4 +278,42 @@ fn mirror_decides_the_switch_under_a_stop() {
     assert_eq!(mirrored.served()["flags"]["cart"]["targeting"], json!({"if": [true, "old"]}));
     mirrored.run("flag resume ENV cart").ok();
     assert_eq!(mirrored.served(), flagd("new", &Value::Null));
+}
+
+#[test]
+fn correction_to_the_value_of_the_stop_outlasts_the_resume() {
+    let staged = Fixture::staged("resume-correction", "statsig", &statsig().to_string());
+    staged.run(&format!(r#"flag stop ENV cart --value {{"color":"white"}} {NOW}"#)).ok();
+    staged.write("cart", staged.run("flag get ENV cart").stdout.replace("grey", "white"));
+    staged.run(&format!("flag set ENV DIR/cart {NOW}")).says(&["pin/kept"]);
+    let read = staged.run("flag get ENV cart").stdout;
+    assert!(!read.contains("meridianStop"), "{read}");
+    staged.write("cart", read);
+    staged.run(&format!("flag set ENV DIR/cart {NOW}")).says(&["unchanged"]);
+    staged.run(&format!("flag resume ENV cart {NOW}")).ok();
+    assert_eq!(staged.served().to_string(), statsig().to_string().replace("grey", "white"));
+}
+
+#[test]
+fn copy_keeps_safe_values_and_booleans_and_other_writes_warn() {
+    let shop = |is_on: bool, max: u32| json!({"banner": is_on, "cart": {"enabled": is_on, "gift": is_on, "max": max}});
+    let with_safe_value = |max| {
+        let mut shop = shop(false, max);
+        shop["cart"]["meridianSafeValue"] = true.into();
+        shop
+    };
+    let source = Fixture::staged("resume-copy-source", "json", &shop(true, 2).to_string());
+    let live = Fixture::staged("resume-copy", "json", &with_safe_value(1).to_string());
+    let copy = format!("flag copy {} ENV banner cart {NOW}", source.environment);
+    live.run(&copy).ok();
+    assert_eq!(live.served(), with_safe_value(2));
+    live.run(&format!("{copy} --on")).ok();
+    assert_eq!(live.served()["banner"], true);
+
+    let warning = "removes the meridianSafeValue of entry/cart";
+    live.write("patch", json!({"entry/cart": {"meridianSafeValue": null}}));
+    live.run("flag set ENV DIR/patch --merge --dry-run").says(&[warning]);
+    assert!(publish(&live, "json", &shop(false, 2), NOW).contains(warning));
+    assert!(!publish(&live, "json", &with_safe_value(3), NOW).contains(warning));
+    live.run("rollback ENV").says(&[warning]);
 }

@@ -1,13 +1,13 @@
 //! Makes the documents of a change of objects, and describes it. All of this blocks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_flags::formats::{Finding, Options};
-use meridian_flags::objects::{self, Change, Id, Index, ObjectError, SafeValue, edit_between, published_in};
-use meridian_flags::pins::Stops;
+use meridian_flags::objects::{self, Change, Id, Index, ObjectError, edit_between};
+use meridian_flags::pins::{Layer, Layered};
 use meridian_model::published::Published;
 use meridian_model::{Document, Shown};
 use meridian_proto::admin::{Changed, Reached};
@@ -34,30 +34,21 @@ const MAX_WHOLE_BYTES: usize = 128 << 10;
 pub(crate) struct Edited {
     pub(crate) old: Arc<Index>,
     pub(crate) new: Arc<Index>,
-    /// The changed document before the leader puts the stops in.
-    pub(crate) unforced: Arc<Index>,
+    /// How the change leaves each stopped flag.
+    pub(crate) published: BTreeMap<Id, Published>,
     pub(crate) document: Document,
     warnings: Vec<Finding>,
 }
 
 impl Edited {
     pub(crate) fn new(
-        old: Arc<Index>,
+        layer: &Layer<'_>,
         changes: &[(Id, Change)],
-        stops: &Stops,
         options: Options<'_>,
     ) -> Result<Self, ObjectError> {
-        let (unforced, warnings) = objects::check(&old, changes, objects::edit(&old, changes)?, options)?;
-        let unforced = Arc::new(unforced);
-        let new = stops.force(&unforced).map_or_else(|| unforced.clone(), Arc::new);
+        let Layered { new, warnings, published } = layer.edit(changes, options)?;
         let document = Document::seal(new.format(), new.document().clone());
-        Ok(Self { old, new, unforced, document, warnings })
-    }
-
-    /// How a flag was published that this change stops for the first time.
-    pub(crate) fn published_before_stop(&self, id: &str) -> Published {
-        let value = SafeValue::of(&self.old, id);
-        published_in(&self.old, id, value.is_some() && value == SafeValue::of(&self.new, id))
+        Ok(Self { old: layer.served.clone(), new, published, document, warnings })
     }
 }
 

@@ -5,7 +5,6 @@ mod derive;
 mod guesses;
 pub(super) mod message;
 mod pins;
-mod publications;
 pub(super) mod repeat;
 mod resumes;
 mod stops;
@@ -40,13 +39,13 @@ pub(super) async fn prepare_objects(
     let Write { at, options, .. } = attempt.write;
     let environment = directory.find_environment(at)?;
     let running = directory.running_rollout(at);
-    // A mirror changes objects only to switch them.
+    // A mirror changes objects only to switch them, or to take their launch back.
     let only_switches = options.mirror.is_some() || changes.iter().all(|named| named.change.is_switch());
     let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
         || running.is_some_and(|running| running.policy.switches_now);
-    let is_now = options.pace == Pace::Now || only_switches && switches_now;
+    let is_now = options.pace == Pace::Now || only_switches && switches_now || attempt.stops_skip_stages(changes).await?;
     let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
-    if let Some(rollout) = running {
+    if let Some(rollout) = running.filter(|_| options.mirror.is_none()) {
         undo::refuse_restore(attempt, rollout, changes).await?;
     }
     if !is_now && waits_for.is_none() {
@@ -139,14 +138,6 @@ pub(super) async fn prepare_objects(
     receipt.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
     let facts = object_facts(attempt, &derived, &mut receipt).await?;
     if options.mode == Mode::Commit {
-        // A few large indexes fill the cache, which would then evict the new ones before the replaced ones.
-        if document.is_large() && plan.policy.is_none() {
-            bases
-                .settled
-                .into_iter()
-                .chain(bases.newest)
-                .for_each(|old| attempt.documents.cache().forget_index(old));
-        }
         for edited in draft.documents() {
             attempt.documents.cache().keep_index(&edited.document, Ok(edited.new.clone()));
         }

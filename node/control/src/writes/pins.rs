@@ -7,7 +7,7 @@ pub(super) mod warnings;
 use std::collections::BTreeMap;
 
 use meridian_flags::objects::Id;
-use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge, published_at};
+use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
 use meridian_model::pin::{self, Cause, Numbered};
 use meridian_model::published::{Publication, Published, flag_hash};
@@ -34,8 +34,6 @@ pub(super) struct PinCheck {
     pub(super) settled: Option<Document>,
     /// The documents could not be compared.
     pub(super) is_unchecked: bool,
-    /// How the document has each stopped flag.
-    pub(super) published: Vec<(Id, Published)>,
 }
 
 impl PinCheck {
@@ -128,20 +126,17 @@ impl Pins<'_> {
         let replaces =
             self.write.options.when_busy == WhenBusy::Replace && self.write.options.pace != Pace::Now;
         let judged = self.documents.run(move || {
-            let stops = pins.iter().map(|(_, pin)| pin).filter(|pin| pin.stop.is_some());
-            let published =
-                stops.filter_map(|pin| Some((pin.id.clone(), published_at(pin, restores, sent.as_ref()?))));
-            let published = Vec::from_iter(published);
             // Only the settled document may go to all regions.
             let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
-            let write = WholeWrite { served: &served, sent, makes, maker: &maker, keeps_from, replaces };
+            let write =
+                WholeWrite { served: &served, sent, restores, makes, maker: &maker, keeps_from, replaces };
             let ruling = judge(&writer, &pins, pins::Write::Document(write));
             let documents = [ruling.kept.as_deref(), ruling.settled.as_ref()];
             let sealed =
                 documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));
-            Ok((ruling, sealed, published))
+            Ok((ruling, sealed))
         });
-        (pin_check.ruling, [pin_check.kept, pin_check.settled], pin_check.published) = judged.await?;
+        (pin_check.ruling, [pin_check.kept, pin_check.settled]) = judged.await?;
         if let Some((facts, changed)) = pin_check.facts.as_mut().zip(pin_check.ruling.changed.as_ref()) {
             facts.changed = Some(ChangedIds::new(head, changed));
         }
@@ -178,9 +173,9 @@ impl Pins<'_> {
     pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
-        let PinCheck { facts, ruling, is_unchecked, published, .. } = pin_check;
-        let mut facts = Facts { kept_stops, publications: self.publications(&published), ..facts? };
-        let off = published.into_iter().filter(|(_, published)| *published == Published::Off);
+        let PinCheck { facts, ruling, is_unchecked, .. } = pin_check;
+        let mut facts = Facts { kept_stops, publications: self.publications(&ruling.published), ..facts? };
+        let off = ruling.published.into_iter().filter(|(_, published)| *published == Published::Off);
         receipt.off_in_document = off.map(|(id, _)| id).collect();
         let at = &self.write.at;
         let may_be_staged = self.may_be_staged(facts.origin);
@@ -191,6 +186,9 @@ impl Pins<'_> {
         facts.ended_pins =
             ruling.hits.iter().filter(|hit| hit.effect.ends_pin()).map(|hit| hit.number).collect();
         receipt.warnings.extend(about_pins);
+        receipt
+            .warnings
+            .extend(ruling.without_flag.iter().take(warnings::MAX).map(|pin| warnings::no_flag(at, pin)));
 
         let staying = directory.pins(at).filter(|(number, _)| !facts.ended_pins.contains(number));
         let all = staying

@@ -7,7 +7,7 @@ use super::path::{Path, Quoted};
 use super::slips::resembles;
 use super::{Findings, rule};
 use crate::objects::TooManyObjects;
-use crate::objects::scan::Scan;
+use crate::objects::scan::{Extras, Scan};
 use crate::objects::stop::{Forcing, SafeValue};
 use crate::objects::switch::{self, Position};
 
@@ -41,7 +41,7 @@ const SWITCH: &str = "enabled";
 
 static STOPPING: Stopping = Stopping {
     position: |_, is_on| if is_on { Position::On } else { Position::Stopped },
-    gives: |entry| is_on(entry).map(|is_on| SafeValue::unnamed(&is_on.to_string())),
+    gives: |entry| switch::get(Type::Entry, entry).map(|is_on| SafeValue::unnamed(&is_on.to_string())),
     safe_value: |_, _| Some(SafeValue::unnamed("false")),
     named_value: |_, word| SafeValue::of_switch(word),
     force,
@@ -54,16 +54,17 @@ static STOPPING: Stopping = Stopping {
     experiments: None,
 };
 
-fn is_on(entry: Node<'_>) -> Option<bool> {
-    switch::is_on(Type::Entry, entry, &entry.members())
-}
-
 fn force(forcing: &mut Forcing<'_>, value: &SafeValue) -> Option<()> {
     matches!(forcing.object().kind(), Kind::Bool | Kind::Object).then(|| forcing.switch(value.json == "true"))
 }
 
 fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
-    parts.iter().try_for_each(|(name, entry)| scan.add(Type::Entry, name, *entry, &entry.members()))
+    for (name, entry) in parts {
+        if !scan.reuse(&Type::Entry.id(name), *entry, None) {
+            scan.add(Type::Entry, name, *entry, &entry.members(), Extras::default())?;
+        }
+    }
+    Ok(())
 }
 
 /// Warns about an entry of plain JSON that only seems to be switched. Most languages take `"false"` for true.

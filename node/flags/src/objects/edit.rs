@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,11 +13,11 @@ use meridian_model::queue::is_deletion;
 use meridian_proto::documents::ItemKey;
 
 use super::conditions::Conditions;
-use super::nested::{self, Setting};
+use super::nested::{self, Nested};
 use super::scan::is_rest;
 use super::stop::{self, Stop};
 use super::switch::{self, Position};
-use super::text::{Layout, name_of, quoted, splice};
+use super::text::{Layout, name_of, quoted, rewrite, splice};
 use super::{Content, Id, Index, ObjectError, REST, Resumption, Rewording, Type, rewording};
 use crate::formats::json::{Kind, Node, find};
 use crate::formats::{self, Finding, dialect, slips};
@@ -56,6 +56,10 @@ pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectEr
 }
 
 impl Change {
+    pub(crate) fn is_switch(&self) -> bool {
+        matches!(self, Self::Switch(_) | Self::Stop | Self::Force(_) | Self::Resume(_))
+    }
+
     /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
     pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
         let resolved = resolve(name, |id| {
@@ -72,9 +76,9 @@ impl Change {
         });
         match (resolved, self, documents.first()) {
             (Err(ObjectError::Unknown(name)), Self::Stop, Some(newest))
-                if let Some(patch) = patch_of_value(&name, newest) =>
+                if let Some(error) = nested::why_no_flag(newest, &name) =>
             {
-                Err(ObjectError::NestedValue { path: name, patch })
+                Err(error)
             }
             (Err(ObjectError::Unknown(name)), Self::Stop | Self::Resume(_), Some(newest)) => {
                 Err(ObjectError::UnknownFlag { choices: choices(&name, newest), name })
@@ -82,15 +86,6 @@ impl Change {
             (resolved, ..) => resolved,
         }
     }
-}
-
-/// If plain JSON has a value at a path such as `features.title`: `{"entry/features": {"title": VALUE}}`.
-fn patch_of_value(path: &str, document: &Index) -> Option<String> {
-    let (name, inside) = path.strip_prefix("entry/").unwrap_or(path).split_once('.')?;
-    let entry = document.top_level(&Type::Entry.id(name))?;
-    inside.split('.').try_fold(Node::of(document.source(entry)), Node::member)?;
-    let keys = inside.rsplit('.').chain([&*entry.id]);
-    Some(keys.fold("VALUE".to_owned(), |inner, key| format!("{{{}: {inner}}}", quoted(key))))
 }
 
 /// The objects with a switch. Those whose names begin most like `name` come first.
@@ -108,17 +103,32 @@ fn choices(name: &str, document: &Index) -> Vec<Id> {
 /// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
 /// deletion of an object that the document lacks has no effect.
 pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectError> {
+    // One flag may hold another, so each depth has a pass of its own.
+    let depth =
+        |(id, change): &(Id, Change)| nested_flag(index, id, change).map_or(1, |it| it.place.names.len());
+    let outermost = changes.iter().map(depth).min().unwrap_or(1);
+    if changes.iter().any(|change| depth(change) > outermost) {
+        let (outer, inner): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(|it| depth(it) == outermost);
+        let edited = index.edited(edit(index, &outer)?)?;
+        let mut written =
+            inner.iter().filter(|(_, change)| matches!(change, Change::Put(_) | Change::Reword(_)));
+        return match written.find(|(id, _)| edited.get(id).is_none()) {
+            Some((id, _)) => Err(ObjectError::Unknown(id.to_string())),
+            None => edit(&edited, &inner),
+        };
+    }
     let with_segments = rewording::with_new_segments(index, changes)?;
     let document = std::str::from_utf8(index.document()).unwrap_or_default();
-    let root = Node::of(document);
-    let (parts, layout, format) = (root.members(), Layout::of(root), index.format());
+    let outlined = index.root();
+    let root = outlined.node;
+    let (parts, layout, format) = (outlined.entries(), Layout::of(root, index.format()), index.format());
     let container = |map: &str| {
         let present = find(&parts, map).filter(|map| map.kind() != Kind::Null);
         present.or_else(|| Node::of(dialect(format).empty).member(map)).unwrap_or(Node::of("{}"))
     };
     let mut conditions = Conditions::new(index, layout.inner().inner());
     let (mut top_level, mut maps, mut seen) = (Vec::new(), BTreeMap::<_, Vec<_>>::new(), HashSet::new());
-    let mut settings = Vec::new();
+    let mut parents = BTreeMap::<_, Parent>::new();
     for (id, change) in changes {
         let impossible =
             |problem: &str| Err(ObjectError::Impossible { id: id.clone(), problem: problem.to_owned() });
@@ -126,15 +136,9 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
             return impossible("the request names it twice: put its changes into one");
         }
         let (of_type, name) = Type::split(id).unwrap_or((Type::Rest, ""));
-        let path = match change {
-            _ if index.get(id).is_some() => index.nested(id).map(|nested| &nested.path[..]),
-            Change::Force(stop) => stop.path.as_deref(),
-            Change::AsIn(then) => then.nested(id).map(|nested| &nested.path[..]),
-            _ => None,
-        };
         let inner = match of_type {
             Type::Rest => layout,
-            Type::Entry => (0..path.map_or(1, <[_]>::len)).fold(layout, |outer, _| outer.inner()),
+            Type::Entry => (0..outermost).fold(layout, |outer, _| outer.inner()),
             _ => layout.inner().inner(),
         };
         let old = index.get(id).map(|old| index.source(old));
@@ -164,8 +168,28 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
                 new = Some(with_name(id, Node::of(item), key, inner)?);
             }
             maps.entry(map).or_default().push((Cow::from(name), new));
-        } else if let Some(path) = path {
-            settings.push(Setting { path, text: new });
+        } else if let Some(Nested { object, place }) = index.nested(id) {
+            let parent = Node::of(index.slice(&place.parent));
+            let new = new.map(|new| with_names(parent, Node::of(index.source(object)), new, inner));
+            parents
+                .entry([place.parent.start, place.parent.end])
+                .or_default()
+                .changed
+                .insert(object.span.start, new);
+        } else if let (Change::AsIn(then), Some(flag)) = (change, nested_flag(index, id, change)) {
+            let Some(parent) =
+                nested::parent_for(index, flag, Node::of(then.slice(&flag.place.parent)).kind())
+            else {
+                return impossible(&format!(
+                    "its place is gone or taken: roll {} back",
+                    Shown(&flag.owner())
+                ));
+            };
+            parents
+                .entry([parent.start, parent.end])
+                .or_default()
+                .added
+                .extend(new.map(|new| (flag.last_name().to_owned(), new)));
         } else if of_type == Type::Entry {
             top_level.push((Cow::from(name), new));
         } else {
@@ -186,16 +210,59 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
     maps.extend(dialect(format).conditions.as_ref().map(|shared| (shared.map, conditions.changes())));
     for (key, values) in maps.into_iter().filter(|(_, values)| !values.is_empty()) {
         let item_key = format.type_in(key).and_then(Type::item_key);
-        top_level.push((key.into(), Some(layout.inner().set(container(key), item_key, &values))));
+        let map = container(key);
+        let text = layout.inner().set_entries(map, &outlined.entries_of(map, item_key), &values);
+        top_level.push((key.into(), Some(text)));
     }
-    if top_level.is_empty() && settings.is_empty() {
+    if !parents.is_empty() {
+        if parents.keys().zip(parents.keys().skip(1)).any(|([_, end], [start, _])| start < end) {
+            let problem = "the paths of the request overlap: change one at a time".to_owned();
+            return Err(ObjectError::Impossible { id: changes[0].0.clone(), problem });
+        }
+        let parents = parents.into_iter().map(|([start, end], Parent { mut changed, added })| {
+            let parent = Node::of(&document[start..end]);
+            let text = rewrite(
+                parent,
+                |_, old| {
+                    let new = changed.remove(&old.span_in(document.as_bytes()).start);
+                    new.map_or(Some(old.text().into()), |new| new.map(Cow::from))
+                },
+                &added,
+            );
+            (parent, text)
+        });
+        return Ok(splice(document, parents).into());
+    } else if top_level.is_empty() {
         return Ok(index.document().clone());
     }
-    let mut text = layout.set(root, None, &top_level);
-    if !settings.is_empty() {
-        text = nested::set(Node::of(&text), layout, settings);
+    let text = layout.set_entries(root, &parts, &top_level);
+    // `concat` leaves no spare capacity, which the index would hold without counting it.
+    let span = root.span_in(document.as_bytes());
+    Ok([&document[..span.start], &text, &document[span.end..]].concat().into())
+}
+
+/// The changes of the flags in one map or list of plain JSON.
+#[derive(Default)]
+struct Parent {
+    /// By their positions in the document, because names may repeat. `None` deletes a flag.
+    changed: HashMap<usize, Option<String>>,
+    added: Vec<(String, String)>,
+}
+
+fn nested_flag<'a>(index: &'a Index, id: &str, change: &'a Change) -> Option<&'a Nested> {
+    match change {
+        Change::AsIn(then) if index.get(id).is_none() => then.nested(id),
+        _ => index.nested(id),
     }
-    Ok(splice(document, [(root, text)]).into())
+}
+
+/// An item of a list in plain JSON keeps its names, unless the `new` text has one.
+fn with_names(parent: Node<'_>, old: Node<'_>, new: String, layout: Layout<'_>) -> String {
+    if parent.kind() != Kind::Array || nested::names(Node::of(&new)).next().is_some() {
+        return new;
+    }
+    let names = rewrite(old, |key, name| nested::ITEM_NAMES.contains(&key).then(|| name.text().into()), &[]);
+    layout.merge(Some(Node::of(&new)), Node::of(&names))
 }
 
 /// An item of a list, with the name in its id.
@@ -236,9 +303,14 @@ fn changed_text(
         Change::Delete => None,
         // `edit` has turned it into a `Put`.
         Change::Reword(_) => old.map(|old| old.text().to_owned()),
-        Change::Merge(_) if old.is_none() => None,
         Change::Merge(json) => {
-            Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
+            let Some(old) = old else { return Ok(None) };
+            Some(stop::merge(
+                of_type,
+                old,
+                Node::of(&conditions.name(of_type, parse(id, json)?, object)),
+                layout,
+            ))
         }
         Change::Force(stop) => stop.force(index, id, layout),
         Change::Resume(resumption) => object.and_then(|object| resumption.text(index, object, layout)),

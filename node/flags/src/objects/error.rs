@@ -31,11 +31,11 @@ pub enum ObjectError {
     NoSwitch(Id),
     /// `patch` is a merge patch of that value.
     #[error(
-        "{} is not true or false, so it has no switch. In an emergency, write {patch} into a file, and run \
+        "{} {problem}. In an emergency, write {patch} into a file, and run \
          `meridian object set PROJECT/ENV FILE --merge --now --reason TEXT`",
         Shown(.path)
     )]
-    NestedValue { path: String, patch: String },
+    NestedValue { path: String, problem: String, patch: String },
     /// The request contradicts itself or the form of the document.
     #[error("{}: {problem}", Shown(.id))]
     Impossible { id: Id, problem: String },

@@ -1,19 +1,21 @@
 //! The flags below the top level of plain JSON, such as `checkout` in `{"features": {"checkout": true}}`.
 //!
 //! Such a flag has the id `entry/features.checkout`. It is a part of the object `entry/features`, so no list shows it.
+//! The schema is unknown, so an id that fits several flags names none. A label, as in `features.checkout@ios`, selects
+//! the item of a list that has a member with this value.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
+use meridian_model::Shown;
 use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::ids::Digest;
-use meridian_proto::documents::ItemKey;
 
 use super::switch::Position;
-use super::text::{Layout, entries, name_of, quoted};
-use super::{Id, Index, Object, REST, Type};
-use crate::formats::json::{Kind, Node};
+use super::text::quoted;
+use super::{Id, Index, Object, ObjectError, REST, SAFE_VALUE, Type};
+use crate::formats::json::{self, Kind, Node};
 
 /// Each level reads its text again.
 const MAX_PATH_STEPS: usize = 4;
@@ -21,45 +23,174 @@ const MAX_PATH_STEPS: usize = 4;
 /// All ids together, because each repeats the names above it.
 const MAX_ID_BYTES: usize = 4 << 20;
 
-/// The members that may name the items of a list.
-const ITEM_NAMES: [&str; 3] = ["name", "key", "id"];
+/// Each of these members names an item of a list.
+pub(super) const ITEM_NAMES: [&str; 3] = ["name", "key", "id"];
 
-#[derive(Debug)]
+/// A refusal tries this many labels for this many namesakes.
+const MAX_CHOICES: usize = 10;
+
+#[derive(Debug, PartialEq)]
 pub(super) struct Nested {
     pub(super) object: Object,
-    /// It begins with a top-level member.
-    pub(super) path: Vec<Step>,
+    pub(super) place: Place,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Step {
-    name: Arc<str>,
-    /// Set if this is an item of a list.
-    item_key: Option<ItemKey>,
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Place {
+    /// They begin with a top-level member.
+    pub(super) names: Vec<Id>,
+    /// The map or list that holds the flag.
+    pub(super) parent: Range<usize>,
+    /// The items of lists on the path.
+    items: Vec<Range<usize>>,
 }
 
 impl Nested {
     /// The top-level object that holds it.
     pub(super) fn owner(&self) -> Id {
-        Type::Entry.id(&self.path[0].name)
+        Type::Entry.id(&self.place.names[0])
     }
 
     pub(super) fn last_name(&self) -> &str {
-        self.path.last().map_or("", |step| &step.name)
+        self.place.names.last().map_or("", |name| name)
+    }
+
+    fn labels<'a>(&'a self, index: &'a Index) -> impl Iterator<Item = Cow<'a, str>> {
+        self.place.items.iter().flat_map(|item| labels(Node::of(index.slice(item))))
     }
 }
 
-/// Sorted by id. An id of the top level keeps its meaning, and so hides an equal path.
+/// Sorted by id.
 pub(super) fn find(index: &Index) -> Vec<Nested> {
     let mut search = Search { document: index.document(), found: Vec::new(), id_bytes: 0 };
     for entry in index.objects().iter().filter(|object| object.of_type == Type::Entry) {
-        let step = Step { name: entry.name().into(), item_key: None };
-        search.visit(Node::of(index.source(entry)), &mut vec![step]);
+        let place = Place { names: vec![entry.name().into()], ..Place::default() };
+        search.visit(Node::of(index.source(entry)), &place);
     }
-    let mut found = search.found;
-    found.retain(|nested| index.top_level(&nested.object.id).is_none());
-    found.sort_by(|a, b| a.object.id.cmp(&b.object.id));
-    found.dedup_by(|a, b| a.object.id == b.object.id);
+    search.found.sort_by(|a, b| a.object.id.cmp(&b.object.id));
+    search.found
+}
+
+/// An id of the top level keeps its meaning, and so hides an equal path.
+pub(super) fn get<'a>(index: &'a Index, id: &str) -> Option<&'a Nested> {
+    if !id.contains('.') || index.top_level(id).is_some() {
+        return None;
+    }
+    match (namesakes(index, id), id.rsplit_once('@')) {
+        ([], Some((id, label))) => {
+            only(namesakes(index, id).iter().filter(|flag| flag.labels(index).any(|it| it == label)))
+        }
+        (found, _) => only(found),
+    }
+}
+
+/// The map or list into which a flag of another document fits.
+pub(super) fn parent_for(index: &Index, flag: &Nested, kind: Kind) -> Option<Range<usize>> {
+    let (_, names) = flag.place.names.split_last()?;
+    let parent = only(values_at(index, &names.join("."), None)).filter(|parent| parent.kind() == kind)?;
+    values_at(index, flag.object.name(), None).is_empty().then(|| parent.span_in(index.document()))
+}
+
+/// Whether `new` has something other than one flag at this path, or has the flag of `old` only by another of its names.
+pub(crate) fn is_displaced(old: &Index, new: &Index, id: &str) -> bool {
+    let is_renamed = |flag: &Nested| {
+        let mut aliases = old.all_nested().iter().filter(|it| it.object.span == flag.object.span);
+        aliases.any(|it| get(old, &it.object.id).and(get(new, &it.object.id)).is_some())
+    };
+    get(new, id).is_none() && (why_no_flag(new, id).is_some() || get(old, id).is_some_and(is_renamed))
+}
+
+/// For a path that names no flag. `None` if plain JSON has nothing there.
+pub fn why_no_flag(index: &Index, id: &str) -> Option<ObjectError> {
+    let path = id.strip_prefix("entry/").unwrap_or(id);
+    let mut values = values_at(index, path, None);
+    values.extend(
+        path.rsplit_once('@').into_iter().flat_map(|(path, label)| values_at(index, path, Some(label))),
+    );
+    let value = *values.first()?;
+    let choices = namesakes(index, &Type::Entry.id(path)).iter().take(MAX_CHOICES).filter_map(|flag| {
+        let mut ids =
+            flag.labels(index).take(MAX_CHOICES).map(|label| Type::Entry.id(&format!("{path}@{label}")));
+        ids.find(|id| get(index, id).is_some())
+    });
+    let choices = Vec::from_iter(choices);
+    let problem = match path.rsplit_once('.') {
+        _ if !choices.is_empty() => return Some(ObjectError::Ambiguous(choices)),
+        _ if values.len() > 1 => "is the path of several values".to_owned(),
+        _ if Position::of(Type::Entry, value).is_none() => {
+            "is not true or false, so it has no switch".to_owned()
+        }
+        Some((flag, member)) if is_of_flag(member) => {
+            format!("belongs to the flag {}, so name that", Shown(flag))
+        }
+        _ => format!(
+            "is deeper than {MAX_PATH_STEPS} levels, or is not among the first {MAX_OBJECTS} nested flags"
+        ),
+    };
+    let start = value.span_in(index.document()).start;
+    let owner = index.objects().iter().find(|entry| entry.span.contains(&start))?;
+    // A merge replaces a list as a whole.
+    let mut inner = Node::of(index.source(owner));
+    let mut keys = vec![Cow::from(&*owner.id)];
+    while let Some((key, member)) =
+        inner.members().into_iter().find(|(_, it)| it.span_in(index.document()).contains(&start))
+    {
+        keys.push(key);
+        inner = member;
+    }
+    let hole = if inner.text() == value.text() { "VALUE" } else { "WHOLE_LIST" };
+    let patch = keys.iter().rfold(hole.to_owned(), |inner, key| format!("{{{}: {inner}}}", quoted(key)));
+    Some(ObjectError::NestedValue { path: id.to_owned(), problem, patch })
+}
+
+/// The members of a map, or each item of a list under each of its names.
+fn children(container: Node<'_>) -> Vec<(Cow<'_, str>, Node<'_>)> {
+    let mut children = container.members();
+    for item in container.items() {
+        children.extend(BTreeSet::from_iter(names(item)).into_iter().map(|name| (name, item)));
+    }
+    children
+}
+
+pub(crate) fn names(item: Node<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+    let members = item.members();
+    ITEM_NAMES.into_iter().filter_map(move |key| json::find(&members, key)?.string())
+}
+
+pub(crate) fn labels(item: Node<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+    let members = item.members().into_iter();
+    members.filter_map(|(_, value)| value.string().or_else(|| value.integer().map(|_| value.text().into())))
+}
+
+fn is_of_flag(member: &str) -> bool {
+    member == SAFE_VALUE || Type::Entry.switch().is_some_and(|switch| switch.member == member)
+}
+
+fn namesakes<'a>(index: &'a Index, id: &str) -> &'a [Nested] {
+    let all = index.all_nested();
+    &all[all.partition_point(|it| *it.object.id < *id)..all.partition_point(|it| *it.object.id <= *id)]
+}
+
+fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut all = all.into_iter();
+    all.next().filter(|_| all.next().is_none())
+}
+
+/// Values of any type. A name may have dots, so a path has several readings.
+fn values_at<'a>(index: &'a Index, path: &str, label: Option<&str>) -> Vec<Node<'a>> {
+    let entries =
+        index.objects().iter().filter(|it| it.of_type == Type::Entry && path.starts_with(it.name()));
+    let entries = Vec::from_iter(entries.map(|it| (Cow::from(it.name()), Node::of(index.source(it)))));
+    let mut open = vec![(entries, path, label)];
+    let mut found = Vec::new();
+    while let Some((entries, path, label)) = open.pop() {
+        for (name, node) in entries {
+            let Some(rest) = path.strip_prefix(&*name) else { continue };
+            let label = label.filter(|label| labels(node).all(|it| it != *label));
+            found.extend((rest.is_empty() && label.is_none()).then_some(node));
+            open.extend(rest.strip_prefix('.').map(|rest| (children(node), rest, label)));
+        }
+    }
     found
 }
 
@@ -70,30 +201,28 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn visit(&mut self, container: Node<'_>, path: &mut Vec<Step>) {
-        let item_key = container.items().first().and_then(|first| {
-            ITEM_NAMES.map(ItemKey::text).into_iter().find(|key| name_of(*first, *key).is_some())
-        });
-        let switch = Type::Entry.switch().map(|switch| switch.member);
-        for (name, node) in entries(container, item_key) {
+    fn visit(&mut self, container: Node<'_>, above: &Place) {
+        for (name, node) in children(container) {
             if self.found.len() == MAX_OBJECTS || self.id_bytes > MAX_ID_BYTES {
                 return;
             }
-            if name.is_empty() || node.kind() == Kind::Bool && Some(&*name) == switch {
+            if name.is_empty() || node.kind() == Kind::Bool && is_of_flag(&name) {
                 continue;
             }
-            path.push(Step { name: name.into(), item_key });
-            match Position::of(Type::Entry, node) {
-                Some(position) => self.add(node, position, path),
-                None if path.len() < MAX_PATH_STEPS => self.visit(node, path),
-                None => {}
+            let mut place = Place { parent: container.span_in(self.document), ..above.clone() };
+            place.names.push(name.into());
+            place.items.extend((container.kind() == Kind::Array).then(|| node.span_in(self.document)));
+            if let Some(position) = Position::of(Type::Entry, node) {
+                self.add(node, position, place.clone());
             }
-            path.pop();
+            if place.names.len() < MAX_PATH_STEPS {
+                self.visit(node, &place);
+            }
         }
     }
 
-    fn add(&mut self, node: Node<'_>, position: Position, path: &[Step]) {
-        let name = Vec::from_iter(path.iter().map(|step| &*step.name)).join(".");
+    fn add(&mut self, node: Node<'_>, position: Position, place: Place) {
+        let name = place.names.join(".");
         self.id_bytes += name.len();
         let object = Object {
             id: Type::Entry.id(&name),
@@ -105,45 +234,7 @@ impl Search<'_> {
             span: node.span_in(self.document),
         };
         if &*object.id != REST {
-            self.found.push(Nested { object, path: path.to_vec() });
+            self.found.push(Nested { object, place });
         }
     }
-}
-
-/// The new text of a flag. `None` deletes it.
-pub(super) struct Setting<'a> {
-    pub(super) path: &'a [Step],
-    pub(super) text: Option<String>,
-}
-
-/// Adds the maps and lists that a path lacks. A path that meets another value has no effect.
-pub(super) fn set(container: Node<'_>, layout: Layout<'_>, settings: Vec<Setting<'_>>) -> String {
-    let mut by_name = BTreeMap::<&str, Vec<Setting<'_>>>::new();
-    let mut item_key = None;
-    for Setting { path, text } in settings {
-        let Some((step, path)) = path.split_first() else { continue };
-        if container.kind() == if step.item_key.is_some() { Kind::Array } else { Kind::Object } {
-            item_key = step.item_key;
-            by_name.entry(&step.name).or_default().push(Setting { path, text });
-        }
-    }
-    let present: HashMap<_, _> = entries(container, item_key).into_iter().collect();
-    let values = by_name.into_iter().map(|(name, mut settings)| {
-        let text = match settings[0].path.first() {
-            None => settings.swap_remove(0).text,
-            Some(next) => {
-                let empty = Node::of(if next.item_key.is_some() { "[]" } else { "{}" });
-                Some(set(present.get(name).copied().unwrap_or(empty), layout.inner(), settings))
-            }
-        };
-        let named = |text: String| match item_key {
-            Some(key) if name_of(Node::of(&text), key).is_none() => {
-                let member = format!(r#"{{"{}":{}}}"#, key.member, quoted(name));
-                layout.inner().merge(Some(Node::of(&text)), Node::of(&member))
-            }
-            _ => text,
-        };
-        (Cow::from(name), text.map(named))
-    });
-    layout.set(container, item_key, &Vec::from_iter(values))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_model::published::Published;
 
-use super::stop::{has_record, is_stub, lift};
+use super::stop::{Stop, has_marks, has_record, is_stub, lift};
 use super::text::{Layout, canonical};
 use super::{Index, Object, switch};
 use crate::formats::json::Node;
@@ -38,23 +38,17 @@ impl Resumption {
     }
 }
 
-/// How a document that the leader has not changed has a flag. `holds_stop` says that it gives the stop's value.
-pub fn published_in(index: &Index, id: &str, holds_stop: bool) -> Published {
+/// How a document that the leader has not changed has the flag of this stop.
+pub fn published_in(index: &Index, id: &str, stop: Option<&Stop>) -> Published {
     let Some(object) = index.get(id) else { return Published::Absent };
     let node = Node::of(index.source(object));
-    let has_marks = lift(object.of_type, node, Layout::default()) != node.text();
-    match switch::is_on(object.of_type, node, &node.members()) {
+    let has_marks = has_marks(object.of_type, node);
+    match switch::get(object.of_type, node) {
         _ if is_stub(node) => Published::Absent,
-        _ if has_marks && holds_stop => Published::Forced,
-        // The marks are those of a stop with another value, whose rules must not come back.
-        _ if has_marks => Published::Off,
+        _ if has_marks && stop.is_some_and(|stop| stop.holds_in(index, id)) => Published::Forced,
+        // The stop replaces another one, whose rules must not come back.
+        _ if has_record(node) || has_marks && stop.is_none_or(|stop| !stop.meets_published) => Published::Off,
         Some(false) => Published::Off,
         Some(true) | None => Published::On,
     }
-}
-
-/// The switch that a merge patch gives an object, if it gives one.
-pub fn names_switch(object: &Object, patch: &[u8]) -> Option<bool> {
-    let patch = Node::checked(patch);
-    switch::is_on(object.of_type, patch, &patch.members())
 }

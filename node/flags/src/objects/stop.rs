@@ -11,7 +11,6 @@ use meridian_model::Shown;
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
 
-use super::nested::Step;
 use super::safe_value::chosen;
 use super::switch::{self, Position};
 use super::text::{Layout, canonical, quoted};
@@ -45,12 +44,14 @@ pub struct Stop {
     pub is_guess: bool,
     /// It ends an experiment, also for users with a stored group. The stops of 0.3.0 do not.
     ends_groups: bool,
-    /// For a flag inside an entry of plain JSON.
-    pub(super) path: Option<Vec<Step>>,
+    /// The flag is inside an entry of plain JSON. The stop then changes one boolean that exists, and has no stub.
+    pub(crate) is_nested: bool,
+    /// It meets the flag as it was published, so a rule with the form of a stop is the author's, and stays below it.
+    pub(super) meets_published: bool,
     format: Format,
     targets: Vec<String>,
-    /// Stands in where a document lacks the flag.
-    stub: String,
+    /// The flag from which the stop was made.
+    source: String,
 }
 
 impl SafeValue {
@@ -106,26 +107,49 @@ impl Stop {
         Ok(value.map(|value| Self {
             is_guess: !is_chosen && Node::of(&value.json).kind() != Kind::Bool,
             ends_groups: true,
-            ..Self::with(index, object, value)
+            meets_published: true,
+            ..Self::with(index, id, value)
         }))
     }
 
     /// The stop that a document holds.
     pub fn of(index: &Index, id: &str) -> Option<Self> {
-        Some(Self::with(index, index.get(id)?, SafeValue::of(index, id)?))
+        Some(Self::with(index, id, SafeValue::of(index, id)?))
     }
 
-    fn with(index: &Index, object: &Object, value: SafeValue) -> Self {
-        let stub = canonical(&(dialect(index.format()).stop.stub)(Node::of(index.source(object)), &value));
-        let targets = index.targets(&object.id).map(str::to_owned).collect();
-        let path = index.nested(&object.id).map(|nested| nested.path.clone());
-        let ends_groups = !is_running_experiment(index, &object.id);
-        Self { value, is_guess: false, ends_groups, path, format: index.format(), targets, stub }
+    /// The stop of a nested flag that a document lacks. The digest tells its value, because that is true or false.
+    pub(crate) fn without_flag(index: &Index, id: &str, value: Digest) -> Option<Self> {
+        let value = ["true", "false"].map(SafeValue::unnamed).into_iter().find(|it| it.digest() == value)?;
+        let is_missing = id.starts_with("entry/") && id.contains('.') && index.nested(id).is_none();
+        is_missing.then(|| Self { is_nested: true, format: Format::Json, ..Self::with(index, id, value) })
+    }
+
+    fn with(index: &Index, id: &str, value: SafeValue) -> Self {
+        Self {
+            value,
+            is_guess: false,
+            ends_groups: !is_running_experiment(index, id),
+            is_nested: index.nested(id).is_some(),
+            meets_published: false,
+            format: index.format(),
+            targets: index.targets(id).map(str::to_owned).collect(),
+            source: index.get(id).map_or("", |object| index.source(object)).to_owned(),
+        }
+    }
+
+    pub(crate) fn over_published(&self) -> Self {
+        Self { meets_published: true, ..self.clone() }
+    }
+
+    /// Whether the document has no boolean for this stop of a nested flag.
+    pub(crate) fn misses(&self, index: &Index, id: &str) -> bool {
+        self.is_nested && index.nested(id).is_none()
     }
 
     /// Whether all users of all its applications get its value from this document.
     pub fn holds_in(&self, index: &Index, id: &str) -> bool {
         SafeValue::of(index, id).is_some_and(|value| value.json == self.value.json)
+            && !self.misses(index, id)
             && self.targets.iter().all(|target| index.targets(id).any(|found| found == target))
             && !(self.ends_groups && is_running_experiment(index, id))
     }
@@ -135,12 +159,16 @@ impl Stop {
         let object = index.get(id);
         let old = object.map(|object| index.source(object));
         let (of_type, _) = Type::split(id)?;
-        if index.format() != self.format || self.holds_in(index, id) {
+        if index.format() != self.format || self.misses(index, id) || self.holds_in(index, id) {
             return old.map(str::to_owned);
         }
         let stopping = dialect(self.format).stop;
-        let text = old.map_or_else(|| layout.write(&self.stub).into(), Cow::from);
+        let stub = || layout.write(&canonical(&(stopping.stub)(Node::of(&self.source), &self.value)));
+        let text = old.map_or_else(|| stub().into(), Cow::from);
         let mut forcing = Forcing::new(of_type, Node::of(&text), layout);
+        if self.meets_published && !has_record(Node::of(&text)) {
+            forcing.text = text.to_string();
+        }
         forcing.is_stub |= object.is_none();
         forcing.needs_record = object.is_some_and(|object| (stopping.has_exceptions)(index, object));
         if (stopping.force)(&mut forcing, &self.value).is_none() {
@@ -158,7 +186,10 @@ impl Stop {
             }
             Targets::One(_) | Targets::None => {}
         }
-        Some(forcing.finish())
+        let forced = forcing.finish();
+        // A record loses its layout when it is lifted, and a write that changes nothing must make no release.
+        let is_same = has_record(Node::of(&forced)) && canonical(&forced) == canonical(&self.source);
+        Some(if is_same { self.source.clone() } else { forced })
     }
 }
 
@@ -251,9 +282,8 @@ pub(crate) fn lift(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> Strin
 
 /// The `new` text of an object with the switch and the stop of the `old` one.
 pub(crate) fn as_in(of_type: Type, old: Node<'_>, new: Node<'_>, layout: Layout<'_>) -> String {
-    let Some(is_on) = switch::is_on(of_type, old, &old.members()) else { return new.text().to_owned() };
-    let has_stop = lift(of_type, old, layout) != old.text();
-    let value = stopping(of_type).filter(|_| has_stop).and_then(|stopping| {
+    let Some(is_on) = switch::get(of_type, old) else { return new.text().to_owned() };
+    let value = stopping(of_type).filter(|_| has_marks(of_type, old)).and_then(|stopping| {
         // flagd keeps the stop of a flag that is disabled too.
         (stopping.gives)(old).or_else(|| (stopping.gives)(Node::of(&switch::set(of_type, old, true, layout))))
     });
@@ -261,7 +291,63 @@ pub(crate) fn as_in(of_type: Type, old: Node<'_>, new: Node<'_>, layout: Layout<
         Some(value) => force(of_type, new, Some(value), layout).or_else(|| force(of_type, new, None, layout)),
         None => Some(lift(of_type, new, layout)),
     };
-    switch::set(of_type, text.as_deref().map_or(new, Node::of), is_on && text.is_some(), layout)
+    let text = switch::set(of_type, text.as_deref().map_or(new, Node::of), is_on && text.is_some(), layout);
+    // A disabled gate gives its default, so a new default could switch it on.
+    match [old, Node::of(&text)].map(|object| Position::of(of_type, object)) {
+        [Some(Position::Stopped), Some(Position::Off)] if !is_on => {
+            stop_or_switch_off(of_type, Node::of(&text), layout)
+        }
+        _ => text,
+    }
+}
+
+/// Applies a merge patch below a stop that has no pin, unless the patch names the marks of that stop.
+pub(super) fn merge(of_type: Type, old: Node<'_>, patch: Node<'_>, layout: Layout<'_>) -> String {
+    let names_rules = |member| {
+        let (rules, forced) = (patch.member(member)?, old.member(member)?);
+        Some(
+            rules.kind() != Kind::Object
+                || forced.members().iter().any(|(key, _)| rules.member(key).is_some()),
+        )
+    };
+    let names_marks =
+        has_record(patch) || stopping(of_type).and_then(|it| names_rules(it.rules_member?)) == Some(true);
+    if names_marks || patch.kind() != Kind::Object || is_stub(old) || !has_marks(of_type, old) {
+        return layout.merge(Some(old), patch);
+    }
+    let merged = layout.merge(Some(Node::of(&lift(of_type, old, layout))), patch);
+    let text = layout.overwrite(Some(old), Node::of(&as_in(of_type, old, Node::of(&merged), layout)));
+    match switch::get(of_type, patch) {
+        Some(is_on) => switch::set(of_type, Node::of(&text), is_on, layout),
+        None => text,
+    }
+}
+
+/// Lifts the stop from a text that an operator has made from the `served` one, even if it has other variants now.
+pub(crate) fn without_marks_of(of_type: Type, served: Node<'_>, sent: Node<'_>) -> String {
+    let layout = Layout::default();
+    let Some(stopping) = stopping(of_type) else { return sent.text().to_owned() };
+    let rules = |object: Node<'_>| object.member(stopping.rules_member?).map(|rules| canonical(rules.text()));
+    let published = lift(of_type, served, layout);
+    match stopping.rules_member {
+        _ if has_record(sent) => lift(of_type, sent, layout),
+        Some(member) if rules(sent) == rules(served) => {
+            set_at(sent, member, Node::of(&published).member(member).map(Node::text), layout)
+        }
+        // The operator reads a flag that has a record without any marks.
+        _ if !has_record(served) && (stopping.gives)(sent) == (stopping.gives)(served) => {
+            lift(of_type, sent, layout)
+        }
+        _ => sent.text().to_owned(),
+    }
+}
+
+/// The text of an object as its author wrote it, if a stop has replaced members of it. The switch stays.
+pub fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
+    match Type::split(id).filter(|_| has_record(Node::of(text))) {
+        Some((of_type, _)) => lift(of_type, Node::of(text), Layout::INDENTED).into(),
+        None => text.into(),
+    }
 }
 
 /// The object with its safe value, or else switched off.
@@ -312,6 +398,10 @@ fn activity_member(of_type: Type, object: Node<'_>) -> Option<&'static str> {
 pub(crate) fn has_record(object: Node<'_>) -> bool {
     // Spares most objects the parsing.
     object.text().contains(STOP_RECORD) && object.member(STOP_RECORD).is_some()
+}
+
+pub(super) fn has_marks(of_type: Type, object: Node<'_>) -> bool {
+    lift(of_type, object, Layout::default()) != object.text()
 }
 
 pub(super) fn is_stub(object: Node<'_>) -> bool {

@@ -27,15 +27,19 @@ impl Position {
 }
 
 /// The value of the switch. An entry that is a plain `true` or `false` is its own switch.
-pub(crate) fn is_on(of_type: Type, object: Node<'_>, members: &Members<'_>) -> Option<bool> {
+fn is_on(of_type: Type, object: Node<'_>, members: &Members<'_>) -> Option<bool> {
     let switch = of_type.switch()?;
     let state = if is_plain(of_type, object) { object } else { find(members, switch.member)? };
     let state = matches!(state.kind(), Kind::Bool | Kind::String).then(|| canonical(state.text()))?;
     [switch.off, switch.on].contains(&&*state).then(|| state == switch.on)
 }
 
+pub(crate) fn get(of_type: Type, object: Node<'_>) -> Option<bool> {
+    is_on(of_type, object, &object.members())
+}
+
 /// The text of an object with this value of its switch.
-pub(super) fn set(of_type: Type, object: Node<'_>, is_on: bool, layout: Layout<'_>) -> String {
+pub(crate) fn set(of_type: Type, object: Node<'_>, is_on: bool, layout: Layout<'_>) -> String {
     let Some(switch) = of_type.switch() else { return object.text().to_owned() };
     let state = if is_on { switch.on } else { switch.off };
     if is_plain(of_type, object) {
@@ -46,7 +50,9 @@ pub(super) fn set(of_type: Type, object: Node<'_>, is_on: bool, layout: Layout<'
 
 /// The text of an object whose rules apply.
 pub(super) fn enabled(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> String {
-    set(of_type, Node::of(&lift(of_type, object, layout)), true, layout)
+    // A stop may lie over a flag that was published with the form of another stop.
+    let published = lift(of_type, object, layout);
+    set(of_type, Node::of(&lift(of_type, Node::of(&published), layout)), true, layout)
 }
 
 fn is_plain(of_type: Type, object: Node<'_>) -> bool {

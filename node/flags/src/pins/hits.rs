@@ -265,7 +265,7 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
         None => document.source(object) == "false",
     };
     let value = ObjectValue::of(document, &pin.id);
-    let mut returning = fields.iter().filter(|field| value.hash_at(&field.path) == field.was);
+    let mut returning = fields.iter().filter(|field| value.has(&field.path, field.was));
     pin.cause != Cause::Off
         && !is_inverted(document, &pin.id)
         && returning.all(|field| is_switch(&field.path))
@@ -284,9 +284,9 @@ fn return_in(document: &Index, pin: &Pin) -> Return {
         return Return::Nothing;
     }
     let value = ObjectValue::of(document, &pin.id);
-    if was.contains(&value.hash_at(&[])) {
+    if was.iter().any(|was| value.has(&[], *was)) {
         Return::WholeObject
-    } else if pin.cause == Cause::Off || fields.iter().any(|field| value.hash_at(&field.path) == field.was) {
+    } else if pin.cause == Cause::Off || fields.iter().any(|field| value.has(&field.path, field.was)) {
         Return::Field
     } else {
         Return::Nothing

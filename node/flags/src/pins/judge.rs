@@ -8,13 +8,16 @@ use std::sync::Arc;
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
+use meridian_model::published::Published;
 use meridian_model::queue::Intent;
+use meridian_model::{Format, Version};
 
 use super::hits::has_returned;
-use super::stops::{Stops, held};
-use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer};
+use super::stops::{Stops, held, in_force, stop_of};
+use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, planted};
 use crate::formats::Options;
-use crate::objects::{self, Change, Id, Index, SafeValue, Stop, changed_ids, is_inverted};
+use crate::objects::nested::is_displaced;
+use crate::objects::{self, Change, Id, Index, SafeValue, Stop, changed_ids, is_inverted, published_in};
 
 /// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
 /// the switch on.
@@ -35,6 +38,8 @@ pub struct WholeWrite<'a> {
     pub served: &'a [Arc<Index>],
     /// `None` if it has no index.
     pub sent: Option<Arc<Index>>,
+    /// The version that has the sent document, or 0 for a new one.
+    pub restores: Version,
     /// The cause of the pins that the write makes, if it makes any.
     pub makes: Option<Cause>,
     pub maker: &'a Maker,
@@ -48,6 +53,7 @@ pub struct WholeWrite<'a> {
 pub struct Named {
     pub id: Id,
     pub intent: Intent,
+    pub is_rollback: bool,
     pub maker: Maker,
 }
 
@@ -81,19 +87,37 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     };
 
     let (mut stop_hits, in_force) = judge_stops(writer, &stops, &served, sent);
-    let mut next = in_force.force(sent).map_or_else(|| sent.clone(), Arc::new);
-    for hit in stop_hits.iter_mut().filter(|hit| hit.effect == Effect::Kept) {
-        if in_force.get(&hit.pin.id).is_none_or(|stop| !stop.holds_in(&next, &hit.pin.id)) {
-            hit.effect = Effect::Stops;
-        }
+    let recorded = |id: &Id| {
+        let recorded = stop_of(&stops, id)?.published_at(write.restores);
+        recorded.filter(|it| *it != Published::Forced && !planted("rollback-takes-the-forced-switch"))
+    };
+    let over_sent = in_force.over_published(|id| recorded(id).is_none());
+    let mut next = over_sent.force(sent).map_or_else(|| sent.clone(), Arc::new);
+    let mut ruling = Ruling::default();
+    for (_, pin) in &stops {
+        let stop = over_sent.get(&pin.id).cloned().or_else(|| held(sent, pin));
+        let published = recorded(&pin.id).unwrap_or_else(|| published_in(sent, &pin.id, stop.as_deref()));
+        ruling.published.push((pin.id.clone(), published));
     }
+    stop_hits.retain_mut(|PinHit { pin, effect, .. }| {
+        let stop = in_force.get(&pin.id);
+        if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&next, &pin.id)) {
+            return true;
+        }
+        let is_gone =
+            || next.format() == Format::Json && !served.iter().any(|old| is_displaced(old, &next, &pin.id));
+        let waits = stop.is_some_and(|stop| stop.misses(&next, &pin.id))
+            && (writer.origin == Origin::Rollback || writer.takes_rollout_back() || is_gone());
+        ruling.without_flag.extend(waits.then(|| pin.clone()));
+        *effect = Effect::Stops;
+        !waits
+    });
     // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
     let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
     let mut hits = judge_other_pins(writer, &others, write, &mut next);
     // The files have not adopted what a stop has put in.
     hits.retain(|hit| hit.effect != Effect::Adopted || in_force.get(&hit.pin.id).is_none());
 
-    let mut ruling = Ruling::default();
     if writer.origin == Origin::Abort {
         ruling.guarded = guarded(writer, stop_hits.iter().filter(|hit| hit.effect == Effect::Undone));
     }
@@ -162,12 +186,11 @@ fn keep_off_at_source(
 fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<PinHit>, Stops) {
     let as_switches = writer.hits_of_document(pins, served, sent);
     let mode = writer.pinning.mode;
-    let (mut hits, mut in_force) = (Vec::new(), Stops::default());
+    let (mut hits, mut staying) = (Vec::new(), Stops::default());
     for (number, pin) in pins {
         let as_switch = as_switches.iter().find(|hit| hit.number == *number).map(|hit| hit.effect);
-        let stop = served.iter().rev().find_map(|document| held(document, pin));
         // If the served documents cannot be read, the flag's own safe value may be the pinned one.
-        let stop = stop.or_else(|| {
+        let stop = in_force(served, pin).or_else(|| {
             let own = Stop::new(sent, &pin.id, None).ok().flatten().filter(|_| served.is_empty())?;
             (own.value.digest() == pin.stop.as_ref()?.value).then(|| Arc::new(own))
         });
@@ -178,6 +201,9 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             _ if writer.overrides(pin) => Some(Effect::Overridden),
             // A source that had the flag off before the stop has decided nothing, and may still launch it.
             _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
+            _ if stop.as_ref().is_some_and(|stop| stop.misses(sent, &pin.id)) && mode != PinMode::Warn => {
+                Some(Effect::Kept)
+            }
             // The settled document lacks only a stop that came with this rollout.
             _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
             PinMode::Warn if holds || !writer.keeps => as_switch,
@@ -186,11 +212,11 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             PinMode::Default | PinMode::Strict | PinMode::Warn => Some(Effect::Kept),
         };
         if effect == Some(Effect::Kept) || effect.is_none() && holds {
-            in_force.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
+            staying.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
         }
         hits.extend(effect.map(|effect| PinHit { number: *number, pin: pin.clone(), effect }));
     }
-    (hits, in_force)
+    (hits, staying)
 }
 
 /// Meets the pins that are no stops. A write that repairs gets their state into its document, instead of being refused.
@@ -266,14 +292,31 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     for (number, pin) in stops {
         // A stop that the running rollout ends does not bind the newest document.
         let bound = &steps[..steps.len().saturating_sub(usize::from(pin.ends_with.is_some()))];
-        let is_lost =
-            || bound.iter().any(|step| held(step.old, &pin).is_some() && held(step.new, &pin).is_none());
+        let owner = steps.iter().find_map(|step| step.old.owner(&pin.id).or_else(|| step.new.owner(&pin.id)));
+        let around = owner.as_ref().and_then(|owner| by_id.get(owner));
+        let is_rollback = by_id.get(&pin.id).or(around).is_some_and(|named| named.is_rollback);
+        let is_lost = || {
+            bound.iter().any(|Step { old, new }| match in_force(&[old], &pin) {
+                Some(stop) if stop.misses(new, &pin.id) => {
+                    !is_rollback && is_displaced(old, new, &pin.id) && !is_displaced(old, old, &pin.id)
+                }
+                stop => stop.is_some() && held(new, &pin).is_none(),
+            })
+        };
         let effect = match by_id.get(&pin.id) {
             // The running rollout lifts it, and some regions still have it.
             Some(named) if pin.ends_with.is_some() && !named.maker.is_emergency && !is_lost() => continue,
             Some(named) if named.intent.lifts() || writer.overrides(&pin) => Effect::Overridden,
             Some(named) if named.intent == Intent::Stop && is_lost() => Effect::Overridden,
+            None if writer.overrides(&pin) && (around.is_some() || is_lost()) => Effect::Overridden,
             _ if is_lost() => Effect::Stops,
+            _ if owner.is_some() && bound.iter().any(|step| step.new.owner(&pin.id).is_none()) => {
+                ruling.without_flag.push(pin);
+                continue;
+            }
+            None if around.is_some_and(|named| named.intent == Intent::Other) && pin.ends_with.is_none() => {
+                Effect::Kept
+            }
             Some(named) if named.intent != Intent::Stop && pin.ends_with.is_none() => Effect::Kept,
             _ => continue,
         };
@@ -309,7 +352,7 @@ fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[
     let mut room = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
     named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));
-    for Named { id, intent, maker } in named {
+    for Named { id, intent, maker, .. } in named {
         let is_changed = steps.iter().any(|step| step.old.differs(step.new, id));
         let own = pins.iter().filter(|(_, pin)| {
             pin.id == *id && pin.cause == Cause::Off && !pin.is_reminder && pin.principal == maker.principal
@@ -327,8 +370,7 @@ fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[
             (_, Some(value)) => {
                 room -= 1;
                 ruling.new.add_switch(maker, id, Some(&value), steps);
-                if let Some((_, earlier)) = pins.iter().rfind(|(_, pin)| pin.id == *id && pin.stop.is_some())
-                {
+                if let Some(earlier) = stop_of(pins, id) {
                     ruling.new.continue_stop(earlier);
                 }
                 let upgraded = own.filter(|(number, _)| ruling.hits.iter().all(|hit| hit.number != *number));

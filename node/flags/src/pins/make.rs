@@ -112,9 +112,11 @@ impl NewPins {
         let mut fields = Vec::new();
         for step in steps {
             let before = self.read(step.old, id);
-            let changed = before.fields_changed_in(&self.read(step.new, id));
-            if !changed.is_empty() && !was.contains(&before.hash_at(&[])) {
-                was.push(before.hash_at(&[]));
+            let after = self.read(step.new, id);
+            let changed = before.fields_changed_in(&after);
+            let whole = before.hash_against(&after);
+            if !changed.is_empty() && !was.contains(&whole) {
+                was.push(whole);
                 fields.extend(changed);
             }
         }

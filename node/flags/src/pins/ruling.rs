@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_model::facts::ChangedId;
 use meridian_model::pin::{Cause, Pin, PinMode};
+use meridian_model::published::Published;
 
 use super::{Effect, NewPins, PinHit};
 use crate::objects::{Id, Index};
@@ -18,6 +19,10 @@ pub struct Ruling {
     pub settled: Option<Index>,
     /// How the released document differs from the newest one, if the two were compared.
     pub changed: Option<Vec<ChangedId>>,
+    /// How the sent document has each stopped flag.
+    pub published: Vec<(Id, Published)>,
+    /// The stops that stay, although the document has no boolean at their paths.
+    pub without_flag: Vec<Arc<Pin>>,
     /// The objects that the write would switch on, and that a mirror keeps off.
     pub off_at_source: Vec<Id>,
     /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the

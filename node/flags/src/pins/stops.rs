@@ -5,25 +5,30 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_model::ids::Version;
 use meridian_model::pin::{Numbered, Pin};
-use meridian_model::published::Published;
 
-use crate::objects::{self, Change, Id, Index, Stop, published_in};
+use crate::objects::{self, Change, Id, Index, Stop};
 
 #[derive(Clone, Debug, Default)]
 pub struct Stops(pub(super) BTreeMap<Id, Arc<Stop>>);
 
 impl Stops {
-    /// The pinned stops that this document holds.
-    pub fn held_by(document: &Index, pins: &[Numbered]) -> Self {
-        Self(pins.iter().filter_map(|(_, pin)| Some((pin.id.clone(), held(document, pin)?))).collect())
+    /// The pinned stops that bind this document.
+    pub(super) fn of(document: &Index, pins: &[Numbered]) -> Self {
+        Self(pins.iter().filter_map(|(_, pin)| Some((pin.id.clone(), in_force(&[document], pin)?))).collect())
     }
 
     /// The stops of these objects that both documents hold, pinned or not.
     pub fn shared<'a>(one: &Index, other: &Index, ids: impl Iterator<Item = &'a Id>) -> Self {
         let shared = |id: &Id| Stop::of(one, id).filter(|stop| stop.holds_in(other, id));
         Self(ids.filter_map(|id| Some((id.clone(), Arc::new(shared(id)?)))).collect())
+    }
+
+    pub(super) fn over_published(&self, is_published: impl Fn(&Id) -> bool) -> Self {
+        let over = |id, stop: &Arc<Stop>| {
+            if is_published(id) { Arc::new(stop.over_published()) } else { stop.clone() }
+        };
+        Self(self.0.iter().map(|(id, stop)| (id.clone(), over(id, stop))).collect())
     }
 
     pub fn get(&self, id: &str) -> Option<&Arc<Stop>> {
@@ -38,7 +43,7 @@ impl Stops {
             return None;
         }
         let forced = objects::edit(document, &changes).ok().filter(|forced| forced != document.document())?;
-        Index::new(document.format(), forced).ok()
+        document.edited(forced).ok()
     }
 }
 
@@ -48,8 +53,14 @@ pub fn held(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
     Stop::of(document, &pin.id).filter(|stop| stop.value.digest() == pinned.value).map(Arc::new)
 }
 
-/// How a release has the flag of a stop. The document tells it if the stop does not, as for version 0.
-pub fn published_at(pin: &Pin, version: Version, document: &Index) -> Published {
-    pin.published_at(version)
-        .unwrap_or_else(|| published_in(document, &pin.id, held(document, pin).is_some()))
+/// The stop of a pin, if one of the documents holds it, or lacks its nested flag. The newest document is the last.
+pub(super) fn in_force(documents: &[&Index], pin: &Pin) -> Option<Arc<Stop>> {
+    let value = pin.stop.as_ref()?.value;
+    let waiting = || documents.iter().find_map(|document| Stop::without_flag(document, &pin.id, value));
+    documents.iter().rev().find_map(|document| held(document, pin)).or_else(|| waiting().map(Arc::new))
+}
+
+/// The newest stop of a flag.
+pub fn stop_of<'a>(pins: &'a [Numbered], id: &str) -> Option<&'a Arc<Pin>> {
+    pins.iter().map(|(_, pin)| pin).rfind(|pin| pin.stop.is_some() && *pin.id == *id)
 }

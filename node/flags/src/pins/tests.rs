@@ -1,5 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
+mod documents;
+mod environment;
+mod law;
+mod plain;
+
 use std::sync::Arc;
 
 use meridian_model::bounds::MAX_NEW_PINS;
@@ -10,6 +15,7 @@ use meridian_model::mirror::{Mirror, Source};
 use meridian_model::pin::{Cause, Pin, PinMode, Pinning};
 use meridian_model::{Format, Version};
 
+pub(super) use self::law::planted;
 use super::*;
 use crate::objects::{Index, changed_ids};
 
@@ -165,6 +171,7 @@ fn publish_keeping(
     let write = WholeWrite {
         served: &served,
         sent: Some(Arc::new(sent)),
+        restores: 0,
         makes: None,
         maker: &maker(Origin::Publish, false),
         keeps_from: served.first(),

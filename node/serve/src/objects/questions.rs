@@ -82,7 +82,9 @@ impl Question for GetObjectsRequest {
         let objects = self.ids.iter().map(|name| {
             let id = resolve(name, mentions, |id| index.get(id).is_some())?;
             let object = index.get(&id).expect("the id was resolved in this index");
-            fit(admin::Object { text: index.text(object).into(), ..summary(index, object) }, &mut room_bytes)
+            let text = index.text(object).into();
+            // Only the resolved id has the label that tells namesakes apart.
+            fit(admin::Object { id: id.to_string(), text, ..summary(index, object) }, &mut room_bytes)
         });
         Ok(GetObjectsResponse { release: None, objects: objects.collect::<Result<_, _>>()? })
     }

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_flags::formats::Options;
-use meridian_flags::objects::{Change, Id, Index, ObjectError, ObjectValue, Resumption, Rewording};
-use meridian_flags::pins::Stops;
+use meridian_flags::objects::{
+    Change, Id, Index, ObjectError, Resumption, Rewording, differs_only_in_switch,
+};
+use meridian_flags::pins::{Layer, lifted, stop_of};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Numbered;
-use meridian_model::published::Publication;
+use meridian_model::published::{Publication, flag_hash};
 use meridian_model::queue::{Intent, ObjectChange, is_deletion};
 use meridian_model::{Format, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
 use serde_json::Value;
 
-use super::publications::{Asked, Side};
 use super::resumes::Resumes;
 use super::stops;
 use crate::writes::attempt::Attempt;
@@ -121,9 +122,24 @@ pub(super) async fn derive(
                 [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
             let refused = |error| WriteError::Object { error, document: String::new() };
             let asked = Vec::from_iter(changes.iter().map(|named| named.change.clone()));
-            let mut changes = resolve(changes, &known, &old).map_err(refused)?;
+            let mut staying =
+                if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            staying.retain(|(_, pin)| !writer.overrides(pin));
+            for (version, document) in &mut old {
+                *document = lifted(document, *version, &staying).map_err(refused)?;
+            }
+            let changes = changes.into_iter().map(|named| {
+                let stopped = resumes.id_of(&named);
+                match (resolve_one(named, &known, &old), stopped) {
+                    // The stop of a nested flag outlasts its flag.
+                    (Err(ObjectError::UnknownFlag { .. }), Some(id)) => {
+                        Ok((id, Change::Resume(Resumption::NONE)))
+                    }
+                    (resolved, _) => resolved.map_err(refused),
+                }
+            });
+            let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
             let served = Vec::from_iter(settled.iter().chain([&newest]).map(Arc::as_ref));
-            let mut lifted = Vec::new();
             for ((id, change), asked) in changes.iter_mut().zip(&asked) {
                 if let ObjectChange::Stop(named) = asked
                     && forces
@@ -138,13 +154,18 @@ pub(super) async fn derive(
                     return Err(Conflict::ResumeOff { what: "a stop of a nested flag", way }.into());
                 }
                 if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
-                    lifted.push(id.clone());
+                    staying.retain(|(_, pin)| pin.id != *id);
                 }
             }
             if let Some(version) = based_on {
                 must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later)?;
             }
-            let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
+            let suspects = changes
+                .iter()
+                .zip(&asked)
+                .filter(|(_, asked)| **asked != ObjectChange::AsInVersion(settled_version));
+            let mut until_cancelled =
+                suspects.map(|(change, _)| change).take_while(|_| call.strong_count() > 0);
             if let Some(settled) = &settled
                 && let Some((id, _)) =
                     until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
@@ -156,10 +177,8 @@ pub(super) async fn derive(
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
-            let mut staying =
-                if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
-            staying.retain(|(_, pin)| !lifted.contains(&pin.id) && !writer.overrides(pin));
-            let edit = |index: &Arc<Index>,
+            let edit = |served: &Arc<Index>,
+                        version,
                         document: &String,
                         staying: &[Numbered],
                         resume: &dyn Fn(&Id) -> Change| {
@@ -167,20 +186,21 @@ pub(super) async fn derive(
                     Change::Resume(_) => (id.clone(), resume(id)),
                     _ => (id.clone(), change.clone()),
                 }));
-                let stops = Stops::held_by(index, staying);
-                let edited = Edited::new(index.clone(), &changes, &stops, options);
+                let layer = Layer { served, version, pins: &pins, staying, based_on: read_version };
+                let edited = Edited::new(&layer, &changes, options);
                 let edited =
                     edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));
                 edited.map_err(|error| WriteError::Object { error, document: document.clone() })
             };
             // The running rollout has ended the other stops in its own document.
             let lasting = Vec::from_iter(staying.iter().filter(|(_, pin)| pin.ends_with.is_none()).cloned());
-            let newest = edit(&newest, &newest_name, &lasting, &|id| match &made_of_newest {
-                Some(made) => Change::AsIn(made.clone()),
-                None => resumes.change(id, newest_version, &newest),
-            })?;
+            let newest =
+                edit(&newest, newest_version, &newest_name, &lasting, &|id| match &made_of_newest {
+                    Some(made) => Change::AsIn(made.clone()),
+                    None => resumes.change(id, newest_version, &newest),
+                })?;
             let edit_settled = |settled: &Arc<Index>, waiting: &[Id]| {
-                edit(settled, &settled_name, &staying, &|id| match &made_of_settled {
+                edit(settled, settled_version, &settled_name, &staying, &|id| match &made_of_settled {
                     Some(made) => Change::AsIn(made.clone()),
                     None if waiting.contains(id) => Change::Resume(Resumption::NONE),
                     None => resumes.change(id, settled_version, settled),
@@ -196,11 +216,16 @@ pub(super) async fn derive(
                 }
                 *settled = edit_settled(&settled.old, &waiting)?;
             }
-            let publications =
-                Asked { changes: &changes, asked: &asked, pins: &pins, based_on: read_version }.publications(
-                    settled.as_ref().map(|edited| Side { version: settled_version, edited }).as_ref(),
-                    &Side { version: newest_version, edited: &newest },
-                );
+            // The log knows the other flags, unless a second release comes in between.
+            let news = newest.published.iter().filter(|(id, published)| {
+                let recorded = stop_of(&staying, id).and_then(|pin| pin.published_at(newest_version));
+                settled.is_some() || recorded != Some(**published)
+            });
+            let publications = Vec::from_iter(news.map(|(id, published)| Publication {
+                flag: flag_hash(id),
+                settled: settled.as_ref().and_then(|settled| settled.published.get(id).copied()),
+                newest: *published,
+            }));
             let mut draft = Draft::new(newest, settled, &changes);
             draft.explain(is_dry_run, has_two_groups);
             keys.review(&mut draft);
@@ -220,21 +245,26 @@ pub(crate) fn resolve(
     known: &[&Index],
     old: &BTreeMap<Version, Arc<Index>>,
 ) -> Result<Vec<(Id, Change)>, ObjectError> {
-    let resolved = changes.into_iter().map(|NamedChange { name, change }| {
-        let change = match change {
-            ObjectChange::Put(json) => Change::Put(json),
-            ObjectChange::Merge(json) => Change::Merge(json),
-            ObjectChange::Switch(on) => Change::Switch(on),
-            ObjectChange::Stop(_) => Change::Stop,
-            // The pins tell what it does.
-            ObjectChange::Resume => Change::Resume(Resumption::NONE),
-            ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
-            ObjectChange::Delete => Change::Delete,
-            ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
-        };
-        Ok((change.resolve(&name, known)?, change))
-    });
-    resolved.collect()
+    changes.into_iter().map(|named| resolve_one(named, known, old)).collect()
+}
+
+fn resolve_one(
+    NamedChange { name, change }: NamedChange,
+    known: &[&Index],
+    old: &BTreeMap<Version, Arc<Index>>,
+) -> Result<(Id, Change), ObjectError> {
+    let change = match change {
+        ObjectChange::Put(json) => Change::Put(json),
+        ObjectChange::Merge(json) => Change::Merge(json),
+        ObjectChange::Switch(on) => Change::Switch(on),
+        ObjectChange::Stop(_) => Change::Stop,
+        // The pins tell what it does.
+        ObjectChange::Resume => Change::Resume(Resumption::NONE),
+        ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
+        ObjectChange::Delete => Change::Delete,
+        ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
+    };
+    Ok((change.resolve(&name, known)?, change))
 }
 
 /// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept.
@@ -251,7 +281,7 @@ fn must_be_unchanged(
             (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
             (_, Some(then)) if !then.differs(newest, id) => return None,
             (Change::Reword(edit), Some(then))
-                if edit.active != Some(true) && differs_only_in_switch(id, then, newest) =>
+                if edit.active != Some(true) && differs_only_in_switch(then, newest, id) =>
             {
                 return None;
             }
@@ -263,11 +293,6 @@ fn must_be_unchanged(
     });
     let conflicts = Vec::from_iter(conflicts);
     if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
-}
-
-fn differs_only_in_switch(id: &str, then: &Index, newest: &Index) -> bool {
-    let [before, after] = [then, newest].map(|index| ObjectValue::of(index, id).switched_on(id).digest());
-    before.is_some() && before == after
 }
 
 /// Who changed an object last, when and why. Absent if the releases do not tell.
@@ -294,7 +319,8 @@ fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bo
     match change {
         _ if !settled.differs(newest, id) => false,
         Change::Put(json) => !is_deletion(json),
-        Change::AsIn(_) | Change::Reword(_) => true,
+        Change::AsIn(then) => then.differs(settled, id),
+        Change::Reword(_) => true,
         Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
             (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
             _ => false,

@@ -8,6 +8,7 @@ use meridian_flags::objects::{Id, Index, edit_between};
 use meridian_flags::pins::{Named, Step, Write, judge};
 use meridian_model::Shown;
 use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
+use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
 use super::stops::describe_stops;
@@ -50,7 +51,8 @@ pub(super) async fn object_facts(
         let queued =
             attempt.queued.iter().find(|(_, change)| change.objects.iter().any(|object| object.id == *id));
         let maker = queued.map_or_else(|| own.clone(), |(_, change)| queue::maker(change));
-        Named { id: id.clone(), intent: change.intent(), maker }
+        let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
+        Named { id: id.clone(), intent: change.intent(), is_rollback, maker }
     }));
     let writer = pins.writer(origin);
     let all = pins.all();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_flags::objects::{Id, SafeValue, changed_ids, differs_only_in_switch};
 use meridian_flags::pins::Stops;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
@@ -55,7 +56,9 @@ pub(in crate::writes) async fn repeat_objects(
         return Ok(Receipt { release: made.cloned(), revision, ..Receipt::new(Effect::Released, version) });
     }
     let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
-    let derived = derive(attempt, changes, format, bases, Vec::new()).await;
+    let mut pins = attempt.pins().all();
+    pins.retain(|(_, pin)| bases.newest.is_some_and(|base| pin.version <= base.version));
+    let derived = derive(attempt, changes, format, bases, pins).await;
     let derived = derived.map_err(|error| if error.is_refusal() { reused() } else { error })?;
     for (edited, made) in derived.draft.documents().zip(twin.into_iter().chain([made])) {
         if edited.document.digest != made.digest
@@ -95,8 +98,14 @@ async fn differs_by_stops(
     let (old, new) = (edited.old.clone(), edited.new.clone());
     documents
         .run(move || {
-            let forced = Stops::shared(&old, &made, kept.iter()).force(&new);
-            Ok(forced.is_some_and(|forced| forced.document() == made.document()))
+            let nested = kept.iter().flat_map(|id| old.nested_in(id)).map(|flag| &flag.id);
+            let forced = Stops::shared(&old, &made, kept.iter().chain(nested)).force(&new);
+            let forced = forced.as_ref().unwrap_or(&new);
+            let has_same_stop = |id: &Id| {
+                SafeValue::of(forced, id).is_some_and(|value| SafeValue::of(&made, id) == Some(value))
+                    && differs_only_in_switch(forced, &made, id)
+            };
+            Ok(changed_ids(forced, &made).iter().all(|changed| has_same_stop(&changed.id)))
         })
         .await
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, resolve};
-use meridian_flags::pins::{held, published_at};
+use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, published_in, resolve};
+use meridian_flags::pins::{held, stop_of};
 use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
 use meridian_model::queue::{Intent, ObjectChange};
@@ -59,7 +59,7 @@ impl Resumes {
             }
             let before = earlier.get(&pin.version).cloned().flatten().filter(|_| has_released);
             let guess = match &before {
-                Some(before) => published_at(pin, 0, before),
+                Some(before) => published_in(before, &id, held(before, pin).as_deref()),
                 None if has_released => Published::On,
                 None => Published::Off,
             };
@@ -67,6 +67,10 @@ impl Resumes {
             resumes.insert(id, Resume { pin: pin.clone(), before, guess, is_off_at_source });
         }
         Ok(Self(resumes))
+    }
+
+    pub(super) fn id_of(&self, named: &NamedChange) -> Option<Id> {
+        resolve(&named.name, |id| named.change == ObjectChange::Resume && self.0.contains_key(id)).ok()
     }
 
     /// The change that resumes a flag in the document of this version.
@@ -96,11 +100,6 @@ impl Resumes {
         };
         self.0.iter().filter(|(id, resume)| is_same(id, resume)).map(|(id, _)| id.clone()).collect()
     }
-}
-
-/// The newest stop of a flag.
-pub(super) fn stop_of<'a>(pins: &'a [Numbered], id: &str) -> Option<&'a Arc<Pin>> {
-    pins.iter().map(|(_, pin)| pin).rfind(|pin| pin.stop.is_some() && *pin.id == *id)
 }
 
 /// Refuses a resume that may overtake the flag's correction at a mirror's source, because users would get the older rules.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::{
     Change, Connection, Id, Index, ObjectError, SafeValue, Stop, is_inverted, is_running_experiment,
+    why_no_flag,
 };
 use meridian_flags::pins::held;
 use meridian_model::Shown;
@@ -31,6 +32,10 @@ pub(super) fn force(
     documents: &[&Index],
     pins: &[Numbered],
 ) -> Result<Change, ObjectError> {
+    if let Some(error) = documents.iter().filter(|it| it.get(id).is_none()).find_map(|it| why_no_flag(it, id))
+    {
+        return Err(error);
+    }
     // An operator who repeats a stop to be sure must not change the value that a colleague has named.
     let held_by = |document: &&Index| {
         pins.iter().filter(|(_, pin)| pin.id == *id).find_map(|(_, pin)| held(document, pin))

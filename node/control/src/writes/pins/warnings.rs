@@ -91,6 +91,15 @@ fn way_back(at: &EnvironmentRef, pin: &Pin, may_be_staged: bool) -> String {
     format!("; `meridian flag {command} --now --reason TEXT` puts it back")
 }
 
+pub(super) fn no_flag(at: &EnvironmentRef, pin: &Pin) -> Finding {
+    let text = format!(
+        "the stop has no effect until the document has one boolean at this path again: {pin}; \
+         `meridian flag resume {at} {}` ends it",
+        as_argument(&pin.id)
+    );
+    Finding::warning(rule::STOP_NO_FLAG, text).at(Shown(&pin.id))
+}
+
 pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {
     let text = format!(
         "the documents could not be compared, so this write was not held against pins and made none: look at \

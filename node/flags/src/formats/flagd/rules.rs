@@ -33,6 +33,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
+    seed: |_, result| vec![hashed(result)],
     segment,
     code,
     fits: |_, text| is_version(text, 1..=3),
@@ -42,9 +43,16 @@ pub(super) static GRAMMAR: Grammar = Grammar {
 
 const USER_ID: &str = "targetingKey";
 
-/// The targeting of a flag without its stop.
+/// The targeting of a flag without its stop, and without the form of a stop in which it was published.
 fn unstopped(flag: Node<'_>) -> Option<Node<'_>> {
-    let targeting = stop::read(&flag.members()).map_or_else(|| flag.member("targeting"), |stop| stop.old);
+    /// Each one reads the rules again.
+    const MAX_STOPS: usize = 8;
+    let members = flag.members();
+    let mut targeting = json::find(&members, "targeting");
+    for _ in 0..MAX_STOPS {
+        let Some(stop) = stop::read_in(&members, targeting?) else { break };
+        targeting = stop.old;
+    }
     targeting.filter(|it| it.kind() != json::Kind::Null && !it.is_empty())
 }
 

@@ -56,10 +56,14 @@ impl Stop<'_> {
 
 /// The stop of a flag with these members.
 pub(super) fn read<'a>(flag: &Members<'a>) -> Option<Stop<'a>> {
+    read_in(flag, find(flag, TARGETING)?)
+}
+
+pub(super) fn read_in<'a>(flag: &Members<'a>, targeting: Node<'a>) -> Option<Stop<'a>> {
     // Spares most flags the parsing, because each index asks.
     let may_stop =
         |targeting: &Node<'_>| ["true", TEST_OF_TRUE].iter().any(|it| targeting.text().contains(it));
-    let members = find(flag, TARGETING).filter(may_stop)?.members();
+    let members = Some(targeting).filter(may_stop)?.members();
     let items = find(&members, "if").filter(|_| members.len() == 1)?.items();
     let ([test, variant] | [test, variant, _]) = items[..] else { return None };
     let variant = variant.string()?;

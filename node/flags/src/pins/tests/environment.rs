@@ -1,0 +1,121 @@
+//! Stands in for the leader and the log: it asks the rules about each write, and keeps the releases and the stops.
+
+use std::sync::Arc;
+
+use meridian_model::Version;
+use meridian_model::facts::Origin;
+use meridian_model::pin::{Numbered, Pin, PinMode};
+use meridian_model::published::Since;
+use meridian_model::queue::Intent;
+
+use super::{maker, writer};
+use crate::formats::Options;
+use crate::objects::{Change, Id, Index, Resumption, Stop};
+use crate::pins::*;
+
+/// Each write returns `None` if it is refused.
+#[derive(Clone)]
+pub(super) struct Environment {
+    pub(super) releases: Vec<Arc<Index>>,
+    pub(super) pins: Vec<Numbered>,
+}
+
+impl Environment {
+    pub(super) fn new(first: &Arc<Index>) -> Self {
+        Self { releases: vec![first.clone()], pins: Vec::new() }
+    }
+
+    pub(super) fn version(&self) -> Version {
+        self.releases.len() as Version
+    }
+
+    pub(super) fn served(&self) -> &Arc<Index> {
+        self.releases.last().unwrap()
+    }
+
+    pub(super) fn published(&self, version: Version) -> Arc<Index> {
+        lifted(&self.releases[version as usize - 1], version, &self.pins).unwrap()
+    }
+
+    pub(super) fn stopped(&self) -> impl Iterator<Item = &Id> {
+        self.pins.iter().map(|(_, pin)| &pin.id)
+    }
+
+    pub(super) fn stop(&mut self, id: &Id, value: Option<&str>) -> Option<()> {
+        let stop = Stop::new(self.served(), id, value).ok()??;
+        self.change(id, Change::Force(Arc::new(stop)), false)
+    }
+
+    pub(super) fn resume(&mut self, id: &Id) -> Option<()> {
+        let published = stop_of(&self.pins, id)?.published_at(self.version())?;
+        self.change(id, Change::Resume(Resumption { published, before: None }), false)
+    }
+
+    pub(super) fn publish(&mut self, sent: &Arc<Index>) -> Option<()> {
+        self.replace(Origin::Publish, sent.clone(), 0)
+    }
+
+    pub(super) fn roll_back(&mut self, version: Version) -> Option<()> {
+        self.replace(Origin::Rollback, self.releases[version as usize - 1].clone(), version)
+    }
+
+    pub(super) fn change(&mut self, id: &Id, change: Change, has_read: bool) -> Option<()> {
+        let intent = match change {
+            Change::Force(_) => Intent::Stop,
+            Change::Resume(_) => Intent::Resume,
+            _ => Intent::Other,
+        };
+        let is_rollback = matches!(change, Change::AsIn(_));
+        let named = [Named { id: id.clone(), intent, is_rollback, maker: maker(Origin::Objects, false) }];
+        let mut staying = self.pins.clone();
+        staying.retain(|(_, pin)| intent == Intent::Other || pin.id != *id);
+        let version = self.version();
+        let layer = Layer {
+            served: self.served(),
+            version,
+            pins: &self.pins,
+            staying: &staying,
+            based_on: has_read.then_some(version),
+        };
+        let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
+        let Layered { new, published, .. } = layer.edit(&[(id.clone(), change)], options).ok()?;
+        let write = Write::Objects { steps: &[Step { old: self.served(), new: &new }], named: &named };
+        let ruling = judge(&writer(Origin::Objects, "ann", PinMode::Default), &self.pins, write);
+        self.commit(new, Ruling { published: Vec::from_iter(published), ..ruling })
+    }
+
+    fn replace(&mut self, origin: Origin, sent: Arc<Index>, restores: Version) -> Option<()> {
+        if self.pins.is_empty() {
+            return self.commit(sent, Ruling::default());
+        }
+        let write = WholeWrite {
+            served: std::slice::from_ref(self.served()),
+            sent: Some(sent.clone()),
+            restores,
+            makes: None,
+            maker: &maker(origin, false),
+            keeps_from: None,
+            replaces: false,
+        };
+        let ruling = judge(&writer(origin, "ann", PinMode::Default), &self.pins, Write::Document(write));
+        self.commit(ruling.kept.clone().unwrap_or(sent), ruling)
+    }
+
+    fn commit(&mut self, document: Arc<Index>, ruling: Ruling) -> Option<()> {
+        if ruling.hits.iter().any(|hit| hit.effect == Effect::Stops) {
+            return None;
+        }
+        self.releases.push(document);
+        let version = self.version();
+        self.pins.retain(|(number, _)| {
+            !ruling.hits.iter().any(|hit| hit.number == *number && hit.effect.ends_pin())
+        });
+        self.pins.extend(ruling.new.pins.into_iter().map(|pin| (version, Arc::new(Pin { version, ..pin }))));
+        for (id, published) in ruling.published {
+            for (_, pin) in self.pins.iter_mut().filter(|(_, pin)| pin.id == id) {
+                Arc::make_mut(pin).stop.as_mut().unwrap().timeline.0.push(Since { version, published });
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,350 @@
+//! The law of a stop: after a stop, any accepted writes and a resume, the document is what those writes alone would have
+//! made. In between, only the stopped flag differs from that. Each write goes to two environments, and one has no stops.
+
+#![allow(clippy::print_stdout)]
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use meridian_model::Format;
+use serde_json::Value;
+
+use super::documents::{VALUES, document};
+use super::environment::Environment;
+use crate::formats::json::Node;
+use crate::objects::text::{Layout, quoted};
+use crate::objects::{
+    Change, Content, Id, Index, ObjectError, Rewording, STOP_RECORD, SafeValue, changed_ids, why_no_flag,
+    without_record,
+};
+use crate::{formats, rules};
+
+/// The number of sequences. It is also the seed, so another number gives other sequences.
+const SEQUENCES: &str = "MERIDIAN_TEST_SEQUENCES";
+
+/// A directory with documents of any format. A case of Unleash's client specification counts as its `state`.
+const DIRECTORY: &str = "MERIDIAN_TEST_PROJECTS";
+
+const DOCUMENTS_PER_FORMAT: usize = 300;
+
+thread_local!(static BUG: Cell<&'static str> = const { Cell::new("") });
+
+pub(in crate::pins) fn planted(bug: &str) -> bool {
+    BUG.get() == bug
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Form {
+    Stop,
+    Publish,
+    Rollback,
+    Put,
+    Merge,
+    MergeOfServed,
+    GetAndSet,
+    Text,
+    Rules,
+    Copy,
+    Disable,
+    Delete,
+    FlagRollback,
+}
+
+const FORMS: [Form; 13] = [
+    Form::Stop,
+    Form::Publish,
+    Form::Rollback,
+    Form::Put,
+    Form::Merge,
+    Form::MergeOfServed,
+    Form::GetAndSet,
+    Form::Text,
+    Form::Rules,
+    Form::Copy,
+    Form::Disable,
+    Form::Delete,
+    Form::FlagRollback,
+];
+
+/// How many writes of each form were accepted.
+type Counts = BTreeMap<Form, u64>;
+
+#[test]
+fn resume_gives_what_the_writes_alone_would_have_made() {
+    let sequences = std::env::var(SEQUENCES).map_or(600, |number| number.parse().unwrap());
+    let counts = generated(sequences).unwrap_or_else(|breach| panic!("{breach}"));
+    println!("{sequences} sequences: {counts:?}");
+    assert!(FORMS.iter().all(|form| counts[form] > sequences / 100), "{counts:?}");
+}
+
+#[test]
+fn law_of_a_stop_notices_planted_bugs() {
+    for bug in ["edits-see-the-stop", "rollback-takes-the-forced-switch"] {
+        BUG.set(bug);
+        assert!(generated(5_000).is_err(), "{bug}");
+    }
+}
+
+#[test]
+#[ignore = "needs real documents in MERIDIAN_TEST_PROJECTS"]
+fn law_of_a_stop_holds_in_real_documents() {
+    fn files(path: &Path) -> Vec<Bytes> {
+        if let Ok(entries) = path.read_dir() {
+            return entries.flat_map(|entry| files(&entry.unwrap().path())).collect();
+        }
+        let bytes = std::fs::read(path).unwrap();
+        let state =
+            serde_json::from_slice::<Value>(&bytes).unwrap_or_default().get("state").map(Value::to_string);
+        vec![state.map_or(bytes, String::into_bytes).into()]
+    }
+    let files = files(std::env::var(DIRECTORY).unwrap().as_ref());
+    for format in Format::ALL {
+        let valid = files.iter().filter(|file| formats::check(format, file).is_accepted());
+        let pool = Vec::from_iter(valid.map(|file| Arc::new(Index::new(format, file.clone()).unwrap())));
+        let mut counts = Counts::new();
+        for (seed, first) in (0..).zip(pool.iter().cycle().take(3 * pool.len())) {
+            walk(seed, first, &pool, &mut counts).unwrap_or_else(|breach| panic!("{breach}"));
+        }
+        println!("{} documents as {format}: {counts:?}", pool.len());
+    }
+}
+
+fn generated(sequences: u64) -> Result<Counts, String> {
+    let mut random = Rng::with_seed(sequences);
+    let mut pools = Format::ALL.map(|_| Vec::new());
+    let mut counts = Counts::new();
+    while counts.values().sum::<u64>() < sequences {
+        let format = random.choice(Format::ALL).unwrap();
+        let pool = &mut pools[format as usize];
+        let mut text = document(format, &mut random);
+        if random.u8(..8) == 0 {
+            text = format!("{:#}", serde_json::from_str::<Value>(&text).unwrap());
+        }
+        let first = Arc::new(Index::new(format, text.into()).unwrap());
+        pool.insert(0, first.clone());
+        pool.truncate(DOCUMENTS_PER_FORMAT);
+        walk(random.u64(..), &first, pool, &mut counts)?;
+    }
+    Ok(counts)
+}
+
+/// Each accepted write ends one sequence, because a resume is tried after it. Writes take their content from the `pool`.
+fn walk(seed: u64, first: &Arc<Index>, pool: &[Arc<Index>], counts: &mut Counts) -> Result<(), String> {
+    let mut random = Rng::with_seed(seed);
+    let mut pair = Pair { stopped: Environment::new(first), alone: Environment::new(first) };
+    let mut steps = Vec::new();
+    for step in 0..10 {
+        let form = if step == 0 { Form::Stop } else { random.choice(FORMS).unwrap() };
+        let mut next = pair.clone();
+        match next.write(form, random.choice(pool).unwrap(), &mut random) {
+            Some(()) => pair = next,
+            None if step == 0 => return Ok(()),
+            None => continue,
+        }
+        *counts.entry(form).or_default() += 1;
+        steps.push((form, pair.clone()));
+        pair.check_between().map_err(|law| story(law, first, &steps))?;
+        pair.clone().check_resume().map_err(|law| story(&law, first, &steps))?;
+    }
+    Ok(())
+}
+
+fn story(breach: &str, first: &Index, steps: &[(Form, Pair)]) -> String {
+    let steps = steps.iter().map(|(form, Pair { stopped, alone })| {
+        let stops = Vec::from_iter(stopped.stopped());
+        format!(
+            "{form:?} under {stops:?}\n  served {}\n  alone  {}\n",
+            line(stopped.served()),
+            line(alone.served())
+        )
+    });
+    format!("from {}\n{}{breach}", line(first), String::from_iter(steps))
+}
+
+fn line(document: &Index) -> String {
+    Layout::default().write(text(document))
+}
+
+fn text(document: &Index) -> &str {
+    str::from_utf8(document.document()).unwrap()
+}
+
+/// The ids of all objects and nested flags, with the labels that a refusal offers.
+fn ids(document: &Index) -> Vec<Id> {
+    let objects = document.objects().iter();
+    let mut ids =
+        Vec::from_iter(objects.flat_map(|it| document.nested_in(&it.id).chain([it])).map(|it| it.id.clone()));
+    for path in ["entry/l.a", "entry/l.a.retry"].into_iter().filter(|path| document.get(path).is_none()) {
+        if let Some(ObjectError::Ambiguous(choices)) = why_no_flag(document, path) {
+            ids.extend(choices);
+        }
+    }
+    ids
+}
+
+#[derive(Clone)]
+struct Pair {
+    stopped: Environment,
+    alone: Environment,
+}
+
+impl Pair {
+    /// `None` if the write is refused, or has no meaning here.
+    fn write(&mut self, form: Form, other: &Arc<Index>, random: &mut Rng) -> Option<()> {
+        let served = self.stopped.served().clone();
+        let stopped = random.choice(Vec::from_iter(self.stopped.stopped().cloned()));
+        let id = match (stopped, random.u8(..4)) {
+            (Some(id), 0) => served.owner(&id).unwrap_or(id),
+            (Some(id), 1 | 2) if form != Form::Delete => id,
+            _ => random.choice(ids(&served))?,
+        };
+        let version = random.u64(1..=self.stopped.version());
+        let seed = random.u64(..);
+        if form == Form::Stop {
+            let value = random.choice(VALUES).filter(|_| random.bool());
+            self.stopped.stop(&id, value).or_else(|| self.stopped.stop(&id, None))?;
+            self.alone.releases.push(self.alone.served().clone());
+            return Some(());
+        } else if form == Form::Delete && self.stopped.stopped().any(|stopped| *stopped == id) {
+            return None;
+        }
+        // Only a stub makes the flag known to one of the two.
+        if !matches!(form, Form::Publish | Form::Rollback | Form::FlagRollback) {
+            self.alone
+                .served()
+                .get(&id)
+                .map(|_| ())
+                .or((form == Form::Put && served.get(&id).is_some()).then_some(()))?;
+        }
+        let write = |environment: &mut Environment| match form {
+            Form::Publish => environment.publish(other),
+            Form::Rollback => environment.roll_back(version),
+            Form::FlagRollback => {
+                environment.change(&id, Change::AsIn(environment.published(version)), false)
+            }
+            _ => {
+                let change = change(form, &id, environment, [&served, other], &mut Rng::with_seed(seed))?;
+                environment.change(&id, change, matches!(form, Form::GetAndSet | Form::Rules | Form::Copy))
+            }
+        };
+        let before = self.alone.served().clone();
+        write(&mut self.alone)?;
+        write(&mut self.stopped)?;
+        // The three exceptions of I26.
+        let alone = self.alone.served();
+        let has_switch = |id: &Id| alone.get(id).is_none_or(|flag| flag.enabled.is_some());
+        let is_echo = |id: &Id| {
+            let [was, is, forced] = [&before, alone, &served].map(|it| it.get(id).map(|flag| flag.enabled));
+            form == Form::Copy && is_nested(id) && is != was && is == forced
+        };
+        (!text(alone).contains(STOP_RECORD)
+            && !self.stopped.stopped().any(is_echo)
+            && self.stopped.stopped().all(has_switch))
+        .then_some(())
+    }
+
+    fn check_between(&self) -> Result<(), &'static str> {
+        let (served, alone) = (self.stopped.served(), self.alone.served());
+        for (_, pin) in &self.stopped.pins {
+            let gives = SafeValue::of(served, &pin.id).map(|value| value.digest());
+            let has_no_flag = is_nested(&pin.id) && alone.get(&pin.id).is_none();
+            if !has_no_flag && gives != pin.stop.as_ref().map(|stop| stop.value) {
+                return Err("a stop does not hold");
+            }
+        }
+        let is_stopped =
+            |id: &Id| self.stopped.stopped().any(|it| it == id || served.owner(it).as_ref() == Some(id));
+        if !changed_ids(served, alone).iter().all(|changed| is_stopped(&changed.id)) {
+            return Err("another object differs");
+        }
+        if self.stopped.stopped().all(is_nested) {
+            let [served, alone] =
+                [served, alone].map(|it| text(it).replace("true", "\x01").replace("false", "\0"));
+            let differing = Vec::from_iter(served.bytes().zip(alone.bytes()).filter(|(a, b)| a != b));
+            if served.len() != alone.len()
+                || differing.len() > self.stopped.pins.len()
+                || differing.iter().any(|(a, b)| a | b != 1)
+            {
+                return Err("a stop changes more than one boolean");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_resume(&mut self) -> Result<(), String> {
+        for id in Vec::from_iter(self.stopped.stopped().cloned()) {
+            self.stopped.resume(&id).ok_or("a resume is refused")?;
+        }
+        let (resumed, alone) = (self.stopped.served(), self.alone.served());
+        let value = |document: &Index| serde_json::from_slice::<Value>(document.document()).unwrap();
+        if text(resumed) == text(alone)
+            || value(resumed) == value(alone) && changed_ids(resumed, alone).is_empty()
+        {
+            return Ok(());
+        }
+        Err(format!("a resume gives {}", line(resumed)))
+    }
+}
+
+fn is_nested(id: &Id) -> bool {
+    id.starts_with("entry/") && id.contains('.')
+}
+
+/// The change that an operator makes in this environment. `served` has the stops.
+fn change(
+    form: Form,
+    id: &Id,
+    environment: &Environment,
+    [served, other]: [&Index; 2],
+    random: &mut Rng,
+) -> Option<Change> {
+    let own = environment.served();
+    let of_type = served.get(id)?.of_type;
+    let of_its_type = Vec::from_iter(other.objects().iter().filter(|it| it.of_type == of_type));
+    let donor = other.get(id).or(random.choice(of_its_type)).map(|object| other.text(object))?;
+    let mut member = |text: &str| {
+        let (key, value) = random.choice(Node::of(text).members())?;
+        Some((key.into_owned(), value.text().to_owned()))
+    };
+    let merge =
+        |(key, value): (String, String)| Change::Merge(format!("{{{}:{value}}}", quoted(&key)).into());
+    let reword = |content| Change::Reword(Rewording { content, active: None });
+    Some(match form {
+        Form::Put => Change::Put(donor.into()),
+        Form::Text => reword(Content::Text(donor.into())),
+        Form::Merge => merge(member(&donor)?),
+        Form::MergeOfServed => merge(member(&served.text(served.get(id)?))?),
+        Form::GetAndSet => {
+            // A text cannot tell the stop's switch or rule from an equal one that the operator means.
+            let (key, value) = member(&donor).filter(|(key, value)| {
+                !["enabled", "state"].contains(&&**key)
+                    && (key == "defaultValue"
+                        || key == "variants"
+                        || !value.contains("true") && !value.contains("false"))
+            })?;
+            let text = own.text(own.get(id)?);
+            let text = without_record(id, &text);
+            Change::Put(Layout::default().set(Node::of(&text), None, &[(key.into(), Some(value))]).into())
+        }
+        Form::Rules => {
+            let mut flag = rules::read(own, id)?;
+            flag.targets = vec!["web".to_owned()];
+            flag.rules.truncate(random.usize(..3));
+            flag.rules.iter_mut().for_each(|rule| rule.share = 25.0);
+            reword(Content::Rules(Box::new(flag)))
+        }
+        Form::Copy => {
+            let to = environment.published(environment.version());
+            let (_, text) =
+                rules::copy(other, &to, std::slice::from_ref(id)).ok()?.changes.into_iter().next()?;
+            reword(Content::Text(rules::with_booleans_of(&to, id, text)))
+        }
+        Form::Disable => Change::Switch(false),
+        Form::Delete => Change::Delete,
+        Form::Stop | Form::Publish | Form::Rollback | Form::FlagRollback => return None,
+    })
+}

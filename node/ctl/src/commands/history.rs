@@ -11,6 +11,7 @@ use meridian_client::{Client, Error, StoredRelease};
 use serde::Serialize;
 
 use super::gitops::diff::unified;
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{age, clean, short, size, utc};
@@ -106,7 +107,9 @@ pub(crate) struct Diff {
 impl Diff {
     pub(crate) fn between(named: &EnvironmentName, from: &StoredRelease, to: &StoredRelease) -> Self {
         let header = |release: &config::Release| format!("{named} version {}", release.version);
-        let diff = unified((&header(&from.release), &from.document), (&header(&to.release), &to.document));
+        let format = DocumentFormat::from_proto(to.release.format);
+        let diff =
+            unified(format, (&header(&from.release), &from.document), (&header(&to.release), &to.document));
         Self {
             from: from.release.version,
             to: to.release.version,

@@ -1,4 +1,5 @@
-//! Compares objects by their values, field by field. Layout, the order of keys and the ids of conditions do not count.
+//! Compares objects by their values, field by field. Layout and the ids of conditions do not count.
+//! The order of keys counts only in plain JSON, whose readers may take the first match.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use meridian_model::facts::{ChangedId, ObjectEdit};
 use meridian_model::ids::Digest;
 use meridian_model::pin::{Field, ValueHash};
 
-use super::text::{Layout, canonical, rewrite};
+use super::text::{Layout, canonical, canonical_at, in_order, rewrite};
 use super::{Id, Index, Type, switch};
 use crate::formats::dialect;
 use crate::formats::json::{Kind, Node};
@@ -33,7 +34,9 @@ impl ObjectValue {
         let ignored = (dialect(index.format()).volatile)(object.of_type);
         let text = index.text(object);
         let root = Node::of(&text);
-        if root.kind() != Kind::Object {
+        if object.of_type == Type::Entry {
+            return Self(Some(in_order(&text)));
+        } else if root.kind() != Kind::Object {
             return Self(Some(canonical(&text)));
         }
         let kept = rewrite(root, |key, value| (!ignored.contains(&key)).then(|| value.text().into()), &[]);
@@ -53,20 +56,45 @@ impl ObjectValue {
     }
 
     pub fn digest(&self) -> Option<Digest> {
-        self.0.as_ref().map(|text| Digest::of(text.as_bytes()))
+        self.0.as_ref().map(|text| Digest::of(canonical(text).as_bytes()))
     }
 
+    /// It ignores the order of keys, as the hashes in stored pins do.
     pub fn hash_at(&self, path: &[String]) -> ValueHash {
-        hash(path.iter().try_fold(self.root()?, |node, key| node.member(key)))
+        hash(&canonical_at(self.at(path)?, path.len(), true))
     }
 
-    /// The fields that have another value in `new`, with their values in this object.
+    /// A hash of the whole object that `new` does not have.
+    pub fn hash_against(&self, new: &Self) -> ValueHash {
+        hash_against(self.root(), new.root(), 0)
+    }
+
+    /// Whether the value at this path, or its place among its siblings, has this hash.
+    pub fn has(&self, path: &[String], was: ValueHash) -> bool {
+        let stands_before = |(key, parent): (&String, &[String])| {
+            let members = self.at(parent).into_iter().flat_map(Node::members);
+            members.skip_while(|(name, _)| name != key).any(|(later, _)| hash_of_place(&later) == was)
+        };
+        self.hash_at(path) == was
+            || self.at(path).is_some_and(|value| hash_in_order(value) == was)
+            || path.split_last().is_some_and(stands_before)
+    }
+
+    /// The fields that have another value or place in `new`, as this object has them.
     pub fn fields_changed_in(&self, new: &Self) -> Vec<Field> {
         let mut fields = Vec::new();
-        visit([self.root(), new.root(), None], &mut Vec::new(), &mut |path, [was, ..]| {
-            fields.push(Field { path: path.to_vec(), was: hash(was) });
+        visit([self.root(), new.root(), None], &mut Vec::new(), &mut |path, [was, is, _]| {
+            // A pair, and not the whole order, so that the pin outlasts a further member.
+            fields.push(match first_swap(was, is).filter(|_| path.len() < MAX_FIELD_DEPTH) {
+                Some([key, later]) => Field { path: [path, &[key]].concat(), was: hash_of_place(&later) },
+                None => Field { path: path.to_vec(), was: hash_against(was, is, path.len()) },
+            });
         });
         fields
+    }
+
+    fn at(&self, path: &[String]) -> Option<Node<'_>> {
+        path.iter().try_fold(self.root()?, |node, key| node.member(key))
     }
 
     /// Whether this object has any of the values that the change from `old` to `new` brought.
@@ -86,6 +114,11 @@ impl ObjectValue {
 /// Ignores the layout, because a file may only be formatted differently.
 pub fn differs_in_value(one: &Index, other: &Index, id: &str) -> bool {
     one.differs(other, id) && ObjectValue::of(one, id) != ObjectValue::of(other, id)
+}
+
+pub fn differs_only_in_switch(one: &Index, other: &Index, id: &str) -> bool {
+    let [before, after] = [one, other].map(|index| ObjectValue::of(index, id).switched_on(id));
+    before.0.is_some() && before == after
 }
 
 /// Whether a flag differs between two documents, or a segment or another object that its rules use.
@@ -177,7 +210,7 @@ pub fn with_change(document: &Index, old: &Index, new: &Index, changed: &[Change
 /// The values at one path of an old object, a new one, and a third one that is only looked at.
 type Values<'a> = [Option<Node<'a>>; 3];
 
-/// Calls `found` for each field in which the old and the new object differ.
+/// Calls `found` for each field in which the old and the new object differ, and for each map whose order differs.
 fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[String], Values<'_>)) {
     let [old, new, _] = values;
     if old.map(Node::text) == new.map(Node::text) {
@@ -186,6 +219,8 @@ fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[Str
     let is_object = |value: Option<Node<'_>>| value.is_some_and(|value| value.kind() == Kind::Object);
     if !is_object(old) || !is_object(new) || path.len() == MAX_FIELD_DEPTH {
         return found(path, values);
+    } else if first_swap(old, new).is_some() {
+        found(path, values);
     }
     let mut members = BTreeMap::<Cow<'_, str>, Values<'_>>::new();
     for (position, value) in values.into_iter().enumerate() {
@@ -200,8 +235,35 @@ fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[Str
     }
 }
 
-fn hash(value: Option<Node<'_>>) -> ValueHash {
-    Digest::of(value?.text().as_bytes()).0.first_chunk().copied()
+/// Two keys of an `old` map in its order, if the `new` one has them the other way round.
+fn first_swap(old: Option<Node<'_>>, new: Option<Node<'_>>) -> Option<[String; 2]> {
+    let places = BTreeMap::from_iter(new?.members().into_iter().map(|(key, _)| key).zip(0_usize..));
+    let common =
+        Vec::from_iter(old?.members().into_iter().filter_map(|(key, _)| places.get_key_value(&*key)));
+    let swapped = common.windows(2).find(|pair| pair[0].1 > pair[1].1)?;
+    Some([swapped[0].0.to_string(), swapped[1].0.to_string()])
+}
+
+fn hash_against(old: Option<Node<'_>>, new: Option<Node<'_>>, depth: usize) -> ValueHash {
+    let sorted = canonical_at(old?, depth, true);
+    if new.is_some_and(|new| canonical_at(new, depth, true) == sorted) {
+        hash_in_order(old?)
+    } else {
+        hash(&sorted)
+    }
+}
+
+/// The prefixes are not JSON, so these hashes differ from that of any value.
+fn hash_in_order(value: Node<'_>) -> ValueHash {
+    hash(&format!("in order {}", value.text()))
+}
+
+fn hash_of_place(later: &str) -> ValueHash {
+    hash(&format!("before {later}"))
+}
+
+fn hash(text: &str) -> ValueHash {
+    Digest::of(text.as_bytes()).0.first_chunk().copied()
 }
 
 #[cfg(test)]
@@ -222,7 +284,8 @@ mod tests {
     #[test]
     fn fields_are_the_changed_paths_through_objects() {
         for (old, new, expected) in [
-            (r#"{"a":{"x":1,"y":{"z":2}}}"#, r#"{ "a": {"y": {"z": 2}, "x": 1} }"#, &[][..]),
+            (r#"{"a":{"x":1,"y":{"z":2}}}"#, r#"{ "a": {"x": 1, "y": {"z": 2}} }"#, &[][..]),
+            (r#"{"a":{"x":1,"y":2}}"#, r#"{"a":{"y":2,"x":1}}"#, &["x"]),
             (r#"{"a":{"x":1,"y":{"z":2}}}"#, r#"{"a":{"y":{"z":3},"w":0}}"#, &["w", "x", "y.z"]),
             (r#"{"a":{"x":[{"k":1}]}}"#, r#"{"a":{"x":[{"k":2}]}}"#, &["x"]),
             (r#"{"a":90071992547409931}"#, r#"{"a":90071992547409932}"#, &[""]),

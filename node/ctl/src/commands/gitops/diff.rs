@@ -1,5 +1,5 @@
-//! Diffs of documents. They ignore layout and the order of keys, and show each number as it is written, because
-//! readers keep numbers that do not fit into 64 bits.
+//! Diffs of documents. They ignore layout, and show each number as it is written, because readers keep numbers that do
+//! not fit into 64 bits. The order of keys counts only in plain JSON, whose readers may take the first match.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::format::DocumentFormat;
 use crate::text::clean_json;
 
 /// Unrelated documents take quadratic time. After the timeout the diff is correct but not minimal.
@@ -24,10 +25,11 @@ const MAX_LINE_BYTES: usize = 400;
 const MAX_BYTES: usize = 256 << 10;
 
 /// Diffs two named documents.
-pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
+pub(crate) fn unified(format: Option<DocumentFormat>, from: (&str, &[u8]), to: (&str, &[u8])) -> String {
+    let sorts = format != Some(DocumentFormat::Json);
     similar::TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
-        .diff_lines(formatted(from.1), formatted(to.1))
+        .diff_lines(formatted(from.1, sorts), formatted(to.1, sorts))
         .unified_diff()
         .header(from.0, to.0)
         .to_string()
@@ -65,28 +67,34 @@ impl Excerpts {
     }
 }
 
-/// Formatted JSON with sorted keys; other bytes as they are.
-fn formatted(document: &[u8]) -> String {
+/// Formatted JSON; other bytes as they are.
+fn formatted(document: &[u8], sorts: bool) -> String {
     let formatted = serde_json::from_slice(document)
-        .and_then(|value| serde_json::to_string_pretty(&Sorted { value, depth: 0 }))
+        .and_then(|value| serde_json::to_string_pretty(&Formatted { value, depth: 0, sorts }))
         .map(|text| text + "\n");
     clean_json(&formatted.unwrap_or_else(|_| String::from_utf8_lossy(document).into_owned()))
 }
 
-struct Sorted<'a> {
+struct Formatted<'a> {
     value: &'a RawValue,
     depth: usize,
+    sorts: bool,
 }
 
-impl Serialize for Sorted<'_> {
+impl Serialize for Formatted<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let text = self.value.get();
-        let inner = |value| Sorted { value, depth: self.depth + 1 };
+        let inner = |value| Formatted { value, depth: self.depth + 1, sorts: self.sorts };
         match text.as_bytes().first() {
             _ if self.depth > MAX_DEPTH => Err(S::Error::custom("too deep")),
             Some(b'{') => {
                 let members: BTreeMap<String, &RawValue> =
                     serde_json::from_str(text).map_err(S::Error::custom)?;
+                let mut members = Vec::from_iter(members);
+                if !self.sorts {
+                    // Each value is a slice of the text.
+                    members.sort_by_key(|(_, value)| value.get().as_ptr());
+                }
                 to.collect_map(members.into_iter().map(|(key, value)| (key, inner(value))))
             }
             Some(b'[') => {
@@ -105,7 +113,7 @@ mod tests {
     use super::*;
 
     fn diff(from: &str, to: &str) -> String {
-        unified(("a", from.as_bytes()), ("b", to.as_bytes()))
+        unified(None, ("a", from.as_bytes()), ("b", to.as_bytes()))
     }
 
     #[test]

@@ -60,6 +60,8 @@ struct SavedPolicy {
     stage_bake_ms: Vec<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     required_checks: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stops_now: bool,
 }
 
 impl PolicyChanges {
@@ -139,7 +141,7 @@ impl PolicyChanges {
             writeln!(to, "{} (needs a cluster admin)", describe(&policy.wanted()))?;
             if let Some(now) = &policy.now {
                 let (now, wanted) = (serde_json::to_vec(now)?, serde_json::to_vec(&policy.directory)?);
-                to.write_all(unified(("the cluster", &now), (POLICY_FILE, &wanted)).as_bytes())?;
+                to.write_all(unified(None, ("the cluster", &now), (POLICY_FILE, &wanted)).as_bytes())?;
             }
         }
         self.policy_choices.iter().try_for_each(|choice| {
@@ -202,10 +204,20 @@ impl SavedPolicy {
     fn of(policy: &Definition) -> Self {
         let RolloutPolicy { name: _, stages, bake_ms, confirm, guards, switches_now, limits } =
             policy.base.clone();
-        let PolicyAdditions { stage_bake_ms, required_checks, .. } = policy.additions.clone();
+        let PolicyAdditions { stage_bake_ms, required_checks, stops_now, .. } = policy.additions.clone();
         let stages = stages.into_iter().map(|stage| stage.regions).collect();
         let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
-        Self { stages, bake_ms, confirm, guards, switches_now, limits, stage_bake_ms, required_checks }
+        Self {
+            stages,
+            bake_ms,
+            confirm,
+            guards,
+            switches_now,
+            limits,
+            stage_bake_ms,
+            required_checks,
+            stops_now,
+        }
     }
 }
 
@@ -237,6 +249,7 @@ impl ChangedPolicy {
             limits,
             stage_bake_ms,
             required_checks,
+            stops_now,
         } = self.directory.clone();
         let stages = stages.into_iter().map(|regions| Stage { regions }).collect();
         let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
@@ -245,6 +258,7 @@ impl ChangedPolicy {
         let mut additions = PolicyAdditions::default();
         additions.stage_bake_ms = stage_bake_ms;
         additions.required_checks = required_checks;
+        additions.stops_now = stops_now;
         Definition { base, additions }
     }
 }

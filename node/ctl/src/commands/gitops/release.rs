@@ -265,7 +265,7 @@ pub(super) async fn plan(
         aborts,
         undoes,
         digest: digest(&candidate.document),
-        diff: unified((&shown, &before), (&file, &candidate.document)),
+        diff: unified(Some(format), (&shown, &before), (&file, &candidate.document)),
         document: String::from_utf8(candidate.document.into())
             .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(path))?,
         request_id: Uuid::new_v4().to_string(),

@@ -12,13 +12,11 @@ mod types;
 mod warnings;
 pub(crate) mod words;
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use serde::Serialize;
 
 pub use check::{Problem, Refused};
-pub use copy::{Copied, adopt, alike, copy, counterpart};
+pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of};
 pub use grammar::Abilities;
 pub use operator::{Operator, Takes};
 pub use types::{Case, Condition, Flag, Kind, Part, Reach, Rule, State, Test, ValueType, Variant};
@@ -33,7 +31,7 @@ use words::Words;
 use crate::formats::dialect;
 use crate::formats::json::Node;
 use crate::objects::text::Layout;
-use crate::objects::{Index, SAFE_VALUE, Type, stop};
+use crate::objects::{Index, SAFE_VALUE, Type, stop, without_record};
 
 /// The shared conditions that [`brief`] reads for one object. Thousands of objects may share a long one.
 const MAX_BRIEF_SHARED_BYTES: usize = 8 << 10;
@@ -164,14 +162,6 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
         }
         None => written.into(),
     })
-}
-
-/// The text of an object as its author wrote it, if a stop has replaced members of it.
-fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
-    match Type::split(id).filter(|_| stop::has_record(Node::of(text))) {
-        Some((of_type, _)) => stop::lift(of_type, Node::of(text), Layout::default()).into(),
-        None => text.into(),
-    }
 }
 
 fn grammar(index: &Index) -> Result<&'static Grammar, Refused> {

@@ -29,6 +29,7 @@ pub(super) struct Valid {
     pub(super) document: Document,
     pub(super) content: Content,
     pub(super) warnings: Vec<Finding>,
+    has_safe_values: bool,
 }
 
 /// Some cores, which the projects get in turn.
@@ -84,6 +85,9 @@ pub(super) async fn validate(
                 })
                 .await?
         };
+    if !valid.has_safe_values && options.mode == Mode::Commit {
+        documents.without_safe_values().add(valid.document.digest);
+    }
     if reviews_targets(log.write, directory, format, plain) {
         valid
             .warnings
@@ -105,7 +109,7 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
     let (content, warnings) = (Content::of(format, plain), report.findings().to_vec());
-    Ok(Valid { document, content, warnings })
+    Ok(Valid { document, content, warnings, has_safe_values: report.has_safe_values })
 }
 
 #[cfg(test)]

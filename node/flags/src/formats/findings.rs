@@ -14,6 +14,7 @@ pub(crate) struct Findings<'a> {
     pub(super) options: Options<'a>,
     /// The member of a schema that is being checked. Equal messages about two members are two causes.
     pub(super) field: &'static str,
+    pub(crate) has_safe_values: bool,
     concerns: &'a dyn Fn(&Path<'_>) -> bool,
     causes: Vec<Cause>,
     /// Indexes into `causes`.
@@ -33,6 +34,7 @@ impl<'a> Findings<'a> {
             options,
             concerns,
             field: "",
+            has_safe_values: false,
             causes: Vec::new(),
             by_rule: BTreeMap::new(),
             left_out: BTreeMap::new(),
@@ -94,6 +96,6 @@ impl<'a> Findings<'a> {
         });
         let mut findings: Vec<_> = kept.chain(more).collect();
         findings.sort_by_key(|finding| finding.severity == Severity::Warning);
-        Report { findings }
+        Report { findings, has_safe_values: self.has_safe_values }
     }
 }

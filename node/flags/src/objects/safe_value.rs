@@ -1,17 +1,18 @@
 //! The safe value that an author has chosen for a flag, in its member `meridianSafeValue`.
 
+use meridian_model::Shown;
 use meridian_model::document::Format;
 use meridian_proto::documents::SAFE_VALUE;
 
-use super::Type;
-use super::stop::{SafeValue, stopping};
+use super::stop::{SafeValue, is_stub, stopping};
 use super::text::entries;
+use super::{Index, Object, Type};
 use crate::formats::json::{Kind, Node};
 use crate::formats::path::Path;
-use crate::formats::{Findings, rule};
+use crate::formats::{Finding, Findings, rule};
 
 /// `None` if the flag has none. The error continues "name" with the choices.
-pub(super) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, String>> {
+pub(crate) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, String>> {
     let stored = flag.member(SAFE_VALUE).filter(|stored| stored.kind() != Kind::Null)?;
     let named_value = stopping(of_type)?.named_value;
     let by_name = stored.string().and_then(|name| named_value(flag, &name).ok());
@@ -21,7 +22,8 @@ pub(super) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, 
 /// Warns of each safe value that its flag cannot give.
 pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
     // Spares most documents a second reading.
-    if !root.text().contains(SAFE_VALUE) {
+    findings.has_safe_values = root.text().contains(SAFE_VALUE);
+    if !findings.has_safe_values {
         return;
     }
     for of_type in format.types() {
@@ -34,4 +36,21 @@ pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
             findings.warning(rule::STOP_SAFE_VALUE, &path.key(SAFE_VALUE), text);
         }
     }
+}
+
+/// Warns of the flags that stay, and lose their safe value. It reads only the objects that differ.
+pub fn removed_safe_values(old: &Index, new: &Index) -> Option<Finding> {
+    let has = |index: &Index, flag: &Object| chosen(flag.of_type, Node::of(index.source(flag))).is_some();
+    let changed = old.differing(new).into_iter().filter_map(|id| old.get(id));
+    let suspects = changed.filter(|object| old.source(object).contains(SAFE_VALUE));
+    let flags = suspects.flat_map(|object| [object].into_iter().chain(old.nested_in(&object.id)));
+    let is_bare = |flag: &Object| !has(new, flag) && !is_stub(Node::of(new.source(flag)));
+    let mut removed = flags.filter(|flag| has(old, flag) && new.get(&flag.id).is_some_and(is_bare));
+    let first = Shown(&removed.next()?.id);
+    let others = Some(removed.count()).filter(|more| *more > 0).map(|more| format!(" and of {more} more"));
+    let text = format!(
+        "this removes the {SAFE_VALUE} of {first}{}, so a stop may give another value: put that member back",
+        others.unwrap_or_default()
+    );
+    Some(Finding::warning(rule::STOP_SAFE_VALUE, text))
 }

@@ -1,18 +1,19 @@
-//! Compares objects of two environments by their rules, and copies them. Salts, targets and switches belong to the
-//! environment: they are not a difference, and a copy keeps those of the destination.
+//! Compares objects of two environments by their rules, and copies them. Salts, targets, switches and safe
+//! values belong to the environment: they are not a difference, and a copy keeps those of the destination.
 
-use std::collections::{BTreeMap, HashSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use meridian_model::Shown;
 use meridian_model::bounds::max_derived_bytes;
 
-use super::grammar::{Grammar, is_numbered};
+use super::grammar::{Grammar, is_numbered, set};
 use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored, without_record};
 use crate::formats::dialect;
 use crate::formats::json::Node;
-use crate::objects::text::canonical;
-use crate::objects::{Id, Index, ObjectValue, Type};
+use crate::objects::text::{Layout, canonical, splice};
+use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, switch};
 
 /// All ids are those of the destination.
 #[derive(Clone, Debug, Default)]
@@ -106,7 +107,7 @@ pub fn copy(from: &Index, to: &Index, ids: &[Id]) -> Result<Copied, Refused> {
     Ok(copied)
 }
 
-/// The JSON of a copied object, with the salts, targets and switch that this id has in `to`.
+/// The JSON of a copied object, with the salts, targets, switch and safe value that this id has in `to`.
 pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
     if let Some(why) = check::not_json(json) {
         return Err(Refused::at("", why));
@@ -120,7 +121,66 @@ pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
         let [source, present] = [source.text(), &present].map(|text| without_record(id, text));
         Some((grammar.adopt)(object.of_type, Node::of(&source), Node::of(&present), &pairs))
     };
-    Ok(adopted().unwrap_or_else(|| source.text().to_owned()).into())
+    let text = adopted().unwrap_or_else(|| source.text().to_owned());
+    Ok(with_safe_value(Node::of(to.get(id).map_or("null", |object| to.source(object))), text).into())
+}
+
+fn with_safe_value(present: Node<'_>, copy: String) -> String {
+    match present.member(SAFE_VALUE) {
+        Some(safe) if copy.starts_with('{') => set(&copy, [(SAFE_VALUE, Some(safe.text().to_owned()))]),
+        _ => copy,
+    }
+}
+
+/// A copied entry of plain JSON with each boolean that it has in `to`, because any of them may be a switch.
+pub fn with_booleans_of(to: &Index, id: &str, json: Bytes) -> Bytes {
+    match to.get(id).filter(|object| object.of_type == Type::Entry) {
+        Some(object) => with_booleans(Node::of(to.source(object)), Node::checked(&json), 0).into(),
+        None => json,
+    }
+}
+
+fn with_booleans(present: Node<'_>, copy: Node<'_>, depth: usize) -> String {
+    /// Each level reads its text again.
+    const MAX_DEPTH: usize = 16;
+    let members: HashMap<_, _> = present.members().into_iter().collect();
+    let paired = copy.members().into_iter().filter_map(|(key, copy)| Some((*members.get(&*key)?, copy)));
+    let items = pair_items(&present.items(), &copy.items());
+    let paired = paired.chain(items).filter(|_| depth < MAX_DEPTH);
+    let paired = paired.map(|(present, copy)| (copy, with_booleans(present, copy, depth + 1)));
+    let text = with_safe_value(present, splice(copy.text(), paired));
+    match switch::get(Type::Entry, copy).and(switch::get(Type::Entry, present)) {
+        Some(is_on) => switch::set(Type::Entry, Node::of(&text), is_on, Layout::default()),
+        None => text,
+    }
+}
+
+/// Gives each present item the copied namesake that has most of its values. The pairs have the order of the copies.
+fn pair_items<'a, 'b>(present: &[Node<'a>], copies: &[Node<'b>]) -> Vec<(Node<'a>, Node<'b>)> {
+    /// Bounds the search, which takes quadratic time, to this many namesakes on each side of an item's position.
+    const MAX_SEARCHED: usize = 16;
+    let names = |item: Node<'_>| {
+        let names = Vec::from_iter(nested::names(item).map(String::from));
+        if names.is_empty() { vec![String::new()] } else { names }
+    };
+    let labels = Vec::from_iter(copies.iter().map(|copy| nested::labels(*copy).collect::<HashSet<_>>()));
+    let mut by_name = HashMap::<_, Vec<_>>::new();
+    for (place, copy) in copies.iter().enumerate() {
+        names(*copy).into_iter().for_each(|name| by_name.entry(name).or_default().push(place));
+    }
+    let mut claims = Vec::from_iter(present.iter().enumerate().filter_map(|(position, item)| {
+        let own = Vec::from_iter(nested::labels(*item));
+        let places = names(*item).into_iter().filter_map(|name| by_name.get(&name)).flat_map(|places| {
+            let first = places.partition_point(|place| *place < position).saturating_sub(MAX_SEARCHED);
+            places[first..].iter().copied().take(2 * MAX_SEARCHED)
+        });
+        let shared = |place: usize| own.iter().filter(|label| labels[place].contains(&***label)).count();
+        places.map(|place| (shared(place), Reverse(place.abs_diff(position)), place, position)).max()
+    }));
+    // Of two claims on one copy, the later and better one counts.
+    claims.sort_unstable();
+    let pairs = BTreeMap::from_iter(claims.into_iter().map(|(.., place, position)| (place, position)));
+    pairs.into_iter().map(|(place, position)| (present[position], copies[place])).collect()
 }
 
 pub(super) fn segment_named(index: &Index, grammar: &Grammar, name: &str) -> Option<Id> {

@@ -98,3 +98,15 @@ fn members_outside_of_the_model_are_a_difference() {
         |name| unleash(json!({"strategies": [{"name": "default", "variants": [{"name": name}]}]}));
     assert!(!rules::alike(&with_variant("a"), &with_variant("b"), "feature/f"));
 }
+
+#[test]
+fn merge_ramps_a_flag_that_arrived_stopped_and_leaves_it_so() {
+    let split = |share: u32| json!({"fractional": [["on", share], ["off", 100 - share]]});
+    let stopped = |share| flagd(json!({"targeting": {"if": [true, "off", split(share)]}}));
+    let merged = |targeting| {
+        let patch = json!({"targeting": targeting}).to_string();
+        change(&stopped(50), &[("flag/f".into(), Change::Merge(patch.into()))]).0
+    };
+    assert_eq!(merged(split(5)).document(), stopped(5).document());
+    assert_eq!(merged(json!(null)).get("flag/f").unwrap().enabled, Some(true));
+}

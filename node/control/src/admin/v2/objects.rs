@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_flags::objects::{self, Id, Index, REST};
+use meridian_flags::pins::lifted;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Role};
 use meridian_proto::admin_v2::{
@@ -84,10 +85,16 @@ pub(super) async fn compare_objects(
         }
     };
     let from = index(caller, &source).await?;
-    let compare = move || compare::compare(&from, &to, &request.ids, request.active);
+    let pins =
+        Vec::from_iter(caller.view()?.directory.pins(&to_at).map(|(number, pin)| (number, pin.clone())));
+    let version = destination.map_or(0, |release| release.version);
+    let compare = move || {
+        let published = lifted(&to, version, if request.ids.is_empty() { &[] } else { &pins })?;
+        compare::compare(&from, &to, &published, &request.ids, request.active)
+    };
     let mut response = caller.access().objects.work(compare).await??;
     response.source_version = source.version;
-    response.destination_version = destination.map_or(0, |release| release.version);
+    response.destination_version = version;
     response.format = source.format.to_string();
     response.freshness = Some(freshness);
     Ok(response)

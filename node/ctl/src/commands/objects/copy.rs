@@ -8,6 +8,7 @@ use meridian_client::Client;
 use meridian_client::proto::admin_v2::{CompareObjectsRequest, Objects};
 
 use super::change::{self, Terms};
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Table;
@@ -24,7 +25,7 @@ pub struct Copy {
     /// TYPE/NAME, or a NAME that only one object has. Without one, the command only compares
     #[arg(value_name = "ID")]
     ids: Vec<String>,
-    /// Let a flag that is new in the destination arrive switched on, if it is on in the source
+    /// Let a flag that is new in the destination arrive switched on, if it is on in the source. In plain JSON, also copy true and false
     #[arg(long, requires = "ids")]
     on: bool,
     #[command(flatten)]
@@ -46,6 +47,9 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     }
     if objects.edits.is_empty() {
         return output.show(&comparison);
+    }
+    if !copy.on && comparison.format == DocumentFormat::Json.as_str() {
+        output.note(&format!("each true and false stays as {} has it: --on copies those too", copy.to));
     }
     objects.format = comparison.format;
     change::send(client, &copy.to, objects, comparison.destination_version, copy.terms, output).await

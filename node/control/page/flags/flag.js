@@ -1,7 +1,7 @@
 // The page of one object: who gets it, its switch, and the tabs.
 
 import { underWay } from "../rollout-state.js";
-import { count, list, person, sentence } from "../words.js";
+import { count, list, person, sentence, several } from "../words.js";
 import { action, stopOf } from "./changes.js";
 import { environmentsTab } from "./environments.js";
 import { historyTab } from "./history.js";
@@ -156,7 +156,8 @@ function heading(page, subject) {
     object?.fault
       ? h("p", { class: "notice" }, h("span", {}, h("b", {}, "Nodes cannot evaluate this flag: "), h("bdi", {}, object.fault)))
       : false,
-    ...pins,
+    ...pins.slice(-1),
+    pins.length > 1 && h("details", {}, h("summary", {}, several(pins.length - 1, "earlier pin")), ...pins.slice(0, -1).reverse()),
     ownerNotice(page.watch.news.owner),
   ];
 }

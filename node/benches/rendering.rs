@@ -16,9 +16,6 @@ use tokio::runtime::Runtime;
 /// A small project, and a large one.
 const DOCUMENT_BYTES: [usize; 2] = [10 << 10, 400 << 10];
 
-/// Too small for any entry, so that every request misses.
-const NO_ROOM_BYTES: u64 = 1;
-
 /// A Statsig project of about this size. Versions differ in one gate.
 fn served(bytes: usize, version: u64) -> Served {
     let gates = (0..).map(|number: u64| {
@@ -64,14 +61,16 @@ fn renderings(criterion: &mut Criterion) {
         });
         for coding in [Coding::Identity, Coding::Gzip, Coding::Zstd] {
             group.bench_function(BenchmarkId::new(format!("first, {}", coding.name()), bytes), |bencher| {
-                let renderings = Renderings::new(NO_ROOM_BYTES);
-                bencher.iter(|| runtime.block_on(statsig::cached(&renderings, &new, coding)).unwrap());
+                bencher.iter(|| {
+                    let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
+                    runtime.block_on(statsig::cached(&renderings, &new, coding)).unwrap()
+                });
             });
         }
         group.bench_function(BenchmarkId::new("patch", bytes), |bencher| {
             bencher.iter(|| {
                 // The cache is cold, and the old document is compressed as on disk.
-                let renderings = Renderings::new(NO_ROOM_BYTES);
+                let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
                 let load = async { Some(old.document.clone()) };
                 runtime.block_on(renderings.patch(&old.release, &new, load))
             });

@@ -37,7 +37,7 @@ pub async fn offload<T: Send + 'static>(
 }
 
 /// Drops a value whose drop may block on another thread, if the caller belongs to a runtime.
-pub(crate) fn drop_apart(value: impl Send + 'static) {
+pub fn drop_apart(value: impl Send + 'static) {
     match tokio::runtime::Handle::try_current() {
         Ok(runtime) if cfg!(not(feature = "simulation")) => drop(runtime.spawn_blocking(move || drop(value))),
         _ => drop(value),

@@ -29,6 +29,7 @@
 //! | [`render`] | content codings, patches and their cache |
 //! | `counters` | keeps events, service levels and last uses across restarts |
 //! | [`config`] | settings |
+//! | [`derived`] | the owners and the budget of all that is derived from documents |
 //! | [`tls`] | certificates and key files |
 //! | `when_woken` | polls a future only after it has woken its task |
 
@@ -40,6 +41,7 @@ mod claimant;
 pub mod config;
 pub mod counters;
 mod deprecated;
+pub mod derived;
 pub mod events;
 pub mod fullness;
 pub mod grpc;
@@ -77,20 +79,12 @@ pub fn ticks(period: std::time::Duration) -> tokio::time::Interval {
     ticks
 }
 
-/// Options of a cache that is bounded by bytes. It has few shards, because an entry must fit into one.
-fn cache_options(capacity_bytes: u64) -> quick_cache::Options {
-    sharded_cache_options(4, capacity_bytes)
-}
-
-/// Options of a cache whose entries can be almost as large as the cache.
-fn unsharded_cache_options(capacity_bytes: u64) -> quick_cache::Options {
-    sharded_cache_options(1, capacity_bytes)
-}
-
-fn sharded_cache_options(shards: usize, capacity_bytes: u64) -> quick_cache::Options {
+/// Options of a cache that is bounded by weight. It has few shards, because an entry must fit into one.
+fn cache_options(capacity: u64) -> quick_cache::Options {
+    const SHARDS: usize = 4;
     /// Only sizes the first allocation.
     const EXPECTED_ITEMS: usize = 256;
     let mut options = quick_cache::OptionsBuilder::new();
-    options.shards(shards).estimated_items_capacity(EXPECTED_ITEMS).weight_capacity(capacity_bytes);
+    options.shards(SHARDS).estimated_items_capacity(EXPECTED_ITEMS).weight_capacity(capacity);
     options.build().expect("capacity, expected items and shards are all given")
 }

@@ -17,24 +17,13 @@ use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use crate::derived::{Charge, Derived, Kind, Owner, Table};
 use crate::render::cache;
-
-/// For indexes, and as much for each other cache. Fits the indexes of ten documents of 4 MB.
-const CAPACITY_BYTES: u64 = 64 << 20;
-
-/// For indexes, once the node has indexed a large document. Fits four of those, which a switch during a rollout needs.
-const LARGE_CAPACITY_BYTES: u64 = 256 << 20;
-
-/// Key and bookkeeping: small entries must not be free.
-const ENTRY_BYTES: usize = 256;
 
 /// Indexes and answers that are made at once. Each may take a core for tens of milliseconds.
 const MAX_WORKING: usize = 2;
@@ -90,53 +79,47 @@ pub struct Objects(Arc<Inner>);
 type Indexed = Result<Arc<Index>, TooManyObjects>;
 
 struct Inner {
-    indexes: Cache<(Format, Digest), Indexed, ByBytes>,
-    answers: Cache<answers::Key, answers::CachedAnswer, ByBytes>,
-    rows: Cache<(Format, Digest), Arc<[listing::Row]>, ByBytes>,
+    indexes: Table<(Format, Digest), Indexed>,
+    answers: Table<answers::Key, answers::CachedAnswer>,
+    rows: Table<(Format, Digest), Arc<[listing::Row]>>,
     /// All ids that differ between an old and a new document.
-    changes: Cache<changes::Key, Arc<ChangedIds>, ByBytes>,
-    explanations: Cache<(changes::Key, Id), Arc<changes::Explanation>, ByBytes>,
+    changes: Table<changes::Key, Arc<ChangedIds>>,
+    explanations: Table<(changes::Key, Id), Arc<changes::Explanation>>,
     working: Arc<Semaphore>,
     waiting: Semaphore,
     /// By [`Query`] and [`Source`].
     counts: [[Counter; 3]; 4],
     index_seconds: Histogram,
-    cache_bytes: Family<[(&'static str, &'static str); 1], Gauge>,
 }
 
-#[derive(Clone)]
-struct ByBytes;
-
-impl Weighter<(Format, Digest), Indexed> for ByBytes {
-    fn weight(&self, _: &(Format, Digest), index: &Indexed) -> u64 {
-        (ENTRY_BYTES + index.as_ref().map_or(0, |index| index.size_bytes())) as u64
-    }
+fn charge((_, digest): &(Format, Digest), index: &Indexed) -> Charge {
+    let bytes = index.as_ref().map_or(0, |index| index.size_bytes());
+    Charge { owner: Owner::Document(*digest), kind: Kind::Index, bytes }
 }
 
 impl Objects {
+    /// Has a budget of its own.
     pub fn register(registry: &mut Registry) -> Self {
+        Self::within(&Derived::default(), registry)
+    }
+
+    #[doc(hidden)]
+    pub fn within(derived: &Derived, registry: &mut Registry) -> Self {
         let answers = Family::<_, Counter>::default();
         let counts = ["list", "get", "references", "payload"].map(|query| {
             ["hit", "kept", "made"]
                 .map(|from| answers.get_or_create(&[("query", query), ("from", from)]).clone())
         });
-        let options = crate::unsharded_cache_options(CAPACITY_BYTES);
         let inner = Inner {
-            indexes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
-            rows: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
-            changes: Cache::with_options(options.clone(), ByBytes, Default::default(), Default::default()),
-            explanations: Cache::with_options(
-                options.clone(),
-                ByBytes,
-                Default::default(),
-                Default::default(),
-            ),
-            answers: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
+            indexes: Table::new(derived, charge),
+            rows: Table::new(derived, listing::charge),
+            changes: Table::new(derived, changes::charge_ids),
+            explanations: Table::new(derived, changes::charge_explanation),
+            answers: Table::new(derived, answers::charge),
             working: Arc::new(Semaphore::new(MAX_WORKING)),
             waiting: Semaphore::new(MAX_WAITING),
             counts,
             index_seconds: Histogram::new(exponential_buckets(0.001, 4.0, 6)),
-            cache_bytes: Family::default(),
         };
         let registry = registry.sub_registry_with_prefix("meridian_object");
         registry.register("answers", "Answers about objects, by query and by where they came from", answers);
@@ -146,15 +129,11 @@ impl Objects {
             Unit::Seconds,
             inner.index_seconds.clone(),
         );
-        registry.register_with_unit(
-            "cache",
-            "Size of each cache for objects",
-            Unit::Bytes,
-            inner.cache_bytes.clone(),
-        );
-        let objects = Self(Arc::new(inner));
-        ["answers", "indexes", "payloads"].into_iter().for_each(|cache| objects.set_cache_bytes(cache, 0));
-        objects
+        Self(Arc::new(inner))
+    }
+
+    pub(crate) fn derived(&self) -> &Derived {
+        self.0.indexes.derived()
     }
 
     /// The index of a document. Concurrent requests make it once.
@@ -173,7 +152,7 @@ impl Objects {
             let (objects, document) = (self.clone(), load.await?);
             Ok::<_, E>(run(turn, move || objects.make_index(&document)).await??)
         };
-        Ok(self.0.indexes.get_or_insert_async(&key, make).await?.map_err(Error::from)?)
+        Ok(self.0.indexes.get_or_make(&key, make).await?.map_err(Error::from)?)
     }
 
     pub fn cached_index(&self, key: (Format, Digest)) -> Option<Indexed> {
@@ -197,11 +176,7 @@ impl Objects {
     }
 
     pub fn keep_index(&self, document: &Document, index: Indexed) {
-        if document.is_large() {
-            self.0.indexes.set_capacity(LARGE_CAPACITY_BYTES);
-        }
         self.0.indexes.insert((document.format, document.digest), index);
-        self.set_cache_bytes("indexes", self.0.indexes.weight());
     }
 
     pub fn forget_index(&self, release: &Release) {
@@ -214,10 +189,6 @@ impl Objects {
 
     pub fn counted(&self, query: Query, from: Source) -> u64 {
         self.0.counts[query as usize][from as usize].get()
-    }
-
-    pub(crate) fn set_cache_bytes(&self, cache: &'static str, bytes: u64) {
-        self.0.cache_bytes.get_or_create(&[("cache", cache)]).set(bytes.cast_signed());
     }
 
     /// Runs blocking work on documents when it is its turn.

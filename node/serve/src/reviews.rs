@@ -9,16 +9,9 @@ use std::time::Duration;
 use meridian_evaluation::{Fault, Review};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, EnvironmentRef, Format, KeyKind};
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
+use crate::derived::{Charge, Derived, Kind, Owner, Table};
 use crate::workers::Workers;
-
-/// Fits the reviews of 200,000 flags. The next review of an evicted environment compiles all of its flags again.
-const REVIEWS_BYTES: u64 = 64 << 20;
-
-/// Several for each environment of the largest cluster. Each takes under a kilobyte.
-const MAX_SUMMARIES: usize = 50_000;
 
 /// Apart from the threads of validations, so that no kill switch waits for a review.
 const THREADS: usize = 2;
@@ -37,8 +30,8 @@ pub struct Reviews {
 struct Caches {
     knows_countries: bool,
     /// The latest of each environment. The next one compiles only the flags that differ from it.
-    reviews: Cache<EnvironmentRef, (Key, Arc<Review>), ByMemory>,
-    summaries: Cache<Key, Option<Arc<Summary>>>,
+    reviews: Table<EnvironmentRef, (Key, Arc<Review>)>,
+    summaries: Table<Key, Option<Arc<Summary>>>,
 }
 
 /// The faults of a document's enabled flags.
@@ -50,14 +43,13 @@ pub struct Summary {
 /// The review has not finished in time. If it has begun, it goes on, and a later request finds it.
 pub struct Pending;
 
-#[derive(Clone)]
-struct ByMemory;
+fn charge_review(at: &EnvironmentRef, (_, review): &(Key, Arc<Review>)) -> Charge {
+    Charge { owner: Owner::Environment(at.clone()), kind: Kind::Review, bytes: review.memory_bytes() }
+}
 
-impl Weighter<EnvironmentRef, (Key, Arc<Review>)> for ByMemory {
-    fn weight(&self, _: &EnvironmentRef, (_, review): &(Key, Arc<Review>)) -> u64 {
-        const ENTRY_BYTES: usize = 1 << 10;
-        (ENTRY_BYTES + review.memory_bytes()) as u64
-    }
+fn charge_summary((_, digest): &Key, summary: &Option<Arc<Summary>>) -> Charge {
+    let bytes = summary.as_ref().map_or(0, |it| size_of::<Summary>() + it.first.message.len());
+    Charge { owner: Owner::Document(*digest), kind: Kind::Review, bytes }
 }
 
 /// Whether a reader can meet the faults of this format in an environment. Servers evaluate a Statsig project
@@ -68,11 +60,12 @@ pub fn has_readers(directory: &Directory, at: &EnvironmentRef, format: Format) -
 }
 
 impl Reviews {
-    pub fn new(countries: &crate::config::Countries) -> Self {
-        let options = crate::unsharded_cache_options(REVIEWS_BYTES);
-        let reviews = Cache::with_options(options, ByMemory, Default::default(), Default::default());
-        let knows_countries = countries.header.is_some() || countries.file.is_some();
-        let kept = Caches { reviews, summaries: Cache::new(MAX_SUMMARIES), knows_countries };
+    pub fn new(derived: &Derived, countries: &crate::config::Countries) -> Self {
+        let kept = Caches {
+            knows_countries: countries.header.is_some() || countries.file.is_some(),
+            reviews: Table::new(derived, charge_review),
+            summaries: Table::new(derived, charge_summary),
+        };
         Self { kept: Arc::new(kept), workers: Workers::new(THREADS, MAX_WAITING) }
     }
 
@@ -115,7 +108,12 @@ impl Reviews {
         match self.kept.summaries.get(&key) {
             Some(summary) => Ok(summary),
             None if patience.is_zero() => Err(Pending),
-            None => Ok(Summary::of(&*Box::pin(self.review(at, key, patience, load)).await?)),
+            None => {
+                let summary = Summary::of(&*Box::pin(self.review(at, key, patience, load)).await?);
+                // The review may have outlived its summary.
+                self.kept.summaries.insert(key, summary.clone());
+                Ok(summary)
+            }
         }
     }
 }

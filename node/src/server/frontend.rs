@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use meridian_replication::platform;
+use meridian_serve::derived::Derived;
 use meridian_serve::fullness::Fullness;
 use meridian_serve::intake::Intake;
 use meridian_serve::reviews::Reviews;
@@ -34,7 +35,7 @@ use crate::reads::countries::Countries;
 use crate::reads::evaluations::{self, Evaluations};
 use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
-use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use crate::render::cache::Renderings;
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
 use crate::writes::Writes;
@@ -55,6 +56,7 @@ pub struct Frontend {
     pub(super) event_metrics: events::Metrics,
     evaluation_metrics: evaluations::Metrics,
     pub(super) export: Option<Export>,
+    pub(super) derived: Derived,
     pushes: Pushes,
     consistency_metrics: consistency::Metrics,
     listener_metrics: listener::Metrics,
@@ -71,7 +73,8 @@ impl Frontend {
     pub fn new(config: &Config, descriptors: Option<u64>) -> anyhow::Result<(Self, Metrics)> {
         let tls = tls::open(&config.into())?;
         let health = Health::default();
-        let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
+        let derived = Derived::new(config.limits.cache_bytes);
+        let renderings = Renderings::within(&derived);
         let mut metrics = Metrics::new(config, health.clone(), renderings.clone());
         let registry = metrics.registry();
         let admission = Admission::new(&config.limits);
@@ -104,11 +107,12 @@ impl Frontend {
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
             names: http::names::Names::new(config.hides_names),
-            objects: Objects::register(registry),
+            objects: Objects::within(&derived, registry),
             payload_metrics: payloads::Metrics::register(registry),
             rollout_metrics: rollout::Metrics::register(registry),
             denials: Denials::register(registry),
             renderings,
+            derived,
             export: collector
                 .map(|collector| Export::start(config, collector, telemetry_metrics))
                 .transpose()?,
@@ -186,6 +190,7 @@ impl Frontend {
     /// Builds the read context once the state is loaded.
     pub fn access(&self, config: &Config, state: &Backend) -> Arc<Access> {
         let replica = state.replica();
+        self.derived.follow(replica.catalog().clone());
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
         let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone())
@@ -217,8 +222,8 @@ impl Frontend {
             requests: self.requests.clone(),
             uptake,
             agents: Agents::default(),
-            evaluations: Evaluations::new(self.evaluation_metrics.clone()),
-            reviews: Reviews::new(&config.countries),
+            evaluations: Evaluations::within(&self.derived, self.evaluation_metrics.clone()),
+            reviews: Reviews::new(&self.derived, &config.countries),
             replica,
         })
     }
@@ -297,6 +302,7 @@ impl Frontend {
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
         tasks.spawn("quotas", Policy::Essential, quotas);
+        tasks.spawn("derived data", Policy::Dispensable, self.derived.clone().run(stopping.clone()));
         tasks.spawn("traffic", Policy::Dispensable, admission.traffic().clone().watch(stopping.clone()));
         // An agent sheds no load and lets no client go, because its application has no other node to ask.
         if !access.auth.is_agent() {

@@ -255,6 +255,15 @@ impl Catalog {
         mem::take(&mut *self.arrivals.lock())
     }
 
+    /// The environments that may serve another release than at this revision. `None` if that is too long ago.
+    pub fn environments_changed_since(&self, revision: u64) -> Option<BTreeSet<EnvironmentRef>> {
+        let environment = |key: Vec<u8>| match RowKey::decode(&key) {
+            Ok(RowKey::Environment(at)) => Some(at),
+            Ok(_) | Err(_) => None,
+        };
+        Some(self.changed_since(revision)?.into_iter().filter_map(environment).collect())
+    }
+
     /// See [`Changelog::since`].
     pub(crate) fn changed_since(&self, revision: u64) -> Option<BTreeSet<Vec<u8>>> {
         self.changelog.lock().since(revision)

@@ -42,10 +42,6 @@ async fn compare_with_newest(log: &Log<'_>, documents: &Documents<'_>, new: &Doc
     let head = view.directory.head(at);
     let old = view.directory.release(at, head)?;
     let before = documents.index_of(old).await.ok()?.ok()?;
-    // A few large indexes fill the cache. A rollout still needs the replaced one.
-    if new.is_large() && view.directory.policy_of(at).is_none() {
-        documents.cache().forget_index(old);
-    }
     let after = documents.index(new).await.ok()?.ok()?;
     documents.run(move || Ok(ChangedIds::new(head, &changed_ids(&before, &after)))).await.ok()
 }

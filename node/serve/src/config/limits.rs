@@ -11,6 +11,7 @@ use meridian_ratelimit::quota;
 
 use super::memory;
 use super::reader::{self, Table};
+use crate::derived::DEFAULT_BUDGET_BYTES;
 
 /// A quota of `None` is unlimited.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +23,8 @@ pub struct Limits {
     pub key: Option<Quota>,
     /// Capacity of each rate limiter table: addresses, projects and keys.
     pub tracked_keys: usize,
+    /// The budget of all that is derived from documents.
+    pub cache_bytes: u64,
     /// Bytes of whole documents in flight.
     pub delivery_bytes: u64,
     /// Responses that may wait for `delivery_bytes`.
@@ -53,6 +56,9 @@ const TRACKED_KEYS: RangeInclusive<u64> = 1_024..=4_194_304;
 
 /// The minimum fits the largest document.
 const DELIVERY_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 40;
+
+/// A smaller number is probably meant as megabytes.
+const CACHE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
 
 const COUNT: RangeInclusive<u64> = 1..=1_000_000;
 
@@ -90,6 +96,7 @@ impl Limits {
             project: quota(limits, ["project_per_s", "project_burst"], [10_000, 20_000]),
             key: quota(limits, ["key_per_s", "key_burst"], [5_000, 10_000]),
             tracked_keys: limits.count("tracked_keys", 114_688, TRACKED_KEYS, "of each kind"),
+            cache_bytes: cache_bytes(limits),
             delivery_bytes: limits.number("delivery_bytes", 128 << 20, DELIVERY_BYTES, "bytes"),
             delivery_queue: limits.count("delivery_queue", 50_000, COUNT, "responses"),
             streams: limits.count("streams", CLIENTS, COUNT, "streams"),
@@ -118,6 +125,13 @@ impl Limits {
         }
         read
     }
+}
+
+/// Takes a third of the memory unless it is set, because connections may take half.
+fn cache_bytes(limits: &mut Table<'_>) -> u64 {
+    let given = limits.find("cache_bytes");
+    limits.within("cache_bytes", given.unwrap_or(DEFAULT_BUDGET_BYTES), CACHE_BYTES, "bytes");
+    given.unwrap_or_else(|| memory::allowed_bytes().map_or(DEFAULT_BUDGET_BYTES, |bytes| bytes / 3))
 }
 
 fn connections(limits: &mut Table<'_>) -> usize {

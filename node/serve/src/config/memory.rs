@@ -17,7 +17,9 @@ fn allowed_bytes_in(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let group = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
     let mounted = Path::new("/sys/fs/cgroup");
     let version_2 = Path::new(group).ancestors().map(|group| mounted.join(group).join("memory.max"));
-    let files = version_2.chain([mounted.join("memory/memory.limit_in_bytes")]);
+    let (_, group) = groups.lines().find_map(|line| line.split_once(":memory:/")).unwrap_or_default();
+    let version_1 = Path::new(group).ancestors().map(|group| mounted.join("memory").join(group));
+    let files = version_2.chain(version_1.map(|group| group.join("memory.limit_in_bytes")));
     // A group without a limit says `max`.
     let limits = files.filter_map(|file| read(&file)?.trim().parse().ok());
     limits.chain([machine_kib.saturating_mul(1_024)]).min()
@@ -31,12 +33,14 @@ mod tests {
     fn lowest_limit_counts() {
         let machine = ("/proc/meminfo", "MemTotal:  8 kB\n");
         let unit = ("/proc/self/cgroup", "0::/slice/unit\n");
-        let cases: [(&[(&str, &str)], _); 5] = [
+        let old_unit = ("/proc/self/cgroup", "4:memory:/unit\n0::/\n");
+        let cases: [(&[(&str, &str)], _); 6] = [
             (&[], None),
             (&[machine, unit, ("/sys/fs/cgroup/slice/unit/memory.max", "max\n")], Some(8_192)),
             (&[machine, unit, ("/sys/fs/cgroup/slice/memory.max", "100\n")], Some(100)),
             (&[machine, ("/sys/fs/cgroup/memory.max", "200\n")], Some(200)),
             (&[machine, ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "300\n")], Some(300)),
+            (&[machine, old_unit, ("/sys/fs/cgroup/memory/unit/memory.limit_in_bytes", "400\n")], Some(400)),
         ];
         for (files, expected) in cases {
             let read =

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use meridian_flags::objects::{Id, Index};
 use meridian_model::{Digest, Format};
 use prost::Message;
-use quick_cache::Weighter;
 
-use super::{ByBytes, ENTRY_BYTES, Objects, Query, QuestionError, Source};
+use super::{Objects, Query, QuestionError, Source};
+use crate::derived::{Charge, Kind, Owner};
 
 /// A request whose answer follows from an index alone.
 pub trait Question: Message + Send + 'static {
@@ -30,10 +30,12 @@ pub(super) struct CachedAnswer {
     stamp: u128,
 }
 
-impl Weighter<Key, CachedAnswer> for ByBytes {
-    fn weight(&self, (_, request): &Key, kept: &CachedAnswer) -> u64 {
-        let mentions: usize = kept.mentions.iter().map(|id| 2 * size_of::<Id>() + id.len()).sum();
-        (ENTRY_BYTES + request.len() + kept.encoded.len() + mentions) as u64
+pub(super) fn charge((_, request): &Key, kept: &CachedAnswer) -> Charge {
+    let mentions: usize = kept.mentions.iter().map(|id| 2 * size_of::<Id>() + id.len()).sum();
+    Charge {
+        owner: Owner::None,
+        kind: Kind::Answer,
+        bytes: 2 * request.len() + kept.encoded.len() + mentions,
     }
 }
 
@@ -61,7 +63,6 @@ impl Objects {
         };
         let encoded = kept.encoded.clone();
         self.0.answers.insert(key, kept);
-        self.set_cache_bytes("answers", self.0.answers.weight());
         reply(encoded, from)
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use meridian_flags::objects::{Id, Index, ObjectValue, changed_ids, edit_between};
 use meridian_model::facts::{ChangedIds, ObjectEdit};
 use meridian_model::{Digest, Format, Release};
-use quick_cache::Weighter;
 
-use super::{ByBytes, ENTRY_BYTES, Error, Objects, words};
+use super::{Error, Objects, words};
+use crate::derived::{Charge, Kind, Owner};
 
 /// What a release did to one object.
 pub struct Explanation {
@@ -46,7 +46,7 @@ impl Objects {
             let first = changed_ids(&before, &after);
             Arc::new(ChangedIds { compared_with: 0, total: first.len() as u32, first })
         });
-        self.0.changes.get_or_insert_async(&Key::of(old, new), make).await
+        self.0.changes.get_or_make(&Key::of(old, new), make).await
     }
 
     pub fn cached_explanation(
@@ -75,20 +75,20 @@ impl Objects {
                 words: words::before_and_after(&before, &after, &id),
             })
         });
-        self.0.explanations.get_or_insert_async(&key, make).await
+        self.0.explanations.get_or_make(&key, make).await
     }
 }
 
-impl Weighter<Key, Arc<ChangedIds>> for ByBytes {
-    fn weight(&self, _: &Key, changed: &Arc<ChangedIds>) -> u64 {
-        let bytes = changed.first.iter().map(|changed| 2 * size_of_val(changed) + changed.id.len());
-        (ENTRY_BYTES + bytes.sum::<usize>()) as u64
-    }
+pub(super) fn charge_ids(_: &Key, changed: &Arc<ChangedIds>) -> Charge {
+    let bytes = changed.first.iter().map(|changed| 2 * size_of_val(changed) + changed.id.len());
+    Charge { owner: Owner::None, kind: Kind::Comparison, bytes: bytes.sum() }
 }
 
-impl Weighter<(Key, Id), Arc<Explanation>> for ByBytes {
-    fn weight(&self, (_, id): &(Key, Id), explanation: &Arc<Explanation>) -> u64 {
-        let [before, after] = &explanation.words;
-        (ENTRY_BYTES + id.len() + before.len() + after.len()) as u64
+pub(super) fn charge_explanation((_, id): &(Key, Id), explanation: &Arc<Explanation>) -> Charge {
+    let [before, after] = &explanation.words;
+    Charge {
+        owner: Owner::None,
+        kind: Kind::Comparison,
+        bytes: id.len() + before.capacity() + after.capacity(),
     }
 }

@@ -11,10 +11,10 @@ use meridian_model::facts::ObjectEdit;
 use meridian_model::{Digest, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};
 use meridian_proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse, KindCount, ObjectAdditions};
-use quick_cache::Weighter;
 
 use super::questions::{self, MAX_ANSWER_BYTES, MAX_PAGE_SIZE};
-use super::{ByBytes, ENTRY_BYTES, Error, Objects, QuestionError, words};
+use super::{Error, Objects, QuestionError, words};
+use crate::derived::{Charge, Kind, Owner};
 
 const ROLES: [&str; 3] = ["flag", "segment", "other"];
 
@@ -84,15 +84,14 @@ impl Objects {
     /// One row for each object of a release's index. Concurrent requests make them once.
     pub async fn rows(&self, release: &Release, index: Arc<Index>) -> Result<Arc<[Row]>, Error> {
         let make = self.work(move || index.objects().iter().map(|object| Row::of(&index, object)).collect());
-        self.0.rows.get_or_insert_async(&(release.format, release.digest), make).await
+        self.0.rows.get_or_make(&(release.format, release.digest), make).await
     }
 }
 
-impl Weighter<(Format, Digest), Arc<[Row]>> for ByBytes {
-    fn weight(&self, _: &(Format, Digest), rows: &Arc<[Row]>) -> u64 {
-        let bytes = rows.iter().map(|row| size_of::<Row>() + row.summary.len() + 2 * row.searched.len());
-        (ENTRY_BYTES + bytes.sum::<usize>()) as u64
-    }
+pub(super) fn charge((_, digest): &(Format, Digest), rows: &Arc<[Row]>) -> Charge {
+    let texts = rows.iter().flat_map(|row| [&row.name, &row.summary, &row.description, &row.searched]);
+    let bytes = size_of_val(&**rows) + texts.map(String::capacity).sum::<usize>();
+    Charge { owner: Owner::Document(*digest), kind: Kind::Listing, bytes }
 }
 
 /// One page of objects, without their last changes. Blocks.
@@ -149,7 +148,8 @@ pub fn one(index: &Index, id: &str) -> Result<DescribeObjectsResponse, QuestionE
     let mut additions = Row::of(index, object).additions(object);
     additions.rules = words::rules(index, id);
     additions.nested = index.nested_in(id).take(MAX_NESTED).map(|flag| flag.id.to_string()).collect();
-    let described = admin::Object { text: index.text(object).into(), ..questions::summary(index, object) };
+    let text = index.text(object).into();
+    let described = admin::Object { id: id.to_owned(), text, ..questions::summary(index, object) };
     let mut response = DescribeObjectsResponse::default();
     response.base = Some(ListObjectsResponse { objects: vec![described], total: 1, ..Default::default() });
     response.additions = vec![additions];

@@ -18,6 +18,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::derived::Derived;
 use crate::listener::ConnectionLimits;
 use crate::observability::metrics::process::Process;
 use crate::tls;
@@ -38,11 +39,24 @@ pub struct Source {
     certificates: tls::Metrics,
     /// The values that come from the configuration.
     configured: Vitals,
+    derived: Option<Derived>,
 }
 
 impl Source {
     pub fn new(config: &Config, places: ConnectionLimits, certificates: tls::Metrics) -> Self {
-        Self { data_dir: config.data_dir.clone(), places, certificates, configured: configured(config) }
+        Self {
+            data_dir: config.data_dir.clone(),
+            places,
+            certificates,
+            configured: configured(config),
+            derived: None,
+        }
+    }
+
+    /// Also warns while this budget is too small.
+    #[doc(hidden)]
+    pub fn with_budget(self, derived: Derived) -> Self {
+        Self { derived: Some(derived), ..self }
     }
 
     /// Blocks for a few system calls.
@@ -52,7 +66,7 @@ impl Source {
             return Measured { vitals: self.configured.clone(), certificate_lives_ms: HashMap::new() };
         }
         let expiries = self.certificates.certificates();
-        let vitals = Vitals {
+        let mut vitals = Vitals {
             open_descriptors: Process::read().map_or(0, |process| process.open_descriptors),
             descriptors_max: getrlimit(Resource::Nofile).current,
             connections: self.places.taken() as u64,
@@ -60,6 +74,7 @@ impl Source {
             certificates: expiries.certificates,
             ..with_disk(self.configured.clone(), &self.data_dir)
         };
+        vitals.configuration_warnings.extend(self.derived.as_ref().and_then(Derived::shortage));
         Measured { vitals, certificate_lives_ms: expiries.lives_ms }
     }
 }

@@ -4,27 +4,22 @@
 //! a turn on the blocking pool. Further threads build the engines. One project gets half of each at most.
 
 use std::any::{Any, TypeId};
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use meridian_evaluation::{MAX_ENGINE_BYTES, Unreadable};
+use meridian_evaluation::Unreadable;
 use meridian_model::{Digest, Name};
 use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
 use meridian_replication::reads::catalog::Served;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
 use super::countries::Countries;
 use super::id_sets::IdSets;
+use crate::derived::{Charge, Derived, Kind, Owner, Table};
 use crate::workers::Workers;
-
-/// Fits two of the largest engines, or hundreds with a thousand flags each.
-const CACHE_BYTES: u64 = 2 * MAX_ENGINE_BYTES as u64;
 
 /// OFREP's Python provider gives up after 5 s.
 const MAX_WAIT: Duration = Duration::from_secs(4);
@@ -45,10 +40,8 @@ pub(crate) trait Engine: Any + Send + Sync + Sized {
     fn weight_bytes(&self) -> usize;
 }
 
-type Engines = Cache<(Digest, TypeId), Entry, ByMemory>;
-
 pub struct Evaluations {
-    engines: Arc<Engines>,
+    engines: Arc<Table<(Digest, TypeId), Entry>>,
     builders: Workers,
     evaluators: Workers,
     answers: ByteBudget<Name>,
@@ -84,34 +77,30 @@ pub(crate) enum EvaluationError {
 struct Entry {
     /// A failure is kept too, because finding it again may take seconds.
     engine: Result<Arc<dyn Any + Send + Sync>, EvaluationError>,
-    bytes: u64,
-    /// The one that has asked for it first.
-    project: Name,
-    /// Dead once this node no longer holds the release.
-    served: Weak<Served>,
+    bytes: usize,
 }
 
-#[derive(Clone)]
-struct ByMemory;
-
-impl<K> Weighter<K, Entry> for ByMemory {
-    fn weight(&self, _: &K, entry: &Entry) -> u64 {
-        entry.bytes
-    }
+fn charge((digest, _): &(Digest, TypeId), entry: &Entry) -> Charge {
+    Charge { owner: Owner::Document(*digest), kind: Kind::Engine, bytes: entry.bytes }
 }
 
 impl Evaluations {
+    /// Has a budget of its own.
     pub fn new(metrics: Metrics) -> Self {
-        let options = crate::unsharded_cache_options(CACHE_BYTES);
+        Self::within(&Derived::default(), metrics)
+    }
+
+    #[doc(hidden)]
+    pub fn within(derived: &Derived, metrics: Metrics) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let answers =
             budget::Options { bytes: ANSWERS_BYTES, waiting: 0, assumed_bytes_per_s: ANSWERS_BYTES };
         Self {
-            engines: Arc::new(Cache::with_options(options, ByMemory, Default::default(), Default::default())),
+            engines: Arc::new(Table::new(derived, charge)),
             builders: Workers::new(BUILDERS, MAX_WAITING),
             evaluators: Workers::new(cores / 2, MAX_WAITING),
             answers: ByteBudget::new(answers, RetryAfter::default()),
-            id_sets: IdSets::default(),
+            id_sets: IdSets::within(derived),
             countries: OnceLock::new(),
             metrics,
         }
@@ -161,18 +150,15 @@ impl Evaluations {
         let project = project.clone();
         // The work stores its result, because it continues if the client disconnects.
         let built = turn.run(move || {
-            engines.retain(|_, entry| entry.served.strong_count() > 0);
             let document = served.document.open().map_err(|error| error.to_string());
             let engine = document.and_then(|document| E::build(&document).map_err(|error| error.to_string()));
             let engine = engine.map_err(|cause| {
                 tracing::warn!(%project, digest = %served.release.digest, cause, "a release cannot be evaluated");
                 EvaluationError::Unfit(cause.into())
             });
-            // The cache would not keep a heavier one, and each request would then build it again.
-            let bytes = (ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes)).min(MAX_ENGINE_BYTES) as u64;
+            let bytes = ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes);
             let engine = engine.map(|engine| Arc::new(engine) as Arc<dyn Any + Send + Sync>);
-            let entry = Entry { engine, bytes, project, served: Arc::downgrade(&served) };
-            make_room(&engines, &entry);
+            let entry = Entry { engine, bytes };
             engines.insert(key, entry.clone());
             entry
         });
@@ -204,50 +190,5 @@ impl Evaluations {
         let bytes = (answer.len() as u64).min(ANSWERS_BYTES / 2);
         let held = self.answers.hold(project, bytes).now_or_never().and_then(Result::ok);
         Ok(Bytes::from_owner(Metered { _held: held.ok_or(EvaluationError::Busy)?, answer }))
-    }
-}
-
-/// In a full cache, a project with more than half of it gives way first. The cache itself would evict any project's engines.
-fn make_room(engines: &Engines, new: &Entry) {
-    if engines.weight() + new.bytes <= CACHE_BYTES {
-        return;
-    }
-    let entries = Vec::from_iter(engines.iter());
-    let mut held = HashMap::<&Name, u64>::new();
-    for entry in entries.iter().map(|(_, entry)| entry).chain([new]) {
-        *held.entry(&entry.project).or_default() += entry.bytes;
-    }
-    for (key, entry) in &entries {
-        let held = held.entry(&entry.project).or_default();
-        if *held > CACHE_BYTES / 2 && engines.weight() + new.bytes > CACHE_BYTES {
-            *held -= entry.bytes;
-            engines.remove(key);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn large_engines_of_one_project_evict_none_of_another() {
-        let engines = Evaluations::new(Metrics::default()).engines;
-        let add = |number: u8, project: &str, megabytes: u64| {
-            let key = (Digest([number; 32]), TypeId::of::<()>());
-            let project = project.parse().unwrap();
-            let entry =
-                Entry { engine: Ok(Arc::new(())), bytes: megabytes << 20, project, served: Weak::new() };
-            make_room(&engines, &entry);
-            engines.insert(key, entry);
-            key
-        };
-        let small = Vec::from_iter((0..10).map(|number| add(number, "blog", 20)));
-        for number in 10..20 {
-            let large = add(number, "shop", 200);
-            assert!(engines.get(&large).is_some());
-        }
-        assert!(small.iter().all(|key| engines.contains_key(key)));
     }
 }

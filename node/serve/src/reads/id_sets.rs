@@ -6,13 +6,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_model::EnvironmentRef;
 use meridian_model::id_list::{IdHash, IdListRef, unpack};
 use meridian_model::state::Directory;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 
-/// A set is about as large as its list's file, and this fits all files that a cluster may store.
-const CACHE_BYTES: u64 = 256 << 20;
+use crate::derived::{Charge, Derived, Kind, Owner, Table};
 
-pub struct IdSets(Cache<(EnvironmentRef, String), IdSet, ByMemory>);
+pub struct IdSets(Table<(EnvironmentRef, String), IdSet>);
 
 #[derive(Clone)]
 struct IdSet {
@@ -20,25 +17,21 @@ struct IdSet {
     hashes: Arc<[IdHash]>,
 }
 
-#[derive(Clone)]
-struct ByMemory;
-
-impl<K> Weighter<K, IdSet> for ByMemory {
-    fn weight(&self, _: &K, set: &IdSet) -> u64 {
-        /// The key and the cache's own entry.
-        const ENTRY_BYTES: usize = 512;
-        (ENTRY_BYTES + size_of_val(&*set.hashes)) as u64
-    }
+fn charge((at, _): &(EnvironmentRef, String), set: &IdSet) -> Charge {
+    Charge { owner: Owner::Environment(at.clone()), kind: Kind::IdSet, bytes: size_of_val(&*set.hashes) }
 }
 
 impl Default for IdSets {
     fn default() -> Self {
-        let options = crate::unsharded_cache_options(CACHE_BYTES);
-        Self(Cache::with_options(options, ByMemory, Default::default(), Default::default()))
+        Self::within(&Derived::default())
     }
 }
 
 impl IdSets {
+    pub(super) fn within(derived: &Derived) -> Self {
+        Self(Table::new(derived, charge))
+    }
+
     /// Whether a list has this entry, which is written as in its file without the sign. `None` if there is no such
     /// list. Blocks after a change of the list.
     pub fn contains(

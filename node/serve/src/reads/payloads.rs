@@ -10,16 +10,13 @@ use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
 use meridian_replication::{ReadError, Replica};
 use prometheus_client::registry::Registry;
-use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use tokio::sync::Semaphore;
 
+use crate::derived::{Charge, Kind, Owner, ReleaseId, Table, fitted};
 use crate::objects::{self, Objects, Query, Source};
 use crate::observability::metrics::{CounterBy, show};
 use crate::render::cache;
-
-/// Payloads are compressed, so this fits thousands with a few hundred objects each.
-const CAPACITY_BYTES: u64 = 128 << 20;
 
 /// About 15 MB. A client whose payload is forgotten gets it once more.
 const MAX_REMEMBERED: usize = 100_000;
@@ -30,8 +27,8 @@ const MAX_WORKERS: usize = 2;
 pub struct Payloads {
     replica: Arc<dyn Replica>,
     objects: Objects,
-    /// The digest is that of the whole document. `None` stands for a document with too many objects.
-    cache: Cache<Key, Option<Arc<Payload>>, ByBytes>,
+    /// The release is that of the whole document. `None` stands for a document with too many objects.
+    cache: Table<Key, Option<Arc<Payload>>>,
     /// The version and digest of each payload that was made. `same_since` is not enough, because a region
     /// skips versions that a client may have from another region.
     remembered: Cache<(Audience, Held), Remembered>,
@@ -41,7 +38,7 @@ pub struct Payloads {
     metrics: Metrics,
 }
 
-type Key = (Audience, Version, Digest);
+type Key = (Audience, Version, ReleaseId);
 
 /// The keys that read the same payloads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -111,11 +108,10 @@ impl Metrics {
 
 impl Payloads {
     pub fn new(replica: Arc<dyn Replica>, objects: Objects, metrics: Metrics) -> Self {
-        let options = crate::cache_options(CAPACITY_BYTES);
         Self {
             replica,
+            cache: Table::new(objects.derived(), charge),
             objects,
-            cache: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
             remembered: Cache::new(MAX_REMEMBERED),
             workers: Arc::new(Semaphore::new(MAX_WORKERS)),
             history: Semaphore::new(1),
@@ -124,22 +120,22 @@ impl Payloads {
     }
 
     pub async fn of_served(&self, audience: &Audience, whole: &Served) -> Result<Arc<Payload>, PayloadError> {
-        let payload = match self.cache.get_value_or_guard_async(&key(audience, &whole.release)).await {
-            Ok(payload) => {
-                self.objects.count(Query::Payload, Source::Hit);
-                payload
-            }
-            Err(vacancy) => {
-                let payload = match Box::pin(self.make(audience, whole)).await {
-                    Err(objects::Error::TooMany(_)) => None,
-                    made => Some(Arc::new(made?)),
-                };
-                // Fails only for an entry that was removed meanwhile.
-                let _ = vacancy.insert(payload.clone());
-                self.objects.set_cache_bytes("payloads", self.cache.weight());
-                payload
-            }
+        let mut is_made = false;
+        let make = async {
+            is_made = true;
+            let payload = match Box::pin(self.make(audience, whole)).await {
+                Err(objects::Error::TooMany(_)) => None,
+                made => Some(Arc::new(made?)),
+            };
+            // The release owns a refusal too.
+            let digest = payload.as_ref().map_or(whole.release.digest, |it| it.served.release.digest);
+            self.cache.derived().adopt_payload(&audience.environment, ReleaseId::of(&whole.release), digest);
+            Ok::<_, PayloadError>(payload)
         };
+        let payload = self.cache.get_or_make(&key(audience, &whole.release), make).await?;
+        if !is_made {
+            self.objects.count(Query::Payload, Source::Hit);
+        }
         payload.ok_or(PayloadError::TooManyObjects)
     }
 
@@ -182,8 +178,7 @@ impl Payloads {
             let index = objects.index_now(&source)?;
             let selection = Selection::new(&index, &targets);
             let mut document = Document::seal(format, selection.payload().into());
-            // Drops the spare capacity of the buffer, which the cache could not count.
-            document.stored = document.stored.to_vec().into();
+            document.stored = fitted(document.stored);
             Ok::<_, objects::Error>((document, selection.id_lists()))
         });
         let (document, id_lists) =
@@ -219,20 +214,13 @@ impl Payloads {
 }
 
 fn key(audience: &Audience, whole: &Release) -> Key {
-    (audience.clone(), whole.version, whole.digest)
+    (audience.clone(), whole.version, ReleaseId::of(whole))
 }
 
-#[derive(Clone)]
-struct ByBytes;
-
-impl Weighter<Key, Option<Arc<Payload>>> for ByBytes {
-    fn weight(&self, _: &Key, payload: &Option<Arc<Payload>>) -> u64 {
-        /// Key, release and bookkeeping.
-        const ENTRY_BYTES: usize = 1_024;
-        let bytes = payload.as_ref().map_or(0, |payload| {
-            let names = payload.id_lists.iter().map(|name| size_of::<String>() + name.len());
-            payload.served.document.stored.len() + names.sum::<usize>()
-        });
-        (ENTRY_BYTES + bytes) as u64
-    }
+fn charge((_, _, whole): &Key, payload: &Option<Arc<Payload>>) -> Charge {
+    let bytes = payload.as_ref().map_or(0, |payload| {
+        let names = payload.id_lists.iter().map(|name| size_of::<String>() + name.len());
+        size_of::<(Served, Release)>() + payload.served.document.stored.len() + names.sum::<usize>()
+    });
+    Charge { owner: Owner::Base(*whole), kind: Kind::Payload, bytes }
 }

@@ -1,4 +1,4 @@
-//! The cache of rendered documents, shared by gRPC and HTTP and bounded in bytes.
+//! The cache of rendered documents, shared by gRPC and HTTP.
 //!
 //! A key contains every input of its rendering, so entries never need invalidation. Concurrent requests for
 //! one key render it once.
@@ -11,16 +11,14 @@ use meridian_model::document::OpenError;
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
-use quick_cache::Weighter;
-use quick_cache::sync::Cache;
 use tower::BoxError;
 
 use super::coding::Coding;
 use super::patch::Patches;
 use super::{event, patch};
+use crate::derived::{Charge, Derived, Kind, Owner, ReleaseId, Table, fitted};
 
-/// Fits the plain and Statsig forms of 30 projects of 4 MB, or 300 of a typical size. Each of its four shards
-/// fits a rendering of the largest document.
+/// For [`Renderings::new`]. A node takes `limits.cache_bytes` instead.
 pub const DEFAULT_CAPACITY_BYTES: u64 = 256 << 20;
 
 /// A document up to this size is rendered inline, because a hand-off to another thread would take longer.
@@ -46,7 +44,7 @@ pub struct Renderings(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    cache: Cache<Key, Bytes, ByBytes>,
+    cache: Table<Key, Bytes>,
     patches: Patches,
     requests: AtomicU64,
     made: AtomicU64,
@@ -74,34 +72,40 @@ pub(crate) enum Variant {
     Request(Digest),
 }
 
-#[derive(Clone, Debug)]
-struct ByBytes;
-
-impl Weighter<Key, Bytes> for ByBytes {
-    fn weight(&self, _: &Key, rendering: &Bytes) -> u64 {
-        /// Key and bookkeeping: small documents must not be free.
-        const ENTRY_BYTES: u64 = 128;
-        ENTRY_BYTES + rendering.len() as u64
-    }
+fn charge(key: &Key, rendering: &Bytes) -> Charge {
+    let owner = match *key {
+        Key::Plain(digest) | Key::Packed(digest, _) | Key::Event(digest) => Owner::Document(digest),
+        Key::Foreign { digest, time_ms, .. } => Owner::Release(ReleaseId { digest, time_ms }),
+    };
+    let is_chosen = matches!(key, Key::Foreign { variant: Variant::Request(_), .. });
+    Charge { owner, kind: if is_chosen { Kind::Variant } else { Kind::Rendering }, bytes: rendering.len() }
 }
 
 impl Renderings {
+    /// Has a budget of its own, in which each document counts as history.
     pub fn new(capacity_bytes: u64) -> Self {
-        let options = crate::cache_options(capacity_bytes);
-        let cache = Cache::with_options(options, ByBytes, Default::default(), Default::default());
-        let (requests, made) = (AtomicU64::default(), AtomicU64::default());
+        Self::within(&Derived::new(capacity_bytes))
+    }
+
+    #[doc(hidden)]
+    pub fn within(derived: &Derived) -> Self {
         Self(Arc::new(Inner {
-            cache,
-            patches: Patches::default(),
-            requests,
-            made,
+            cache: Table::new(derived, charge),
+            patches: Patches::new(derived),
+            requests: AtomicU64::default(),
+            made: AtomicU64::default(),
             late_compressions: AtomicU64::default(),
         }))
     }
 
+    pub(crate) fn derived(&self) -> &Derived {
+        self.0.cache.derived()
+    }
+
     /// The cache size, including overhead.
     pub fn bytes(&self) -> u64 {
-        self.0.cache.weight()
+        let usage = self.derived().usage();
+        usage.bytes(Kind::Rendering) + usage.bytes(Kind::Variant)
     }
 
     /// The numbers of requests and misses.
@@ -135,9 +139,9 @@ impl Renderings {
         self.0.requests.fetch_add(1, Relaxed);
         let make = async {
             self.0.made.fetch_add(1, Relaxed);
-            make.await
+            make.await.map(fitted)
         };
-        self.0.cache.get_or_insert_async(&key, make).await
+        self.0.cache.get_or_make(&key, make).await
     }
 
     /// Like [`Self::get`], but the work goes on without its caller. Otherwise each client that stops waiting would
@@ -373,7 +377,6 @@ mod tests {
             let document = format!("\"{n}{}\"", "x".repeat(5_000));
             assert_eq!(renderings.plain(&served(Format::Json, &document, 5)).await.unwrap(), document);
         }
-        assert!(renderings.bytes() <= CAPACITY_BYTES);
-        assert!(!renderings.0.cache.is_empty());
+        assert!((1..=CAPACITY_BYTES).contains(&renderings.bytes()));
     }
 }

@@ -3,7 +3,6 @@
 //! A patch is computed once per pair, off the async threads, and cached. The whole document is sent instead if the patch
 //! saves little, the older document is gone or too many patches are being computed.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -11,15 +10,11 @@ use bytes::Bytes;
 use meridian_model::{Digest, Document, Release, patch};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
-use quick_cache::sync::Cache;
-use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::cache::{Error, Renderings, open};
-
-/// About 100,000 patches of a few hundred bytes.
-const CAPACITY_BYTES: u64 = 32 << 20;
+use crate::derived::{Charge, Derived, Kind, Owner, Table};
 
 /// A document up to this compressed size is sent whole, because a patch would save one packet at most.
 const MIN_DOCUMENT_BYTES: usize = 2 << 10;
@@ -33,11 +28,10 @@ const WORKER_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Patches {
     /// Keyed by the old and new digest. `None` means that the whole document is sent.
-    cache: Cache<Pair, Option<Bytes>, ByBytes, DefaultHashBuilder, Evictions>,
+    cache: Table<Pair, Option<Bytes>>,
     workers: Semaphore,
     made: AtomicU64,
     declined: AtomicU64,
-    evicted: Arc<AtomicU64>,
 }
 
 type Pair = (Digest, Digest);
@@ -53,53 +47,27 @@ pub struct PatchStats {
     pub bytes: u64,
 }
 
-#[derive(Clone, Debug)]
-struct ByBytes;
-
-impl Weighter<Pair, Option<Bytes>> for ByBytes {
-    fn weight(&self, _: &Pair, patch: &Option<Bytes>) -> u64 {
-        /// Key and bookkeeping.
-        const ENTRY_BYTES: u64 = 160;
-        ENTRY_BYTES + patch.as_ref().map_or(0, Bytes::len) as u64
-    }
-}
-
-#[derive(Clone, Debug)]
-struct Evictions(Arc<AtomicU64>);
-
-impl Lifecycle<Pair, Option<Bytes>> for Evictions {
-    type RequestState = ();
-
-    fn on_evict(&self, (): &mut (), _: Pair, _: Option<Bytes>) {
-        self.0.fetch_add(1, Relaxed);
-    }
-}
-
-impl Default for Patches {
-    fn default() -> Self {
-        Self::new(CAPACITY_BYTES)
-    }
+fn charge((_, new): &Pair, patch: &Option<Bytes>) -> Charge {
+    Charge { owner: Owner::Document(*new), kind: Kind::Patch, bytes: patch.as_ref().map_or(0, Bytes::len) }
 }
 
 impl Patches {
-    fn new(capacity_bytes: u64) -> Self {
-        let options = crate::cache_options(capacity_bytes);
-        let evicted = Arc::new(AtomicU64::default());
+    pub(super) fn new(derived: &Derived) -> Self {
         Self {
-            cache: Cache::with_options(options, ByBytes, Default::default(), Evictions(evicted.clone())),
+            cache: Table::new(derived, charge),
             workers: Semaphore::new(MAX_WORKERS),
             made: AtomicU64::default(),
             declined: AtomicU64::default(),
-            evicted,
         }
     }
 
     pub(super) fn counts(&self) -> PatchStats {
+        let usage = self.cache.derived().usage();
         PatchStats {
             made: self.made.load(Relaxed),
             declined: self.declined.load(Relaxed),
-            evicted: self.evicted.load(Relaxed),
-            bytes: self.cache.weight(),
+            evicted: usage.evicted_patches,
+            bytes: usage.bytes(Kind::Patch),
         }
     }
 }
@@ -132,7 +100,7 @@ impl Renderings {
             count.fetch_add(1, Relaxed);
             Ok::<_, std::convert::Infallible>(patch)
         };
-        patches.cache.get_or_insert_async(&pair, make).await.unwrap_or_default()
+        patches.cache.get_or_make(&pair, make).await.unwrap_or_default()
     }
 
     /// Like [`Self::patch`], for a base in memory.

@@ -10,6 +10,7 @@ use tokio::runtime::RuntimeMetrics;
 
 use super::Scrape;
 use super::process::Process;
+use crate::derived::Kind;
 use crate::lifecycle::{Health, Phase};
 use crate::render::cache::Renderings;
 
@@ -106,6 +107,14 @@ fn storage(out: &mut Scrape<'_>, handle: &Handle) -> fmt::Result {
 }
 
 fn caches(out: &mut Scrape<'_>, renderings: &Renderings) -> fmt::Result {
+    let usage = renderings.derived().usage();
+    let kinds = Kind::ALL.map(|(kind, name)| (name, usage.bytes(kind)));
+    let parts = kinds.into_iter().chain([("free", usage.free_bytes)]);
+    let help = "Use of limits.cache_bytes by each kind of derived data, and what is free";
+    out.gauges("meridian_cache_bytes", help, parts.map(|(name, bytes)| ([("kind", name)], bytes as f64)))?;
+    let objects = [(Kind::Answer, "answers"), (Kind::Index, "indexes"), (Kind::Payload, "payloads")];
+    let objects = objects.map(|(kind, name)| ([("cache", name)], usage.bytes(kind) as f64));
+    out.gauges("meridian_object_cache_bytes", "Size of each cache for objects.", objects)?;
     let patches = renderings.patch_counts();
     out.gauge("meridian_render_cache_bytes", "Size of the render cache", renderings.bytes() as f64)?;
     out.counter("meridian_render_cache_asked", "Render cache lookups", renderings.counts().0 as f64)?;

@@ -1,7 +1,7 @@
 //! The status and headers of a read's response. A thread makes them once and copies them, because hashing a dozen
 //! names costs more than the rest of an unchanged poll.
 
-use std::hash::BuildHasher as _;
+use std::hash::{BuildHasher as _, Hash};
 use std::thread;
 
 use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, ETAG};
@@ -53,9 +53,10 @@ impl Heads {
         Self { caching: Caching::new(config), cors, hasher: RandomState::default(), slots }
     }
 
-    pub(super) fn stamped(&self, head: Head, stamp: &Stamp) -> HeaderMap {
+    /// The slot follows from the `readers` and not from their release, so that a new release replaces the old head.
+    pub(super) fn stamped(&self, readers: impl Hash, head: Head, stamp: &Stamp) -> HeaderMap {
         // Each thread has its own slots, because the copies of a header share its reference count.
-        let place = (thread::current().id(), head.release, head.status, head.coding, head.fixed.as_ptr());
+        let place = (thread::current().id(), readers, head.status, head.coding, head.fixed.as_ptr());
         let mut slot = self.slots[self.hasher.hash_one(place) as usize % SLOTS].lock();
         slot.take_if(|slot| slot.head != head);
         let slot =

@@ -92,7 +92,7 @@ pub(crate) async fn respond<P: PollRequest>(
         }
     };
     *response.status_mut() = head.status;
-    *response.headers_mut() = call.context.heads.stamped(head, &stamp);
+    *response.headers_mut() = call.context.heads.stamped(visible.readers(), head, &stamp);
     Ok(response)
 }
 

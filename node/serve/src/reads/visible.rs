@@ -2,6 +2,7 @@
 //! its payload, and a canary key the head of a rollout, in every
 //! protocol.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use meridian_model::id_list::IdListName;
@@ -90,6 +91,11 @@ impl<'a> Visible<'a> {
     /// Whether the reader may get a release before the other readers of this region.
     pub(crate) fn is_canary(&self) -> bool {
         self.kind == KeyKind::Canary
+    }
+
+    /// Equal for the readers that always get the same release.
+    pub(crate) fn readers(&self) -> impl Hash {
+        (self.at, self.is_canary(), self.bound.as_ref().map(|bound| &bound.audience.targets))
     }
 
     pub(crate) fn served(&self) -> Option<&Arc<Served>> {

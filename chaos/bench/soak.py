@@ -7,9 +7,8 @@ because an idle process is level too.
 A bounded history that is still filling looks like a leak, and an hour fills few of them. In the half hour between the two
 quarters that are compared, they must therefore grow by less than the margin:
 
-- A small write takes 2.6 KB of a node's memory: in the log (bounded at 128 MB), the audit log (50,000 records), the
+- A small write takes 2.6 KB of a node's memory: in the log, the audit log (50,000 records), the
   outcomes (131,072), and the releases (1,000 for each environment). Half an hour has 1,500 writes, which take about 4 MB.
-- A new document adds to the caches of renderings (256 MB) and of indexes (64 MB). Documents repeat within seven minutes.
 - sled's buffer for a node's counters fills by 0.3 MB a minute, and is freed at 8 MB.
 
 The chart shows the log and the caches beside the memory. They are not subtracted from it.
@@ -43,7 +42,6 @@ WATCHED = "tenant"
 PUBLISHED = "pages"
 MIRRORED = agent.PROJECT
 DOCUMENT_BYTES = 200
-DOCUMENTS = 32
 PUBLISH_INTERVAL_S = 2
 FLAG_INTERVAL_S = 6
 # A client drops its connection when a ping takes 550 ms, which happens on a busy machine.
@@ -51,7 +49,6 @@ MAX_RECONNECTED_PERCENT = 0.5
 MAX_PRINTED_FAILURES = 20
 # The growth that is always allowed. Other figures are only drawn.
 ALLOWANCES = {"MB of memory": 8, "descriptors": 16, "tasks": 16}
-CACHES = ("meridian_render_cache_bytes", "meridian_patch_cache_bytes", "meridian_object_cache_bytes")
 
 # One value per second, by figure and process.
 Samples = dict[str, dict[str, list[float]]]
@@ -153,7 +150,7 @@ class Churn:
         return edge
 
     def publish(self) -> int:
-        self.node.publish(f"{WATCHED}/live", document(DOCUMENT_BYTES, next(self.publishes) % DOCUMENTS))
+        self.node.publish(f"{WATCHED}/live", document(DOCUMENT_BYTES, next(self.publishes)))
         return 1
 
     def watch(self, server: Node, project: str) -> int:
@@ -317,7 +314,8 @@ def figures(server: Node) -> Figures:
         "MB of memory": own_memory_mb(server),
         # Only a node has a log.
         "MB of log": metrics.get("meridian_log_bytes", 0) / 1e6,
-        "MB in caches": sum(value for name, value in metrics.items() if name.startswith(CACHES)) / 1e6,
+        "MB in caches": sum(value for name, value in metrics.items() if re.match(r'meridian_cache_bytes\{kind="(?!free)', name))
+        / 1e6,
         "descriptors": metrics["process_open_fds"],
         "tasks": metrics["meridian_runtime_tasks"],
         "streams": metrics["meridian_grpc_streams"],

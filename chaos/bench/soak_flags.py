@@ -12,8 +12,8 @@ from evaluation import Load, features, flag_set
 from harness import Daemon, until
 from nodes import Node, Server, key
 
-# Each combination is a document. Documents repeat, because each new one adds its index to a cache of 64 MB.
-SWITCHES = [f"switch-{bit}" for bit in range(5)]
+# Each combination is a document, and none repeats within a week.
+SWITCHES = [f"switch-{bit}" for bit in range(16)]
 STOPPED = "checkout"
 # Each of these flags is on for half of the users.
 ROLLOUTS = 20

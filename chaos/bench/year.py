@@ -7,6 +7,7 @@ member stores the same. `meridian-baseline`, which must be in the directory of `
 import argparse
 import hashlib
 import json
+import math
 import sys
 import tempfile
 import time
@@ -87,10 +88,11 @@ def year(args: argparse.Namespace, results: Results) -> None:
     sizes_kb = [50 + 90 * (number % 6) for number in range(args.environments)]
     with aged(args.binary, sizes_kb) as (node, _):
         releases = RELEASES * args.environments
+        is_small = releases <= 6_000
         results.row("releases", releases)
         results.row("written for each change", written_bytes(node) / releases / 1e3, "KB", at_most=80)
-        results.row("data directory", stored_bytes(node.data_dir) / 1e6, "MB")
-        results.row("memory", node.memory_mb(), "MB")
+        results.row("data directory", stored_bytes(node.data_dir) / 1e6, "MB", at_most=70 if is_small else math.inf)
+        results.row("memory", node.memory_mb(), "MB", at_most=200 if is_small else math.inf)
         node.end()
         began = time.monotonic()
         node.launch()

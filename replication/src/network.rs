@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use meridian_link::Pings;
+
 pub(crate) mod acceptor;
 pub(crate) mod certificate;
 mod dial;
@@ -29,11 +31,9 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// A dead peer is detected after this interval plus the timeout. That is longer than a 16 MB message takes,
-/// which a ping may wait behind. Elections do not wait for it.
-pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// For all connections that may carry documents. Elections do not wait for these times.
+pub(crate) const BULK: Pings = Pings { interval: Duration::from_secs(2), timeout: Duration::from_secs(3) };
 
 /// Interval and timeout on control connections. They are short, because after a partition an old connection
 /// can stay in TCP's retransmission back-off while a new one would work.
-pub(crate) const CONTROL_KEEPALIVE: Duration = Duration::from_secs(1);
+const CONTROL: Pings = Pings { interval: Duration::from_secs(1), timeout: Duration::from_secs(1) };

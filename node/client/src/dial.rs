@@ -13,6 +13,7 @@ use std::sync::{Arc, Once};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use meridian_link::Meter;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, InvalidMessage};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -35,7 +36,8 @@ use crate::tls::{self, Ready};
 /// The HTTP/2 client preface and an empty SETTINGS frame.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// HTTP/2 keepalive. The client closes a connection whose ping is not answered, and moves its calls.
+/// HTTP/2 keepalive. The client closes a connection that stays silent after a ping, and moves its calls.
+/// Any byte ends a silence, because the answer may wait behind a document.
 ///
 /// Pings are sent only while a call or watch is open, because idle clients would otherwise load every node.
 /// The first request on an idle connection pings at once. A watch detects a loss within `interval + timeout`.
@@ -121,14 +123,15 @@ impl Target {
     /// Connects, and records a permanent mismatch in `handshake`. Later connections of this target keep the
     /// first one's choice of TLS or plaintext.
     pub(crate) async fn dial(&mut self, handshake: HandshakeFailure) -> io::Result<Stream> {
-        let inner = self.open(&handshake).await?;
-        Ok(Stream { inner, is_tls: self.scheme() == Scheme::Https, has_received: false, handshake })
+        let meter = Meter::default();
+        let inner = self.open(&handshake, &meter).await?;
+        Ok(Stream { inner, meter, is_tls: self.scheme() == Scheme::Https, has_received: false, handshake })
     }
 
-    async fn open(&mut self, handshake: &HandshakeFailure) -> io::Result<Box<dyn Socket>> {
+    async fn open(&mut self, handshake: &HandshakeFailure, meter: &Meter) -> io::Result<Box<dyn Socket>> {
         let socket = self.socket().await?;
         let (config, name) = match &self.security {
-            Security::Plaintext => return Ok(Box::new(socket)),
+            Security::Plaintext => return Ok(Box::new(meter.attach(socket))),
             Security::Tls { config, name } => (config.clone(), name.clone()),
             Security::Unspecified => {
                 let address = socket.peer_addr()?.ip();
@@ -137,7 +140,10 @@ impl Target {
                 (tls::system_config(), name)
             }
         };
-        match self.step(TlsConnector::from(config.clone()).connect(name.clone(), socket)).await? {
+        match self
+            .step(TlsConnector::from(config.clone()).connect(name.clone(), meter.attach(socket)))
+            .await?
+        {
             Ok(stream) => {
                 self.security = Security::Tls { config, name };
                 Ok(Box::new(stream))
@@ -147,7 +153,7 @@ impl Target {
             {
                 warn_of_plaintext(&self.endpoint);
                 self.security = Security::Plaintext;
-                Ok(Box::new(self.socket().await?))
+                Ok(Box::new(meter.attach(self.socket().await?)))
             }
             Err(error) => Err(handshake.record(error)),
         }
@@ -207,6 +213,7 @@ fn warn_of_plaintext(endpoint: &Endpoint) {
 /// A connection that inspects the node's first bytes for a protocol mismatch.
 pub(crate) struct Stream {
     inner: Box<dyn Socket>,
+    pub(crate) meter: Meter,
     is_tls: bool,
     has_received: bool,
     handshake: HandshakeFailure,

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use meridian_link::{HYPER_PING_TIMEOUT, Link, Pings, Transfers};
 use tokio::time::Instant;
 use tower::service_fn;
 
@@ -59,6 +60,7 @@ pub(crate) struct Connection {
     /// May be set just after the connection opens.
     pub(crate) handshake: HandshakeFailure,
     pub(crate) opened_at: Instant,
+    pub(crate) transfers: Transfers,
 }
 
 impl Peer {
@@ -102,15 +104,17 @@ impl Peer {
             return Err(self.unconnected(why));
         }
         let handshake = HandshakeFailure::default();
+        let transfers = Transfers::default();
         let opened = match self.dialer.target(&self.endpoint, self.address) {
-            Ok(target) => self.open(target, handshake.clone()).await,
+            Ok(target) => self.open(target, handshake.clone(), transfers.clone()).await,
             Err(why) => Err(handshake.set(why).to_string()),
         };
         self.handshake_failed.store(handshake.why().is_some(), Relaxed);
         match opened {
             Ok(channel) => {
                 *count += 1;
-                let connection = Connection { channel, number: *count, handshake, opened_at: Instant::now() };
+                let connection =
+                    Connection { channel, number: *count, handshake, opened_at: Instant::now(), transfers };
                 *lock(&self.connection) = Some(connection.clone());
                 Ok(connection)
             }
@@ -159,7 +163,12 @@ impl Peer {
     }
 
     /// The channel dials the target again when its connection is gone.
-    async fn open(&self, mut target: Target, handshake: HandshakeFailure) -> Result<Channel, String> {
+    async fn open(
+        &self,
+        mut target: Target,
+        handshake: HandshakeFailure,
+        transfers: Transfers,
+    ) -> Result<Channel, String> {
         target.step_timeout = self.timeouts().for_step();
         // The first connection determines the scheme that requests carry.
         let stream = target.dial(handshake).await.map_err(|error| {
@@ -168,26 +177,29 @@ impl Peer {
             }
             root_cause(&error)
         })?;
-        let ping_timeout = self.timeouts().connected(target.slowest_step);
+        let timeout = self.timeouts().connected(target.slowest_step);
+        let pings = Pings { interval: self.dialer.keepalive.interval, timeout };
         let mut opened = Some(stream);
         // An https URI would make tonic do TLS itself. Requests carry only the origin.
         let transport = tonic::transport::Endpoint::from(self.endpoint.uri(Scheme::Http))
             .origin(self.endpoint.uri(target.scheme()))
-            .http2_keep_alive_interval(self.dialer.keepalive.interval)
-            .keep_alive_timeout(ping_timeout)
+            .http2_keep_alive_interval(pings.interval)
+            .keep_alive_timeout(HYPER_PING_TIMEOUT)
             .keep_alive_while_idle(false)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_max_header_list_size(HEADER_LIST_BYTES);
         let dial = service_fn(move |_| {
             let (opened, mut target) = (opened.take(), target.clone());
+            let transfers = transfers.clone();
             async move {
-                match opened {
-                    Some(stream) => Ok(stream),
+                let stream = match opened {
+                    Some(stream) => stream,
                     // A failed later handshake proves nothing about requests on the first connection.
-                    None => target.dial(HandshakeFailure::default()).await,
-                }
-                .map(TokioIo::new)
+                    None => target.dial(HandshakeFailure::default()).await?,
+                };
+                let meter = stream.meter.clone();
+                io::Result::Ok(TokioIo::new(Link::client(stream, meter, pings).reporting_to(transfers)))
             }
         });
         transport.connect_with_connector(dial).await.map(Channel::new).map_err(|error| root_cause(&error))
@@ -230,11 +242,16 @@ impl Peer {
         }
     }
 
-    /// Records a timeout. The connection is dropped only if it carried no other response since `sent`.
+    /// Records a timeout. The connection is dropped only if it carried no other response since `sent`, and is not
+    /// receiving one.
     pub(crate) fn timed_out(&self, number: u64, sent: Instant, why: &str) {
-        if !self.health().was_heard_since(sent) {
-            self.broke(number, why);
+        if self.health().was_heard_since(sent) {
+            return;
         }
+        let is_receiving = lock(&self.connection)
+            .as_ref()
+            .is_some_and(|open| open.number == number && open.transfers.is_under_way());
+        if is_receiving { self.failed(why) } else { self.broke(number, why) }
     }
 
     pub(crate) fn health(&self) -> MutexGuard<'_, Health> {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use meridian_link::TransferClock;
 use tokio::time::{Instant, sleep_until};
 use tonic::Streaming;
 
@@ -46,6 +47,8 @@ struct Open<M> {
     peer: Arc<Peer>,
     connection: Connection,
     messages: Messages<M>,
+    /// Starts with the stream, and again with each message.
+    transfer: TransferClock,
 }
 
 impl<M> ReconnectingStream<M> {
@@ -74,6 +77,7 @@ impl<M> ReconnectingStream<M> {
             message = open.messages.next() => match message {
                 Ok(Some(message)) => {
                     open.peer.pushed();
+                    open.transfer = open.connection.transfers.start_clock();
                     self.backoff.reset();
                     return Ok(Step::Message(message));
                 }
@@ -114,9 +118,18 @@ impl<M> ReconnectingStream<M> {
         send: &impl Rpc<R, Streaming<M>>,
     ) -> Result<(), AttemptError> {
         let (connection, messages) = self.caller.open(peer, request, send).await?;
-        self.open = Some(Box::new(Open { peer: peer.clone(), connection, messages }));
+        let transfer = connection.transfers.start_clock();
+        self.open = Some(Box::new(Open { peer: peer.clone(), connection, messages, transfer }));
         self.failover.reset();
         Ok(())
+    }
+
+    /// The part of the wait for the next message in which bytes were arriving.
+    ///
+    /// Only a stream's first state gets that time. A reader that falls behind later moves, because another node may have a
+    /// better link, and its new stream then gets the time.
+    pub(crate) fn transfer_time(&self) -> Duration {
+        self.open.as_ref().map_or(Duration::ZERO, |open| open.transfer.elapsed())
     }
 
     /// The node of the open stream.

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use meridian_link::MAX_PING_TIMEOUT;
+
 /// For each step of opening a connection. Covers a round trip over a satellite, or one lost SYN (one second).
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-
-/// Bounds the growth, because a watch of a lost node waits this long before it moves.
-const MAX_PING_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A connection that has lasted this long proves that its pings had enough time.
 const PROVEN_AFTER: Duration = Duration::from_secs(30);

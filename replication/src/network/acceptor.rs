@@ -12,11 +12,13 @@ use std::{fmt, io};
 
 use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt as _};
+use meridian_link::{Link, Meter};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
+use super::BULK;
 use super::certificate::Certificate;
 use super::tls::PeerTls;
 use crate::platform::{TcpListener, TcpStream};
@@ -84,7 +86,8 @@ impl Acceptor {
                             continue;
                         }
                         let Some(tls) = acceptor.tls.clone() else {
-                            let connection = Connection { stream: Box::pin(stream), certificate: None };
+                            let meter = Meter::default();
+                            let connection = Connection::new(meter.attach(stream), meter, None);
                             return Some((Ok(connection), (acceptor, listener, pending)));
                         };
                         let same = pending.iter().filter(|other| other.ip == ip).count();
@@ -133,11 +136,12 @@ impl Future for Handshake {
 async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
     let configs = tls.configs();
     let acceptor = TlsAcceptor::from(configs.accept.clone());
-    let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
+    let meter = Meter::default();
+    let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(meter.attach(stream))).await;
     match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
             let certificate = configs.certificate(stream.get_ref().1.peer_certificates())?;
-            Some(Connection { stream: Box::pin(stream), certificate: Some(certificate) })
+            Some(Connection::new(stream, meter, Some(certificate)))
         }
         Err(error) => {
             tls.count_refused();
@@ -162,6 +166,12 @@ pub(crate) struct Connection {
 trait Socket: AsyncRead + AsyncWrite + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Send> Socket for T {}
+
+impl Connection {
+    fn new(stream: impl Socket + Unpin + 'static, meter: Meter, certificate: Option<Certificate>) -> Self {
+        Self { stream: Box::pin(Link::server(stream, meter, BULK)), certificate }
+    }
+}
 
 impl Connected for Connection {
     type ConnectInfo = PeerInfo;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use meridian_link::{HYPER_PING_TIMEOUT, Link, Meter, Metered, Pings};
 use parking_lot::Mutex;
 use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
@@ -25,18 +26,11 @@ use tower::{Service as _, service_fn};
 use super::certificate::{Certificate, cannot_vote};
 use super::route::{NameError, Route, Routes};
 use super::tls::{PeerTls, peer_name};
-use super::{
-    CONNECTION_WINDOW_BYTES, CONTROL_KEEPALIVE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
-};
+use super::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 /// For TCP's handshake alone. It does not grow, because the kernel repeats a lost first packet ever more seldom, and a
 /// healed link would wait for that.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The interval and the timeout of pings.
-pub(super) type Keepalive = (Duration, Duration);
-pub(super) const CONTROL: Keepalive = (CONTROL_KEEPALIVE, CONTROL_KEEPALIVE);
-pub(super) const BULK: Keepalive = (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT);
 
 /// The peer's certificate on the newest connection. Empty without TLS.
 #[derive(Clone, Debug, Default)]
@@ -72,46 +66,58 @@ pub(super) struct Dialler {
 
 impl Dialler {
     /// Dials when first used.
-    pub(super) fn channel(&self, address: &str, expected: Expected, (silence, ping): Keepalive) -> Channel {
+    pub(super) fn channel(&self, address: &str, expected: Expected, pings: Pings) -> Channel {
+        let pings = Pings { timeout: pings.timeout.max(self.lease), ..pings };
         // A malformed address becomes an unreachable one, so that the error surfaces in calls.
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://malformed-peer-address.invalid"));
         let endpoint = endpoint
-            .http2_keep_alive_interval(silence)
-            .keep_alive_timeout(ping.max(self.lease))
+            .http2_keep_alive_interval(pings.interval)
+            .keep_alive_timeout(HYPER_PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let route = self.routes.to(address);
-        let Some(tls) = self.tls.clone() else { return plain(endpoint, route) };
+        let Some(tls) = self.tls.clone() else { return plain(endpoint, route, pings) };
         let dialler = self.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |_| {
             let (tls, expected, dialler, way) =
                 (tls.clone(), expected.clone(), dialler.clone(), route.clone());
             apart(route.clone(), async move {
-                let stream = connect(&way).await?;
+                let meter = Meter::default();
+                let stream = meter.attach(connect(&way).await?);
                 let secured = way.handshake(secure(stream, &way.address, &tls, &expected, &dialler)).await;
-                secured
-                    .map_err(|error| ConnectError::Untrusted(way.address.clone(), HandshakeError(error)))?
+                let stream = secured
+                    .map_err(|error| ConnectError::Untrusted(way.address.clone(), HandshakeError(error)))??;
+                Ok(Link::client(stream, meter, pings))
             })
         }))
     }
 }
 
 #[cfg(not(feature = "simulation"))]
-fn plain(endpoint: Endpoint, route: Arc<Route>) -> Channel {
+fn plain(endpoint: Endpoint, route: Arc<Route>, pings: Pings) -> Channel {
     endpoint.connect_with_connector_lazy(service_fn(move |_| {
         let way = route.clone();
-        apart(route.clone(), async move { connect(&way).await })
+        apart(route.clone(), async move { Ok(plain_link(connect(&way).await?, pings)) })
     }))
 }
 
 #[cfg(feature = "simulation")]
-fn plain(endpoint: Endpoint, _: Arc<Route>) -> Channel {
-    endpoint.connect_timeout(CONNECT_TIMEOUT).connect_with_connector_lazy(service_fn(async |uri: Uri| {
-        let address = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or_default());
-        crate::platform::TcpStream::connect(address).await.map(TokioIo::new)
-    }))
+fn plain(endpoint: Endpoint, _: Arc<Route>, pings: Pings) -> Channel {
+    endpoint.connect_timeout(CONNECT_TIMEOUT).connect_with_connector_lazy(service_fn(
+        move |uri: Uri| async move {
+            let address = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or_default());
+            crate::platform::TcpStream::connect(address)
+                .await
+                .map(|socket| TokioIo::new(plain_link(socket, pings)))
+        },
+    ))
+}
+
+fn plain_link<S>(socket: S, pings: Pings) -> Link<Metered<S>> {
+    let meter = Meter::default();
+    Link::client(meter.attach(socket), meter, pings)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -155,12 +161,12 @@ async fn connect(route: &Arc<Route>) -> Result<TcpStream, ConnectError> {
 }
 
 async fn secure(
-    stream: TcpStream,
+    stream: Metered<TcpStream>,
     address: &str,
     tls: &PeerTls,
     expected: &Expected,
     Dialler { cluster_id, voters, .. }: &Dialler,
-) -> Result<TlsStream<TcpStream>, ConnectError> {
+) -> Result<TlsStream<Metered<TcpStream>>, ConnectError> {
     let configs = tls.configs();
     let (config, name) = match expected {
         Expected::Node(node_id) => (configs.dial.clone(), peer_name(cluster_id, *node_id)),

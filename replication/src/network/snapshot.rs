@@ -19,11 +19,11 @@ use crate::storage::snapshot::{Incoming, Snapshot, SnapshotDir, SnapshotFile};
 use crate::types::{SnapshotMeta, Vote};
 use crate::wire::{Wire, check_snapshot_sender};
 
-/// One chunk. Small enough to acknowledge often, large enough to cost little.
-const CHUNK_BYTES: usize = 1 << 20;
+/// A chunk must arrive within [`PROGRESS_TIMEOUT`], which takes 70 kbit/s.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Chunks read ahead of the network: bounds the memory of one transfer.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 16;
 
 /// A transfer in which the other side was silent for this long has failed.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);

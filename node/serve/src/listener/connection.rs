@@ -16,6 +16,7 @@ use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use meridian_link::{HYPER_PING_TIMEOUT, Link, Meter, Pings};
 use meridian_ratelimit::min_throughput::TooSlowError;
 use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -137,13 +138,14 @@ impl<S: Handler> ConnectionContext<S> {
         guard: SocketGuard,
         ticket: &Ticket,
     ) -> Result<(), Reason> {
+        let meter = Meter::default();
         let Some(tls) = &self.options.tls else {
-            return self.serve_http(socket, origin, guard, ticket).await;
+            return self.serve_http(meter.attach(socket), meter, origin, guard, ticket).await;
         };
         let handshake = timeout(self.options.handshake_timeout, async {
             // A silent connection takes no permit, because an operator at its address would wait for that.
             socket.get_mut().peek(&mut [0]).await?;
-            ticket.handshake(|| TlsAcceptor::from(tls.current()).accept(socket)).await
+            ticket.handshake(|| TlsAcceptor::from(tls.current()).accept(meter.attach(socket))).await
         });
         // A shutdown does not wait for handshakes.
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
@@ -153,12 +155,13 @@ impl<S: Handler> ConnectionContext<S> {
         })?;
         self.options.counts.handshake_completed();
         let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-        self.serve_http(stream, Origin { certified, ..origin }, guard, ticket).await
+        self.serve_http(stream, meter, Origin { certified, ..origin }, guard, ticket).await
     }
 
     async fn serve_http<T>(
         &self,
         stream: T,
+        meter: Meter,
         origin: Origin,
         guard: SocketGuard,
         ticket: &Ticket,
@@ -176,7 +179,10 @@ impl<S: Handler> ConnectionContext<S> {
         let service = service_fn(|request| handle(answering.clone(), &self.service, request));
         let builder = builder(protocol, InlineExecutor(state.clone()));
         let stream = CoalescingWriter::new(stream);
-        let connection = builder.serve_connection(TokioIo::new(stream.clone()), service);
+        let pings = Pings { interval: protocol.ping_interval, timeout: protocol.ping_timeout };
+        // Boxed, so that it does not enlarge each future that it passes through.
+        let link = Box::new(Link::server(stream.clone(), meter, pings));
+        let connection = builder.serve_connection(TokioIo::new(link), service);
         let mut connection = pin!(floor.watch(connection));
         let supervision = pin!(supervise(self, &state, ticket));
         let mut supervision = WhenWoken::new(supervision);
@@ -235,7 +241,7 @@ impl<S: Handler> ConnectionContext<S> {
 }
 
 fn builder(protocol: &Protocol, streams: InlineExecutor) -> Builder<InlineExecutor> {
-    let Protocol { http1, header_bytes, streams_per_connection, ping_interval, ping_timeout } = *protocol;
+    let Protocol { http1, header_bytes, streams_per_connection, ping_interval, .. } = *protocol;
     // Limits both the streams that are reset before the node sees them (rapid reset), and the resets for
     // protocol errors. Every open stream may meet either at once.
     let resets = MIN_RESETS.max(streams_per_connection as usize);
@@ -255,7 +261,7 @@ fn builder(protocol: &Protocol, streams: InlineExecutor) -> Builder<InlineExecut
         .max_pending_accept_reset_streams(resets)
         .max_local_error_reset_streams(resets)
         .keep_alive_interval(ping_interval)
-        .keep_alive_timeout(ping_timeout);
+        .keep_alive_timeout(HYPER_PING_TIMEOUT);
     if http1 { builder } else { builder.http2_only() }
 }
 

@@ -21,6 +21,7 @@ mod freshness;
 mod linearizability;
 mod monotonic_reads;
 pub(crate) mod pipeline;
+mod progress;
 mod provenance;
 mod recovery;
 pub(crate) mod stops;
@@ -74,6 +75,7 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     findings.extend(tallies::check(recording));
     findings.extend(stops::check(recording));
     findings.extend(pipeline::check(recording));
+    findings.extend(progress::check(recording));
     findings.extend(elections::check(recording));
     findings
 }

@@ -336,10 +336,15 @@ impl Cluster {
         (0..self.nodes.len()).filter(|other| self.region_of[*other] == self.region_of[node]).collect()
     }
 
-    /// Returns all routes between these nodes and the others, in both directions.
+    /// Returns all routes between these nodes and the others, in both directions. Proofs use the first route, so those
+    /// of an enclosing fault come last.
     pub(crate) fn routes_around(&self, nodes: &[usize]) -> Vec<Route> {
-        let others = self.nodes_except(nodes).into_iter();
-        others.flat_map(|other| nodes.iter().flat_map(move |node| both_routes(*node, other))).collect()
+        let mut others = self.nodes_except(nodes);
+        others.sort_by_key(|other| self.affected.contains(other));
+        others
+            .into_iter()
+            .flat_map(|other| nodes.iter().flat_map(move |node| both_routes(*node, other)))
+            .collect()
     }
 }
 

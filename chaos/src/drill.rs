@@ -31,6 +31,7 @@ mod witness;
 
 use background::Background;
 pub(crate) use family::{Family, flag_name};
+pub(crate) use operator::Operator;
 use round::Round;
 use ways::Ways;
 

@@ -37,7 +37,9 @@ mod flipped_bytes;
 mod flood;
 mod full_disk;
 mod full_disks;
+mod inbound_cut;
 mod kill;
+mod large_packets;
 mod loss;
 mod memory_squeeze;
 mod partition;
@@ -204,6 +206,15 @@ impl Injector<'_> {
             }
             Class::SlowLink => {
                 self.steps(slow_link::SlowLink::new(self.cluster, node), planned, victims).await
+            }
+            Class::ThinLink => {
+                self.steps(slow_link::SlowLink::thin(self.cluster, node), planned, victims).await
+            }
+            Class::LargePacketLoss => {
+                self.steps(large_packets::LargePacketLoss::new(self.cluster, node), planned, victims).await
+            }
+            Class::InboundCut => {
+                self.steps(inbound_cut::InboundCut::new(self.cluster, node), planned, victims).await
             }
             Class::Loss => self.steps(loss::Loss::new(self.cluster, node), planned, victims).await,
             Class::Swizzle => {

@@ -1,5 +1,5 @@
 //! An emulated WAN: each host has a network namespace, and a router in this process forwards IP packets with
-//! delay, jitter, loss, bandwidth limits and cuts.
+//! delay, jitter, loss, bandwidth limits, filters and cuts.
 //!
 //! Routes are directed and can change at any time. Packets in flight survive a cut. The kernel's TCP runs at
 //! both ends, so retransmissions, back-off and resets are real.
@@ -28,6 +28,7 @@ mod probe;
 mod router;
 
 pub(crate) use link::{Counts, Quality};
+pub(crate) use probe::{LARGE_DATAGRAM_BYTES, SMALL_DATAGRAM_BYTES};
 use router::{Links, Router};
 
 pub(crate) const OPERATOR: usize = 0;

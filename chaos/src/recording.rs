@@ -24,7 +24,8 @@ pub use application::{Application, ApplicationExit, Ending, Observation, Seen, S
 pub(crate) use event::MAX_RECOVERY_US;
 pub use event::{
     Attempts, Bounds, Breakdown, Change, Delivery, Demand, Elections, End, Event, Fault, FaultOutcome, Held,
-    HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,
+    HeldRelease, NoMajority, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements,
+    Run, StatusCheck, WatchLink,
 };
 pub use load::Recording;
 pub use recorder::{Recorder, Writing, start};

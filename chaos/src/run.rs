@@ -8,18 +8,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, bail};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::application::{Applications, Launch};
 use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterOptions, Node};
-use crate::drill::{self, Drill};
+use crate::drill::{self, Drill, Operator};
 use crate::facility::{Facilities, Facility};
 use crate::fault::tenant::Tenant;
 use crate::fault::{Builds, Injector};
 use crate::isolation::{self, Isolation};
 use crate::output::{Output, note};
-use crate::recording::{self, Breakdown, Run};
+use crate::recording::{self, Breakdown, NoMajority, Run};
 use crate::report::{self, Cause, Directory, Unjudged};
 use crate::scenario::{Planned, Scenario, with_nested};
 use crate::usage::UsageError;
@@ -27,6 +28,7 @@ use crate::{Verdict, daemon, tool};
 
 mod age;
 mod holdings;
+mod monitor;
 
 const DEFAULT_SCENARIO: &str = "smoke";
 
@@ -37,7 +39,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 
-    /// Repeat the random choices of an earlier run; timing still varies [default: random]
+    /// Repeat the random choices of an earlier run; timing still varies [default: the scenario's, else random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
@@ -144,19 +146,30 @@ async fn prepare_and_isolate(args: &Args, scenario: &Scenario, dir: &Path) -> an
     }
     match isolation::skip_reason().or_else(|| drill::skip_reason(scenario)) {
         Some(why) => skip(&why),
-        None => isolation::enter(dir, needs(&scenario.plan(scenario.duration(args.duration)))).await,
+        None => isolation::enter(dir, needs(scenario, scenario.duration(args.duration))).await,
     }
 }
 
-fn needs(plan: &[Planned]) -> BTreeSet<Facility> {
-    with_nested(plan).filter_map(|fault| fault.class.needs()).chain([Facility::Disk]).collect()
+fn needs(scenario: &Scenario, duration: Duration) -> BTreeSet<Facility> {
+    let plan = scenario.plan(duration);
+    let undrawn = scenario.random_faults.iter().flat_map(|random| &random.classes);
+    let classes = with_nested(&plan).map(|fault| &fault.class).chain(undrawn);
+    classes.filter_map(|class| class.needs()).chain([Facility::Disk]).collect()
 }
 
 async fn run_isolated(args: &Args, dir: &Path, files: &Path) -> anyhow::Result<u8> {
-    let scenario = Scenario::load(&args.scenario)?;
+    let mut scenario = Scenario::load(&args.scenario)?;
     let dir = dir.canonicalize()?;
+    // A short seed is easier to type.
+    let seed = args.seed.or(scenario.seed()).unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
+    let round_s = scenario.duration(args.duration).as_secs();
+    if let Some(plan) = scenario.draw(seed, round_s).map_err(UsageError::of)? {
+        let file = dir.join(format!("plan-{seed}.toml"));
+        std::fs::write(&file, plan).with_context(|| format!("cannot write {}", file.display()))?;
+        note(&format!("to repeat this run, give it `--scenario {}`", file.display()));
+    }
     tokio::select! {
-        recorded = record(args, &scenario, &dir, files) => recorded?,
+        recorded = record(args, &scenario, seed, &dir, files) => recorded?,
         () = isolation::asked_to_end() => {
             bail!("the run was interrupted; `meridian-chaos check {}` judges what it saw", dir.display())
         }
@@ -168,10 +181,8 @@ async fn run_isolated(args: &Args, dir: &Path, files: &Path) -> anyhow::Result<u
 }
 
 /// Runs the scenario, and writes its history.
-async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<()> {
+async fn record(args: &Args, scenario: &Scenario, seed: u64, dir: &Path, files: &Path) -> anyhow::Result<()> {
     let builds = args.builds()?;
-    // A short seed is easier to type.
-    let seed = args.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
     let duration = scenario.duration(args.duration);
     let plan = scenario.plan(duration);
     note(&format!(
@@ -183,7 +194,7 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
         builds.tested.display(),
         dir.display()
     ));
-    let facilities = Facilities::find(needs(&plan), files).await;
+    let facilities = Facilities::find(needs(scenario, duration), files).await;
     for (facility, found) in facilities.iter() {
         if let Err(why) = found {
             note(&format!("SKIPPED: all that needs {}: {why}", facility.name()));
@@ -220,6 +231,10 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
     if let Some(drill) = &mut drill {
         drill.until_sdks_read().await;
     }
+    let mut monitoring = JoinSet::new();
+    if scenario.requires.change_within_ms.is_some() {
+        monitoring.spawn(monitor::run(Operator::unhindered(&cluster, &[]), recorder.clone()));
+    }
     let began = Instant::now();
     let mut injector = Injector {
         cluster: &mut cluster,
@@ -229,7 +244,7 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
         requires: &scenario.requires,
         drill: drill.as_mut(),
     };
-    let mut result = inject_plan(&plan, began, &mut injector).await;
+    let mut result = inject_plan(scenario, &plan, began, &mut injector).await;
     if result.is_ok() {
         let _ = timeout_at(began + duration, applications.until_judged()).await;
         result = cluster.check_alive().and_then(|()| cluster.nodes.iter().try_for_each(Node::check_no_panic));
@@ -237,6 +252,7 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
     if let Some(drill) = &mut drill {
         result = result.and(drill.end().await);
     }
+    monitoring.shutdown().await;
     let environments = clients.stop().await?;
     let is_sound = result.is_ok();
     match result {
@@ -255,14 +271,24 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
 }
 
 /// Injects each fault at its time, or as soon as the previous one is healed.
-async fn inject_plan(plan: &[Planned], began: Instant, injector: &mut Injector<'_>) -> anyhow::Result<()> {
+async fn inject_plan(
+    scenario: &Scenario,
+    plan: &[Planned],
+    began: Instant,
+    injector: &mut Injector<'_>,
+) -> anyhow::Result<()> {
     for (number, planned) in plan.iter().enumerate() {
         sleep_until(began + Duration::from_secs(planned.at_s)).await;
         injector.cluster.check_alive()?;
         if let Some(drill) = &mut injector.drill {
             drill.prepare(number, planned).await?;
         }
-        injector.inject(planned, None).await?;
+        let from_us = injector.recorder.now_us();
+        let injected = injector.inject(planned, None).await;
+        if !scenario.spares_majority(planned) {
+            injector.recorder.record(NoMajority { from_us, until_us: injector.recorder.now_us() });
+        }
+        injected?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::fault::{Class, Expectation, Target};
@@ -16,6 +16,7 @@ mod application;
 mod document;
 mod faults;
 mod load;
+mod random;
 mod settings;
 mod stops;
 
@@ -23,6 +24,7 @@ pub(crate) use application::{Application, CommandLine};
 use document::DocumentFile;
 pub(crate) use document::{COUNTER, Document};
 pub(crate) use load::Feed;
+use random::RandomFaults;
 pub(crate) use settings::Settings;
 pub(crate) use stops::{ON_CALL, Sdk, Stops};
 
@@ -47,7 +49,13 @@ pub(crate) struct Scenario {
     /// The file's name, without its ending.
     #[serde(skip)]
     pub(crate) name: String,
-    /// The directory of the file, to which its paths are relative.
+    #[serde(skip)]
+    text: String,
+    /// The scenario whose directory has the files that this one names. A loaded scenario always has it.
+    files_of: Option<String>,
+    /// The default of `--seed`. TOML has only signed numbers.
+    seed: Option<i64>,
+    /// The directory to which its paths are relative.
     #[serde(skip)]
     pub(crate) dir: PathBuf,
     /// Keeps the files of a shipped scenario.
@@ -86,7 +94,9 @@ pub(crate) struct Scenario {
     #[serde(default)]
     links: Vec<Link>,
     pub(crate) load: Load,
-    faults: Vec<Planned>,
+    faults: Option<Vec<Planned>>,
+    /// Takes the place of `faults` until a run draws them.
+    pub(crate) random_faults: Option<RandomFaults>,
     #[serde(default)]
     pub(crate) requires: Requirements,
 }
@@ -128,7 +138,7 @@ pub(crate) struct Load {
 }
 
 /// A fault, at its time within a round.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Planned {
     /// Counts from the start of the round, or from the proof of the enclosing fault.
@@ -141,9 +151,10 @@ pub(crate) struct Planned {
     /// Takes the place of `target`.
     pub(crate) region: Option<String>,
     /// How a rollout must go.
+    #[serde(skip_serializing)]
     pub(crate) expect: Option<Expectation>,
     /// Nested faults, which target other nodes.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) meanwhile: Vec<Planned>,
 }
 
@@ -161,6 +172,7 @@ impl Scenario {
         }
         // The parser's own errors show line and column.
         let mut scenario: Self = toml::from_str(text)?;
+        text.clone_into(&mut scenario.text);
         let mut numbers = BTreeMap::<String, u32>::new();
         for application in scenario.applications.iter_mut().filter(|application| application.name.is_empty())
         {
@@ -169,6 +181,7 @@ impl Scenario {
             application.name = format!("{}-{number}", application.region);
         }
         scenario.check()?;
+        scenario.check_random()?;
         scenario.check_settings()?;
         scenario.check_applications()?;
         scenario.check_stops()?;
@@ -219,7 +232,7 @@ impl Scenario {
         if self.kept_releases > MAX_KEPT_RELEASES {
             return refuse("kept_releases".to_owned(), &format!("write at most {MAX_KEPT_RELEASES}"));
         }
-        let free_from = self.check_faults(&self.faults, "faults", None)?;
+        let free_from = self.check_faults(self.faults(), "faults", None)?;
         if self.round_s < free_from || self.round_s == 0 {
             return refuse("round_s".to_owned(), "the last fault ends after the round");
         }
@@ -271,6 +284,14 @@ impl Scenario {
         Ok(())
     }
 
+    fn faults(&self) -> &[Planned] {
+        self.faults.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn seed(&self) -> Option<u64> {
+        self.seed.map(i64::cast_unsigned)
+    }
+
     pub(crate) fn region_index(&self, name: &str) -> Option<usize> {
         self.regions.iter().position(|region| region.name == name)
     }
@@ -287,7 +308,7 @@ impl Scenario {
             jitter: Duration::from_millis(link.jitter_ms),
             loss: link.loss_percent / 100.0,
             bytes_per_s: link.bytes_per_s,
-            is_cut: false,
+            ..Quality::default()
         })
     }
 
@@ -300,7 +321,7 @@ impl Scenario {
     pub(crate) fn plan(&self, duration: Duration) -> Vec<Planned> {
         let rounds = (0..duration.as_secs()).step_by(usize::try_from(self.round_s).unwrap_or(usize::MAX));
         let faults = rounds.flat_map(|round| {
-            self.faults.iter().map(move |fault| Planned { at_s: round + fault.at_s, ..fault.clone() })
+            self.faults().iter().map(move |fault| Planned { at_s: round + fault.at_s, ..fault.clone() })
         });
         faults.filter(|fault| fault.at_s + fault.for_s <= duration.as_secs()).collect()
     }
@@ -310,11 +331,11 @@ impl Scenario {
     }
 
     pub(crate) fn expires_certificates(&self) -> bool {
-        self.faults.iter().any(|fault| fault.class == Class::ExpiredCertificates)
+        self.faults().iter().any(|fault| fault.class == Class::ExpiredCertificates)
     }
 
     pub(crate) fn needs_previous(&self) -> bool {
-        self.from_previous || self.faults.iter().any(|fault| fault.class.needs_previous())
+        self.from_previous || self.faults().iter().any(|fault| fault.class.needs_previous())
     }
 
     /// Returns the file's requirements, plus each planned fault. A class that the plan lacks is required once,
@@ -325,7 +346,7 @@ impl Scenario {
         for fault in with_nested(plan) {
             *planned.entry(fault.class.to_string()).or_default() += 1;
         }
-        for class in with_nested(&self.faults).map(|fault| fault.class.to_string()) {
+        for class in with_nested(self.faults()).map(|fault| fault.class.to_string()) {
             let count = planned.get(&class).copied().unwrap_or(1);
             requires.faults.entry(class).or_insert(count);
         }
@@ -341,7 +362,7 @@ pub(crate) fn with_nested(faults: &[Planned]) -> impl Iterator<Item = &Planned> 
 fn misplaced_key(text: &str) -> Option<&'static str> {
     let table: toml::Table = text.parse().ok()?;
     let requires = table.get("requires")?;
-    ["settings", "names", "kept_releases", "stops", "document", "applications"]
+    ["settings", "names", "kept_releases", "stops", "document", "applications", "random_faults", "seed"]
         .into_iter()
         .find(|key| requires.get(key).is_some())
 }

@@ -18,7 +18,15 @@ use course::Course;
 pub(super) use promises::check;
 
 /// During these faults a node that lacks the stop answers clients.
-const ISOLATING: [Class; 4] = [Class::RegionIsolation, Class::BrokenLink, Class::Backlog, Class::OneWayCut];
+const ISOLATING: [Class; 7] = [
+    Class::RegionIsolation,
+    Class::BrokenLink,
+    Class::Backlog,
+    Class::OneWayCut,
+    Class::Bridge,
+    Class::LargePacketLoss,
+    Class::ThinLink,
+];
 
 /// What the operator and the SDKs experienced.
 #[derive(Clone, Debug, Serialize)]

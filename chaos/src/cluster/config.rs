@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 // All nodes use the same ports, because each has its own network namespace.
 pub(crate) const GRPC_PORT: u16 = 7400;
-const PEER_PORT: u16 = 7401;
+pub(crate) const PEER_PORT: u16 = 7401;
 pub(crate) const HTTP_PORT: u16 = 7402;
 pub(crate) const ADMIN_PORT: u16 = 7403;
 

@@ -16,7 +16,7 @@ use crate::tool;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
-pub(super) struct Operator {
+pub(crate) struct Operator {
     /// The command prefix of the operator's host, and the program.
     words: Vec<OsString>,
     endpoints: Vec<String>,
@@ -41,7 +41,7 @@ impl Operator {
     }
 
     /// The harness's own operator needs no names, has a route to every node, and asks the affected ones last.
-    pub(super) fn unhindered(cluster: &Cluster, affected: &[usize]) -> Self {
+    pub(crate) fn unhindered(cluster: &Cluster, affected: &[usize]) -> Self {
         let nodes = cluster.nodes_except(affected).into_iter().chain(affected.iter().copied());
         Self::new(cluster, Vec::new(), nodes.map(|node| cluster.nodes[node].grpc.to_string()).collect())
     }
@@ -67,7 +67,7 @@ impl Operator {
             .map(drop)
     }
 
-    async fn run(&self, words: &[&str]) -> anyhow::Result<String> {
+    pub(crate) async fn run(&self, words: &[&str]) -> anyhow::Result<String> {
         let mut command = tool::without_own_variables(&self.words[0]);
         command.args(&self.words[1..]).args(words);
         command.env("MERIDIAN_ENDPOINTS", self.endpoints.join(",")).env("MERIDIAN_TOKEN", &self.token);

@@ -74,6 +74,12 @@ pub(crate) enum Class {
     FailedDns,
     /// A client with a valid key asks at ten times its project's quota.
     ClientLoop,
+    /// A node's peer links lose each packet of over 1,400 bytes.
+    LargePacketLoss,
+    /// No peer or client reaches a node's ports, while the node's own connections go on.
+    InboundCut,
+    /// A node has 256 kbit/s to each peer, agent and edge.
+    ThinLink,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +98,7 @@ pub(crate) enum Target {
 }
 
 impl Class {
-    pub(crate) const ALL: [Self; 34] = [
+    pub(crate) const ALL: [Self; 37] = [
         Self::Kill,
         Self::Pause,
         Self::RegionLoss,
@@ -127,6 +133,9 @@ impl Class {
         Self::SlowDns,
         Self::FailedDns,
         Self::ClientLoop,
+        Self::LargePacketLoss,
+        Self::InboundCut,
+        Self::ThinLink,
     ];
 
     pub(crate) fn takes(self, target: Target) -> bool {
@@ -151,6 +160,9 @@ impl Class {
             | Self::Flapping
             | Self::SlowLink
             | Self::Loss
+            | Self::LargePacketLoss
+            | Self::InboundCut
+            | Self::ThinLink
             | Self::CpuSqueeze
             | Self::MemorySqueeze
             | Self::Descriptors
@@ -173,6 +185,9 @@ impl Class {
             | Self::OneWayCut
             | Self::SlowLink
             | Self::Loss
+            | Self::LargePacketLoss
+            | Self::InboundCut
+            | Self::ThinLink
             | Self::PowerLoss
             | Self::FullDisk
             | Self::CpuSqueeze
@@ -229,6 +244,9 @@ impl Class {
             | Self::Flapping
             | Self::SlowLink
             | Self::Loss
+            | Self::LargePacketLoss
+            | Self::InboundCut
+            | Self::ThinLink
             | Self::Swizzle
             | Self::Stop
             | Self::RollingRestart

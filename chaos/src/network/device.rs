@@ -16,6 +16,11 @@ pub(super) const PACKET_BYTES: u16 = 1_500;
 const CROWDS: &str = "10.128.0.0/9";
 const FIRST_CROWD: u8 = 128;
 
+/// In a new namespace, Linux gives the end that dials a port from here on.
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
+
+const TCP: u8 = 6;
+
 /// The range is visible only inside the namespaces.
 pub(super) fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, host)
@@ -34,6 +39,13 @@ pub(super) fn destination(packet: &[u8]) -> Option<u8> {
         [10, crowd, _, _] if is_ipv4 => crowd.checked_sub(FIRST_CROWD),
         _ => None,
     }
+}
+
+/// Whether an IPv4 packet goes to the end of a TCP connection that accepts it.
+pub(super) fn is_for_listener(packet: &[u8]) -> bool {
+    let header_bytes = packet.first().map_or(0, |first| usize::from(first & 0x0f) * 4);
+    let port = packet.get(header_bytes + 2..).and_then(<[u8]>::first_chunk);
+    packet.get(9) == Some(&TCP) && port.is_some_and(|port| u16::from_be_bytes(*port) < FIRST_EPHEMERAL_PORT)
 }
 
 /// Creates the device in the calling thread's namespace.

@@ -16,6 +16,15 @@ pub(crate) struct Quality {
     pub(crate) loss: f64,
     pub(crate) bytes_per_s: Option<u32>,
     pub(crate) is_cut: bool,
+    pub(crate) max_packet_bytes: Option<usize>,
+    /// Drops what is sent to a listening port, and passes the answers of one.
+    pub(crate) hides_listeners: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Packet {
+    pub(super) bytes: usize,
+    pub(super) is_for_listener: bool,
 }
 
 /// Packet counters.
@@ -44,11 +53,16 @@ impl Link {
     }
 
     /// Returns the arrival time, or `None` for a dropped packet.
-    pub(super) fn send(&mut self, now: Instant, bytes: usize) -> Option<Instant> {
-        let Quality { delay, jitter, loss, bytes_per_s, is_cut } = self.quality;
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        Packet { bytes, is_for_listener }: Packet,
+    ) -> Option<Instant> {
+        let Quality { delay, jitter, loss, bytes_per_s, is_cut, max_packet_bytes, hides_listeners } =
+            self.quality;
         // Drawn for every packet, so that cuts do not shift the random sequence.
         let (luck, late) = (self.random.share(), self.random.share());
-        if is_cut {
+        if is_cut || max_packet_bytes.is_some_and(|max| bytes > max) || hides_listeners && is_for_listener {
             self.counts.cut += 1;
             return None;
         }
@@ -83,13 +97,27 @@ mod tests {
         Link::new(quality, Random::new(7, 1))
     }
 
+    fn packet(bytes: usize) -> Packet {
+        Packet { bytes, is_for_listener: false }
+    }
+
+    #[test]
+    fn filters_drop_only_their_packets() {
+        let now = Instant::now();
+        let mut link =
+            link(Quality { max_packet_bytes: Some(1_400), hides_listeners: true, ..Quality::default() });
+        assert_eq!(link.send(now, packet(1_400)), Some(now));
+        assert_eq!(link.send(now, packet(1_401)), None);
+        assert_eq!(link.send(now, Packet { bytes: 60, is_for_listener: true }), None);
+    }
+
     #[test]
     fn cut_link_drops_until_healed() {
         let now = Instant::now();
         let mut link = link(Quality { is_cut: true, ..Quality::default() });
-        assert_eq!(link.send(now, 100), None);
+        assert_eq!(link.send(now, packet(100)), None);
         link.quality.is_cut = false;
-        assert_eq!(link.send(now, 100), Some(now));
+        assert_eq!(link.send(now, packet(100)), Some(now));
         assert_eq!(link.counts, Counts { passed: 1, cut: 1, ..Counts::default() });
     }
 
@@ -98,7 +126,7 @@ mod tests {
         let now = Instant::now();
         let (delay, jitter) = (Duration::from_millis(40), Duration::from_millis(10));
         let mut link = link(Quality { delay, jitter, ..Quality::default() });
-        let arrivals: Vec<_> = (0..1_000).map(|_| link.send(now, 100).unwrap() - now).collect();
+        let arrivals: Vec<_> = (0..1_000).map(|_| link.send(now, packet(100)).unwrap() - now).collect();
         assert!(arrivals.is_sorted());
         assert!(arrivals.iter().all(|took| (delay..=delay + jitter).contains(took)));
         assert!(arrivals[0] < arrivals[999]);
@@ -109,7 +137,7 @@ mod tests {
         let now = Instant::now();
         let lost = || {
             let mut link = link(Quality { loss: 0.1, ..Quality::default() });
-            (0..10_000).filter(|_| link.send(now, 100).is_none()).collect::<Vec<_>>()
+            (0..10_000).filter(|_| link.send(now, packet(100)).is_none()).collect::<Vec<_>>()
         };
         assert!((900..1_100).contains(&lost().len()), "{}", lost().len());
         assert_eq!(lost(), lost());
@@ -119,10 +147,10 @@ mod tests {
     fn limited_link_queues_then_drops() {
         let now = Instant::now();
         let mut link = link(Quality { bytes_per_s: Some(10_000), ..Quality::default() });
-        let arrivals: Vec<_> = (0..20).filter_map(|_| link.send(now, 1_000)).collect();
+        let arrivals: Vec<_> = (0..20).filter_map(|_| link.send(now, packet(1_000))).collect();
         assert_eq!(arrivals[0] - now, Duration::from_millis(100));
         assert_eq!(arrivals.len(), 6);
         assert_eq!(link.counts.overflowed, 14);
-        assert!(link.send(now + Duration::from_secs(1), 1_000).is_some());
+        assert!(link.send(now + Duration::from_secs(1), packet(1_000)).is_some());
     }
 }

@@ -11,6 +11,12 @@ use super::{Network, Route};
 /// The discard service.
 const PORT: u16 = 9;
 
+/// A probe's id and a number.
+pub(crate) const SMALL_DATAGRAM_BYTES: usize = 20;
+
+/// Nearly fills a packet.
+pub(crate) const LARGE_DATAGRAM_BYTES: usize = 1_450;
+
 /// Spreads the datagrams, because a burst would sample only one moment.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -32,8 +38,18 @@ impl Network {
     /// Probes to the same host must not overlap.
     pub(crate) async fn probe(
         &self,
+        route: Route,
+        datagrams: u32,
+        max_wait: Duration,
+    ) -> anyhow::Result<ProbeResult> {
+        self.probe_with(route, datagrams, SMALL_DATAGRAM_BYTES, max_wait).await
+    }
+
+    pub(crate) async fn probe_with(
+        &self,
         (from, to): Route,
         datagrams: u32,
+        bytes: usize,
         max_wait: Duration,
     ) -> anyhow::Result<ProbeResult> {
         let (sender, receiver) = (&self.probes[from], &self.probes[to]);
@@ -45,7 +61,8 @@ impl Network {
             let mut sent = Vec::new();
             for number in 0..datagrams {
                 sent.push(began.elapsed());
-                let datagram = [&trial.as_bytes()[..], &number.to_be_bytes()].concat();
+                let mut datagram = [&trial.as_bytes()[..], &number.to_be_bytes()].concat();
+                datagram.resize(bytes, 0);
                 sender.send_to(&datagram, address).await.context("cannot send a datagram")?;
                 sleep(PAUSE).await;
             }
@@ -54,10 +71,11 @@ impl Network {
         let deadline = began + PAUSE * datagrams + max_wait;
         let receive = async {
             let mut arrived = Vec::new();
-            let mut datagram = [0; 64];
+            let mut datagram = [0; LARGE_DATAGRAM_BYTES];
             while arrived.len() < datagrams as usize {
                 let Ok(received) = timeout_at(deadline, receiver.recv(&mut datagram)).await else { break };
-                if received.context("cannot receive a datagram")? == 20 && datagram[..16] == *trial.as_bytes()
+                if received.context("cannot receive a datagram")? == bytes
+                    && datagram[..16] == *trial.as_bytes()
                 {
                     let number = u32::from_be_bytes([datagram[16], datagram[17], datagram[18], datagram[19]]);
                     arrived.push((number, began.elapsed()));

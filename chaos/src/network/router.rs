@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 use tokio_tun::Tun;
 
-use super::link::{Counts, Link, Quality};
+use super::link::{Counts, Link, Packet, Quality};
 use super::{OPERATOR, Route, device};
 use crate::random::Random;
 
@@ -125,7 +125,8 @@ async fn read(from: usize, devices: Arc<[Tun]>, links: Arc<Links>) {
             continue;
         };
         let Some(route) = queues.get(to) else { continue };
-        let arrival = links.link((from, to)).send(Instant::now(), bytes);
+        let is_for_listener = device::is_for_listener(packet);
+        let arrival = links.link((from, to)).send(Instant::now(), Packet { bytes, is_for_listener });
         if let Some(arrival) = arrival {
             // A full queue drops the packet.
             let _ = route.try_send((arrival, Bytes::copy_from_slice(packet)));

@@ -40,6 +40,8 @@ pub enum Event {
     Connections(Connections),
     Background(Background),
     Elections(Elections),
+    NoMajority(NoMajority),
+    StatusCheck(StatusCheck),
     /// The last line.
     End(End),
 }
@@ -96,6 +98,9 @@ pub struct Requirements {
     /// Holds the pipeline's stops to the promise. With fewer of them at any SDK, the run is inconclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_pipeline_stops: Option<usize>,
+    /// Bounds the time without an acknowledged publish while a majority is sound. After it, `status --check` must fail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change_within_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -287,6 +292,23 @@ pub struct Elections {
     pub count: u64,
 }
 
+/// The time of a fault that may leave no majority sound, with its healing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NoMajority {
+    pub from_us: u64,
+    pub until_us: u64,
+}
+
+/// One run of `meridian status --check`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StatusCheck {
+    pub from_us: u64,
+    pub until_us: u64,
+    pub has_passed: bool,
+}
+
 /// One node's releases of one environment at the end. Empty if the node does not know the environment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Held {
@@ -395,4 +417,4 @@ macro_rules! into_event {
 }
 into_event!(Read, Publish, Delivery, WatchLink, Attempts, Fault, Held, Breakdown);
 into_event!(Application, Observation, StopWait, Tally, ApplicationExit);
-into_event!(Sdk, Look, Step, Stop, Comeback, Connections, Background, Elections);
+into_event!(Sdk, Look, Step, Stop, Comeback, Connections, Background, Elections, NoMajority, StatusCheck);

@@ -8,8 +8,8 @@ use anyhow::{Context as _, bail, ensure};
 
 use super::{
     Application, ApplicationExit, Attempts, Background, Breakdown, Comeback, Connections, Delivery,
-    Elections, End, Event, FILE, Fault, Held, Look, Observation, Publish, Read, Run, Sdk, Step, Stop,
-    StopWait, Tally, WatchLink,
+    Elections, End, Event, FILE, Fault, Held, Look, NoMajority, Observation, Publish, Read, Run, Sdk,
+    StatusCheck, Step, Stop, StopWait, Tally, WatchLink,
 };
 
 /// The events of a run by kind, each kind in recorded order.
@@ -37,6 +37,8 @@ pub struct Recording {
     pub connections: Vec<Connections>,
     pub backgrounds: Vec<Background>,
     pub elections: Vec<Elections>,
+    pub without_majority: Vec<NoMajority>,
+    pub status_checks: Vec<StatusCheck>,
     /// `None` if the run was aborted.
     pub end: Option<End>,
 }
@@ -88,6 +90,8 @@ impl Recording {
             Event::Connections(connections) => self.connections.push(connections),
             Event::Background(background) => self.backgrounds.push(background),
             Event::Elections(elections) => self.elections.push(elections),
+            Event::NoMajority(time) => self.without_majority.push(time),
+            Event::StatusCheck(check) => self.status_checks.push(check),
             Event::End(end) => self.end = Some(end),
         }
     }

@@ -51,6 +51,7 @@ fn events(defect: Defect) -> Vec<Event> {
             write_gap: [("kill".to_owned(), Bounds { p50_ms: Some(5_000.0), p99_ms: None })].into(),
             elections: [].into(),
             min_pipeline_stops: None,
+            change_within_ms: None,
         },
     }))];
     let kinds = ["kill", "region-loss", "kill", "slow-link", "region-loss", "kill"];

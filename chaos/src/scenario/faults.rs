@@ -1,9 +1,32 @@
-//! Validates the faults of a scenario.
+//! Validates the faults of a scenario, and tells which of them spare a majority.
 
 use super::{Planned, Scenario, ScenarioError};
 use crate::fault::{Class, Target};
 
 impl Scenario {
+    /// Whether a majority of the nodes and their links to each other stay sound, whichever node leads.
+    pub(crate) fn spares_majority(&self, fault: &Planned) -> bool {
+        let nested = fault.meanwhile.iter().map(|nested| self.most_nodes_hit(nested)).max();
+        2 * (self.most_nodes_hit(fault) + nested.unwrap_or(0)) < self.nodes()
+    }
+
+    fn most_nodes_hit(&self, fault: &Planned) -> usize {
+        match fault.class {
+            Class::Rollout | Class::BadDocument => 0,
+            Class::RollingRestart | Class::Upgrade | Class::Downgrade => 1,
+            Class::Bridge => (self.nodes() - 1) / 2,
+            _ if fault.target == Target::All => self.nodes(),
+            class if class.hits_region() => {
+                let regions = self
+                    .regions
+                    .iter()
+                    .filter(|region| fault.region.as_ref().is_none_or(|name| *name == region.name));
+                regions.map(|region| region.nodes).max().unwrap_or(0)
+            }
+            _ => 1,
+        }
+    }
+
     /// Validates a sequence of faults, optionally nested in `amid`. Returns the end time of the last one.
     pub(super) fn check_faults(
         &self,

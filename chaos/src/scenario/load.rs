@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use tempfile::TempDir;
 
 use super::{Document, DocumentFile, Scenario};
 use crate::shipped::Shipped;
@@ -21,32 +22,15 @@ impl Scenario {
     /// Reads the file if `asked` ends with `.toml`, and otherwise the shipped scenario of that name. The file
     /// of a checkout goes first, so that a change to it needs no build.
     pub(crate) fn load(asked: &str) -> Result<Self, UsageError> {
-        let path = path_of(asked);
-        if path == Path::new(asked) || path.exists() {
-            return Self::read(&path).map_err(UsageError::of);
-        }
-        let file = format!("{asked}.toml");
-        match Shipped::named(asked) {
-            Ok(shipped) => Self::unpack(shipped).map_err(UsageError::of),
-            Err(_) if Path::new(&file).exists() => {
-                Err(UsageError(format!("there is no shipped scenario {asked:?}: write {file} for your file")))
-            }
-            Err(error) => Err(error),
-        }
+        Self::read(Location::of(asked)?).map_err(UsageError::of)
     }
 
     pub(crate) fn name_of(asked: &str) -> String {
         path_of(asked).file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    fn unpack(shipped: &Shipped) -> anyhow::Result<Self> {
-        let dir =
-            tempfile::tempdir().context("cannot make a temporary directory: set TMPDIR to a writable one")?;
-        let scenario = Self::read(&shipped.write(dir.path())?)?;
-        Ok(Self { _unpacked: Some(Arc::new(dir)), ..scenario })
-    }
-
-    fn read(path: &Path) -> anyhow::Result<Self> {
+    fn read(own: Location) -> anyhow::Result<Self> {
+        let path = &own.path;
         let text = std::fs::read_to_string(path).with_context(|| {
             format!(
                 "cannot read {} (name a TOML file in UTF-8, or a scenario of `meridian-chaos list`)",
@@ -56,7 +40,20 @@ impl Scenario {
         let invalid = || format!("{} is not a valid scenario", path.display());
         let mut scenario = Self::parse(text.trim_start_matches('\u{feff}')).with_context(invalid)?;
         scenario.name = Self::name_of(&path.to_string_lossy());
-        scenario.dir = std::path::absolute(path)?.parent().context("a file has a directory")?.to_owned();
+        let files = match &scenario.files_of {
+            Some(other) if is_file(other) => Location::of(&path.with_file_name(other).to_string_lossy())?,
+            Some(other) => Location::of(other).with_context(invalid)?,
+            None => own.clone(),
+        };
+        scenario.files_of = Some(files.name);
+        scenario._unpacked = files.unpacked;
+        scenario.dir =
+            std::path::absolute(files.path)?.parent().context("a file has a directory")?.to_owned();
+        anyhow::ensure!(
+            scenario.dir.is_dir(),
+            "there is no directory {}: correct `files_of`",
+            scenario.dir.display()
+        );
         scenario.read_documents().with_context(invalid)?;
         Ok(scenario)
     }
@@ -91,9 +88,47 @@ impl Scenario {
     }
 }
 
-fn path_of(asked: &str) -> PathBuf {
-    match Path::new(asked).extension() {
-        Some(ending) if ending == "toml" => PathBuf::from(asked),
-        _ => Path::new("chaos/scenarios").join(format!("{asked}.toml")),
+/// Where the file of a scenario is.
+#[derive(Clone)]
+struct Location {
+    /// Finds the scenario from any directory.
+    name: String,
+    path: PathBuf,
+    unpacked: Option<Arc<TempDir>>,
+}
+
+impl Location {
+    fn of(asked: &str) -> Result<Self, UsageError> {
+        let path = path_of(asked);
+        if is_file(asked) {
+            let absolute = std::path::absolute(&path).map_err(|error| UsageError::of(error.into()))?;
+            return Ok(Self { name: absolute.display().to_string(), path, unpacked: None });
+        }
+        if path.exists() {
+            return Ok(Self { name: asked.to_owned(), path, unpacked: None });
+        }
+        let file = format!("{asked}.toml");
+        match Shipped::named(asked) {
+            Ok(shipped) => Self::unpack(shipped).map_err(UsageError::of),
+            Err(_) if Path::new(&file).exists() => {
+                Err(UsageError(format!("there is no shipped scenario {asked:?}: write {file} for your file")))
+            }
+            Err(error) => Err(error),
+        }
     }
+
+    fn unpack(shipped: &Shipped) -> anyhow::Result<Self> {
+        let dir =
+            tempfile::tempdir().context("cannot make a temporary directory: set TMPDIR to a writable one")?;
+        let path = shipped.write(dir.path())?;
+        Ok(Self { name: shipped.name.to_owned(), path, unpacked: Some(Arc::new(dir)) })
+    }
+}
+
+fn is_file(asked: &str) -> bool {
+    Path::new(asked).extension().is_some_and(|ending| ending == "toml")
+}
+
+fn path_of(asked: &str) -> PathBuf {
+    if is_file(asked) { asked.into() } else { Path::new("chaos/scenarios").join(format!("{asked}.toml")) }
 }

@@ -1,15 +1,20 @@
 """Three regions behind the HAProxy for several regions of docs/operations/balancers.md."""
 
 import re
+import socket
 import tempfile
+import time
 import tomllib
+from contextlib import suppress
 from pathlib import Path
 
-from harness import ELECTIONS, Daemon, Node, cluster, example, fetch, request, require, reserve_address, started, until
+from harness import ELECTIONS, Daemon, Node, cluster, example, fetch, request, require, reserve_address, run, started, until
 
 PAGE, SECTION = "operations/balancers.md", "Several regions"
 PROXY = "127.0.0.9"
 CONFIG = "/v1/projects/shop/environments/live/config"
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+HTTP2_SETTINGS = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 
 
 def haproxy(nodes, grpc, http):
@@ -28,12 +33,13 @@ def event_stream(http, key):
     return Daemon(curl, Path("events.log"), {})
 
 
-def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_path, keep):
+def three_regions(binary, tmp_path, keep):
+    """Returns the nodes, of which the second leads, and the key of an environment at version 1."""
     require("haproxy", "curl")
     settings = tomllib.loads(example(PAGE, "toml", {"10.0.1.0/24": PROXY}, SECTION))
-    near, *far = nodes = Node.voters([binary] * 3, tmp_path, raft=ELECTIONS, **settings)
+    nodes = Node.voters([binary] * 3, tmp_path, raft=ELECTIONS, **settings)
     keep(cluster(nodes))
-    operator = far[0]
+    operator = nodes[1]
     operator.meridian("status", "--wait", "healthy")
     operator.meridian("leader", "transfer", "--to", 2)
     operator.meridian("project", "create", "shop")
@@ -42,6 +48,14 @@ def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_
     operator.publish("shop/live", "1")
     for node in nodes:
         node.wait_for(lambda node=node: fetch(node.http, "/healthz") and fetch(node.http, CONFIG, headers=bearer))
+    return nodes, key
+
+
+def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_path, keep):
+    nodes, key = three_regions(binary, tmp_path, keep)
+    near, *far = nodes
+    operator = far[0]
+    bearer = {"authorization": f"Bearer {key}"}
     grpc, http = reserve_address(), reserve_address()
     balancer = keep(haproxy(nodes, grpc, http))
     events = keep(event_stream(http, key))
@@ -72,3 +86,34 @@ def test_clients_leave_isolated_node_and_lost_majority_refuses_none(binary, tmp_
     until(lambda: "grpc_ready/node2 is DOWN" in balancer.log.read_text(), "the failed check")
     until(has_no_current_node, "the last node fails /healthz")
     assert fetch(http, CONFIG, headers=bearer) == "2"
+
+
+def test_stream_of_silent_node_gets_a_change_within_35_s(isolated, binary, tmp_path, keep):
+    require("nft")
+    nodes, key = three_regions(binary, tmp_path, keep)
+    near, operator, _ = nodes
+    grpc, http = reserve_address(), reserve_address()
+    keep(haproxy(nodes, grpc, http))
+    events = keep(event_stream(http, key))
+    until(lambda: "id: 1" in events.log.read_text(), "the first event")
+    assert near.metrics()["meridian_config_streams"] >= 1
+    # A gRPC client also sends, and TCP's keepalive rests while bytes are unacknowledged.
+    sender = keep(socket.create_connection(tuple(grpc.split(":")), timeout=35))
+    sender.sendall(HTTP2_PREFACE + HTTP2_SETTINGS)
+    assert sender.recv(1)
+
+    drops = " ".join(f"tcp {end} {near.port}-{near.port + 3} drop;" for end in ("sport", "dport"))
+    run("nft", f"table ip silence {{ chain input {{ type filter hook input priority 0; {drops} }}; }}")
+    began = time.monotonic()
+    try:
+        sender.sendall(HTTP2_SETTINGS)
+        operator.publish("shop/live", "2")
+        until(lambda: "id: 2" in events.log.read_text(), "the change in the event stream")
+        with suppress(ConnectionResetError):
+            while sender.recv(1024):
+                pass
+    finally:
+        run("nft", "delete table ip silence")
+    took_s = time.monotonic() - began
+    print(f"the change took {took_s:.1f} s")
+    assert took_s < 35

@@ -9,6 +9,9 @@ use meridian_proto::reason;
 /// Follows the signal in the stored verdict of a watching guard that would not have reverted.
 pub const WOULD_HOLD: &str = " would only hold: ";
 
+/// Ends the finding that one region has most votes. Nodes list it as a problem, because released commands fail their check by that.
+pub const REGION_MAJORITY: &str = " votes: without it nothing can be published";
+
 /// The advice of a refusal by the log, by the rules of membership, or by an older node.
 pub fn advice(reason: &str, message: &str) -> Advice {
     let before = |words| message.rsplit_once(words).map(|(fact, _)| fact);

@@ -88,6 +88,8 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
     // Two problems: a majority in one region, and a dead node. New certificates of two days are not a problem.
     let mut cluster = InitCluster::start_in(["r0", "r0", "r1"], &["--days", "2"]);
     cluster.wait_ready();
+    cluster.meridian(&[CA], &["status", "--wait", "healthy"]).says(&["RISK: region r0 holds 2 of 3 votes"]);
+    assert_eq!(cluster.meridian(&[CA], &["status", "--check"]).code, 10);
     cluster.processes[2].kill();
     let expected = [
         ("quorum", "needs_human", "no further voter may be lost: node 3 does not answer"),

@@ -5,6 +5,8 @@ use meridian_proto::admin::node::Service;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, Drill, Node as Message, Placement, Vitals};
 use serde::Serialize;
 
+use crate::released_texts::REGION_MAJORITY;
+
 #[derive(Default, Serialize)]
 pub struct Status {
     pub cluster_id: String,
@@ -78,6 +80,8 @@ impl From<ClusterStatusResponse> for Status {
                 diagnoses.iter().filter(|it| it.subject == subject && it.severity() != Severity::Ok);
             findings.map(|it| it.seen.clone()).collect::<Vec<_>>()
         };
+        let (majorities, problems): (Vec<_>, _) =
+            problems.into_iter().partition(|it| it.ends_with(REGION_MAJORITY));
         let nodes = nodes.into_iter().map(Node::from).collect();
         Self {
             cluster_id,
@@ -86,7 +90,7 @@ impl From<ClusterStatusResponse> for Status {
             problems,
             held_rollouts: seen("rollouts"),
             paused_rollouts: seen("pauses"),
-            risks: [seen("redundancy"), seen("latency")].concat(),
+            risks: [majorities, seen("redundancy"), seen("latency")].concat(),
             policy_notes: seen("policies"),
             certificate_notes: seen("certificates"),
             placement: placement.unwrap_or_default(),

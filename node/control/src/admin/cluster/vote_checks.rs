@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_api::released_texts::REGION_MAJORITY;
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::NodeReport;
 use meridian_serve::observability::diagnosis::{Subject, problems_or};
@@ -25,13 +26,12 @@ pub(super) fn votes(reports: &[NodeReport]) -> Vec<Diagnosis> {
     }
     let majorities = regions.iter().filter(|(_, votes)| voters > 2 && 2 * **votes > voters);
     findings.extend(majorities.map(|(region, votes)| {
-        let told =
-            format!("region {region} holds {votes} of {voters} votes: without it nothing can be published");
+        let told = format!("region {region} holds {votes} of {voters}{REGION_MAJORITY}");
         // A single region is a choice. With nodes in other regions, the votes are misplaced.
         match reports.iter().any(|report| report.member.region != **region) {
             true => Subject::Votes.needs_human(
                 told,
-                "spread the votes over three regions, so that any one may go: `meridian member promote`, `demote`, `replace`",
+                "spread the votes over three regions, so that any one may go. A small third voter is enough: `meridian help two-regions`",
             ),
             false => Subject::Votes.warning(told, "add nodes in two more regions if its loss is to be survived"),
         }

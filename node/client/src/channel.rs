@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tokio::sync::OnceCell;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_TYPE, SERVER, TE};
-use tonic::codegen::http::{HeaderName, Request, Response, StatusCode};
+use tonic::codegen::http::{HeaderMap, HeaderName, Request, Response, StatusCode};
 use tonic::{Code, Status, transport};
 use tower::{BoxError, Service, ServiceExt as _};
 
@@ -52,10 +52,13 @@ impl Channel {
     }
 
     /// Succeeds with any answer, because even a refusal shows that the node is there.
-    pub(crate) async fn ask_health(self) -> Result<(), transport::Error> {
+    pub(crate) async fn ask_health(self) -> Result<HeaderMap, transport::Error> {
         // The prefix of an empty message.
         let body = Body::new("\0".repeat(5));
-        self.inner.oneshot(anonymous_call(HEALTH_CALL, body)).await.map(drop)
+        self.inner
+            .oneshot(anonymous_call(HEALTH_CALL, body))
+            .await
+            .map(|response| response.into_parts().0.headers)
     }
 
     async fn check(self, response: Response<Body>) -> Result<Response<Body>, BoxError> {

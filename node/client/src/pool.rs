@@ -28,6 +28,8 @@ pub(crate) struct Pool {
     hinted: Mutex<VecDeque<Arc<Peer>>>,
     /// The node that took this client's last change: the leader, or a member that forwarded it.
     leader: Mutex<Option<Arc<Peer>>>,
+    /// The nodes that have an earlier history than another one.
+    superseded: Mutex<Vec<Arc<Peer>>>,
 }
 
 /// Each usable node once, in the order to try them.
@@ -51,25 +53,47 @@ impl Pool {
             .into_iter()
             .map(|(endpoint, rank)| Arc::new(ResolvedEndpoint::new(endpoint, rank, dialer.clone(), resolver)))
             .collect();
-        Self { endpoints, dialer, hinted: Mutex::default(), leader: Mutex::default() }
+        Self {
+            endpoints,
+            dialer,
+            hinted: Mutex::default(),
+            leader: Mutex::default(),
+            superseded: Mutex::default(),
+        }
     }
 
     /// Orders the nodes, after a short wait for first DNS lookups. A preferred node that is due for a trial
     /// comes first.
     pub(crate) async fn round(&self, deadline: Instant) -> Round {
-        self.endpoints.iter().for_each(ResolvedEndpoint::refresh);
-        join_all(self.endpoints.iter().map(|resolved| resolved.first_look_up(deadline))).await;
+        self.look_up(deadline).await;
         // The order matters: a lookup may finish in between, and an endpoint must not miss both lists.
         let unresolved = self.unresolved();
         let (peers, limited) = self.order(Instant::now());
         Round { peers, unresolved, limited }
     }
 
+    pub(crate) async fn look_up(&self, deadline: Instant) {
+        self.endpoints.iter().for_each(ResolvedEndpoint::refresh);
+        join_all(self.endpoints.iter().map(|resolved| resolved.first_look_up(deadline))).await;
+    }
+
+    /// Leaves these nodes out of each round. A leader that is known only from a hint may be theirs, so it is forgotten.
+    pub(crate) fn set_superseded(&self, peers: Vec<Arc<Peer>>) {
+        if !peers.is_empty() {
+            self.set_leader(None);
+        }
+        *lock(&self.superseded) = peers;
+    }
+
     /// Returns the usable nodes, and the pause that ends first among the others.
     fn order(&self, now: Instant) -> (VecDeque<Arc<Peer>>, Option<Pause>) {
         let mut limited: Option<Pause> = None;
         let mut peers = Vec::new();
-        for peer in self.peers() {
+        let superseded = lock(&self.superseded).clone();
+        let is_superseded = |peer: &Arc<Peer>| superseded.iter().any(|it| Arc::ptr_eq(it, peer));
+        // A name may have lost its other addresses since.
+        let takes_all = superseded.is_empty() || self.peers().all(|peer| is_superseded(&peer));
+        for peer in self.peers().filter(|peer| takes_all || !is_superseded(peer)) {
             match peer.throttle.pause(now) {
                 None => peers.push((health_order(&peer, now), peer)),
                 Some(pause) if limited.as_ref().is_none_or(|first| pause.until < first.until) => {

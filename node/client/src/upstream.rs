@@ -1,5 +1,7 @@
 //! The stream through which an edge or an agent copies all state that its credential may read.
 
+mod survey;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,8 +14,10 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
+use self::survey::Survey;
 use crate::call::{Caller, any_request, downcast};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
+use crate::history::HeldRevision;
 use crate::peer::Peer;
 use crate::retry_policy::{AttemptError, classify};
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
@@ -59,6 +63,8 @@ pub enum UpstreamEvent {
 ///
 /// A node is stale if it sends nothing, or if its last answer to a [`FreshnessProver`] says so. If the first node
 /// is stale, its copy is held back for up to 2 s of search, because it may have a flag on that was stopped since.
+///
+/// A node also counts as stale if another endpoint, or the [copy](Upstream::holds), has a recovered history that it lacks.
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
     role: Role,
@@ -69,8 +75,10 @@ pub struct Upstream {
     /// The time of the stream's last message, or of its start.
     heard_at: Instant,
     check_at: Instant,
-    /// Whether the full copy has come, so that each further message shows that the node hears from a leader.
-    has_copy: bool,
+    /// The node's last revision, once its full copy has come. Each further message shows that it hears from a leader.
+    revision: Option<u64>,
+    held: HeldRevision,
+    survey: Survey,
     start: Start,
 }
 
@@ -118,15 +126,18 @@ pub struct FreshnessProver {
 
 impl Upstream {
     pub(crate) fn new(caller: Arc<Caller>, role: Role) -> Self {
+        let held = HeldRevision::default();
         Self {
-            stream: ReconnectingStream::new(caller.clone(), probe(caller, role)),
+            stream: ReconnectingStream::new(caller.clone(), probe(caller, role, held.clone())),
             role,
             connected: Arc::default(),
             stale_after: DEFAULT_STALE_AFTER,
             takes_patch: false,
             heard_at: Instant::now(),
             check_at: Instant::now(),
-            has_copy: false,
+            revision: None,
+            held,
+            survey: Survey::new(),
             start: Start::Unconnected,
         }
     }
@@ -141,6 +152,11 @@ impl Upstream {
     pub fn taking_patches(mut self) -> Self {
         self.takes_patch = true;
         self
+    }
+
+    /// Records the revision of the caller's copy, so that the upstream leaves the nodes of an earlier history.
+    pub fn holds(&self, revision: u64) {
+        self.held.raise(revision);
     }
 
     /// Returns a handle that tells when no node is fresh.
@@ -183,7 +199,7 @@ impl Upstream {
         let mut ask = Some(ask);
         let end = loop {
             let ask = || ask.take().expect("an attempt to connect ends the loop")();
-            let step = match self.check_start().await {
+            let step = match self.check_start().await.or_else(|| self.later_history()) {
                 Some(better) => Ok(Step::Move(better)),
                 None => self.stream.next(ask, &send, Some(self.check_at)).await,
             };
@@ -192,7 +208,7 @@ impl Upstream {
                     let endpoint = peer.endpoint.clone();
                     *lock(&self.connected) = Some(Connected { peer, staleness: Duration::ZERO });
                     self.heard_at = Instant::now();
-                    self.has_copy = false;
+                    self.revision = None;
                     if let Start::Unconnected = self.start {
                         self.start = Start::Checking { until: Instant::now() + FIRST_SEARCH_TIMEOUT };
                     }
@@ -200,10 +216,10 @@ impl Upstream {
                 }
                 Ok(Step::Message(message)) => {
                     self.heard_at = Instant::now();
-                    if self.has_copy {
+                    if self.revision.is_some() {
                         self.stream.set_stale(self.is_stale());
                     }
-                    self.has_copy |= message.position.is_some();
+                    self.revision = message.position.as_ref().map(|at| at.revision).or(self.revision);
                     return Ok(UpstreamEvent::Message(Box::new(message)));
                 }
                 Ok(Step::Idle) => {
@@ -237,9 +253,20 @@ impl Upstream {
         better.ok().flatten()
     }
 
+    fn later_history(&mut self) -> Option<Move> {
+        let own = self.stream.peer().upgrade()?;
+        let revision = self.revision?.max(self.held.get());
+        let to = self.survey.poll(&self.stream.caller, self.role, &own, revision)?;
+        Some(Move { to, reason: Reason::Stale })
+    }
+
     fn is_stale(&self) -> bool {
+        if self.revision.is_some_and(|revision| self.held.check(revision).is_err()) {
+            return true;
+        }
         let proved = lock(&self.connected).as_ref().map(|connected| connected.staleness);
-        self.heard_at.elapsed().max(proved.unwrap_or_default()) > self.stale_after
+        let excused = if self.revision.is_some() { Duration::ZERO } else { self.stream.transfer_time() };
+        self.heard_at.elapsed().saturating_sub(excused).max(proved.unwrap_or_default()) > self.stale_after
     }
 
     /// Closes the open stream, if any, and prefers other nodes for the next one.
@@ -375,9 +402,10 @@ async fn prove(
     caller.attempt(peer, Instant::now() + timeout, &request).await.map(downcast)
 }
 
-fn probe(caller: Arc<Caller>, role: Role) -> Probe {
+fn probe(caller: Arc<Caller>, role: Role, held: HeldRevision) -> Probe {
     Arc::new(move |peer| {
         let caller = caller.clone();
+        let held = held.clone();
         Box::pin(async move {
             let proof = prove(&caller, &peer, role, formats::STATE, false, caller.attempt_timeout).await?;
             if Duration::from_millis(proof.staleness_ms) > FRESH_WITHIN {
@@ -386,7 +414,7 @@ fn probe(caller: Arc<Caller>, role: Role) -> Probe {
                     proof.staleness_ms
                 )));
             }
-            Ok(())
+            held.check(proof.revision)
         })
     })
 }

@@ -16,6 +16,7 @@ use tonic::metadata::MetadataValue;
 
 use crate::call::{Caller, any_request, downcast, lost};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
+use crate::history::HeldRevision;
 use crate::peer::Peer;
 use crate::report::{ReportTask, Reporter};
 use crate::retry_policy::AttemptError;
@@ -80,9 +81,10 @@ pub struct Watch {
     is_patched: bool,
     /// The document of `since_version`, as the base for a patch.
     document: Option<Bytes>,
-    /// Doubles after each timeout, so that a large config eventually arrives over a slow link.
+    /// Doubles after each timeout, so that a config eventually arrives from a slow node, or through a proxy that buffers it.
     first_message_timeout: Duration,
     progress: Progress,
+    held_revision: HeldRevision,
     /// Ties the reports to the streams of this watch.
     client_id: u64,
     pub(crate) reporter: Reporter,
@@ -100,8 +102,20 @@ struct Progress {
     has_heartbeats: bool,
     /// The deadline for the next message.
     due: Option<Instant>,
+    /// The time of the first message's bytes, as far as `due` includes it.
+    excused: Duration,
     /// The last release that came.
     serves: Option<Release>,
+}
+
+impl Progress {
+    /// Moves the deadline by the time in which bytes were arriving. Returns whether it then lies ahead.
+    fn excuse(&mut self, transfer_time: Duration) -> bool {
+        let Some(due) = &mut self.due else { return false };
+        *due += transfer_time.saturating_sub(self.excused);
+        self.excused = transfer_time;
+        *due > Instant::now()
+    }
 }
 
 impl Watch {
@@ -114,7 +128,8 @@ impl Watch {
             stamp_interval_ms: HEARTBEAT_INTERVAL_MS,
             ..WatchConfigRequest::default()
         };
-        let probe = probe(caller.clone(), &message);
+        let held_revision = HeldRevision::default();
+        let probe = probe(caller.clone(), &message, held_revision.clone());
         Self {
             first_message_timeout: caller.attempt_timeout,
             stream: ReconnectingStream::new(caller, probe),
@@ -122,6 +137,7 @@ impl Watch {
             is_patched: false,
             document: None,
             progress: Progress::default(),
+            held_revision,
             client_id: fastrand::u64(1..),
             reporter: Reporter::default(),
             reports_applied: true,
@@ -223,6 +239,7 @@ impl Watch {
                 Step::Idle if self.progress.has_received => {
                     break self.stream.close(elsewhere("the node has stopped sending stamps"))?;
                 }
+                Step::Idle if self.progress.excuse(self.stream.transfer_time()) => {}
                 Step::Idle => {
                     let longest = MAX_FIRST_MESSAGE_TIMEOUT.max(self.stream.caller.attempt_timeout);
                     self.first_message_timeout = (self.first_message_timeout * 2).min(longest);
@@ -249,7 +266,9 @@ impl Watch {
     /// document.
     fn take(&mut self, mut message: WatchConfigUpdate) -> Option<Update> {
         if let Some(freshness) = &message.freshness {
-            self.stream.set_stale(!freshness.degraded.is_empty());
+            self.held_revision.raise(freshness.revision);
+            let is_superseded = self.held_revision.check(freshness.revision).is_err();
+            self.stream.set_stale(is_superseded || !freshness.degraded.is_empty());
         }
         let progress = &mut self.progress;
         let is_heartbeat =
@@ -295,7 +314,7 @@ impl Watch {
 
 /// Reads the config with a staleness limit, so that a stale node sends no document. The request names no version,
 /// because the guards would count it as a poller that has died.
-fn probe(caller: Arc<Caller>, watched: &WatchConfigRequest) -> Probe {
+fn probe(caller: Arc<Caller>, watched: &WatchConfigRequest, held: HeldRevision) -> Probe {
     let message = GetConfigRequest {
         project: watched.project.clone(),
         environment: watched.environment.clone(),
@@ -306,11 +325,13 @@ fn probe(caller: Arc<Caller>, watched: &WatchConfigRequest) -> Probe {
     let request = any_request(message, send);
     Arc::new(move |peer| {
         let (caller, request) = (caller.clone(), request.clone());
+        let held = held.clone();
         Box::pin(async move {
             match caller.attempt(&peer, Instant::now() + caller.deadline, &request).await {
                 Ok(response) => match downcast::<GetConfigResponse>(response).freshness {
                     Some(Freshness { degraded, .. }) if !degraded.is_empty() => Err(too_stale(degraded)),
-                    _ => Ok(()),
+                    Some(Freshness { revision, .. }) => held.check(revision),
+                    None => Ok(()),
                 },
                 // The node checks its staleness first.
                 Err(AttemptError::Final(Error::NotFound { reason, .. }))

@@ -296,6 +296,10 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
     }
     let connection = global.connect().await?;
     let client = &connection.clone().client()?;
+    // The first two compare by themselves, and `slo` can work without a cluster.
+    if !matches!(command, Command::Status(_) | Command::Publish(_) | Command::Slo(_)) {
+        client.prefer_latest_history().await;
+    }
     if matches!(command, Command::Follow(_) | Command::Mirror(mirror::MirrorCommand::Run { once: false, .. }))
     {
         run_unattended(connection.clone(), client, output)?;
@@ -345,7 +349,16 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
 
 /// Prepares a command that delivers changes until a signal ends it.
 fn run_unattended(connection: Connection, client: &Client, output: Output) -> Result<(), Exit> {
+    /// As often as an agent looks for a recovered history.
+    const COMPARISON_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
     output.never_block()?;
+    let comparing = client.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(COMPARISON_INTERVAL).await;
+            comparing.prefer_latest_history().await;
+        }
+    });
     tokio::spawn(connection.keep_loaded(client.clone(), move |reloaded| match reloaded {
         Reloaded::Token | Reloaded::Certificates => output.note(&reloaded.to_string()),
         Reloaded::Failed(_) => output.warn(&reloaded.to_string()),

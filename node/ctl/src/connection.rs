@@ -71,7 +71,9 @@ impl Connection {
 
 impl Global {
     pub async fn client(&self) -> Result<Client, Error> {
-        self.connect().await?.client()
+        let client = self.connect().await?.client()?;
+        client.prefer_latest_history().await;
+        Ok(client)
     }
 
     /// The options of [`Global::client`], for a caller that needs no renewal of its token.

@@ -161,14 +161,12 @@ pub fn service_with(
     let methods = methods::Methods::new(&offered, &sdks, &descriptor_sets)?;
 
     let bodies = Bodies::new(access.clone());
-    let routes =
-        Routes::new(bodies.guard(edges, |access, _, extensions| edge::authorize(access, extensions)))
-            .add_service(
-                HealthServer::new(HealthService::from_health_reporter(health))
-                    .max_decoding_message_size(MAX_SDK_REQUEST_BYTES),
-            )
-            .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES))
-            .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES));
+    let health = HealthServer::new(HealthService::from_health_reporter(health))
+        .max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
+    let routes = health::naming_history(Routes::new(health), state.member().cloned())
+        .add_service(bodies.guard(edges, |access, _, extensions| edge::authorize(access, extensions)))
+        .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES))
+        .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES));
 
     let routes = match state {
         Backend::Member(handle) => add_admin(routes, &bodies, handle),

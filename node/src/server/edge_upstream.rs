@@ -127,6 +127,7 @@ impl UpstreamSync {
     }
 
     async fn step(&mut self) {
+        self.upstream.holds(self.replica.catalog().view().revision);
         let news = tokio::select! {
             news = self.upstream.next(|| self.receiver.begin()) => news,
             () = self.new_token.notified() => return self.leave("the credential has changed"),

@@ -43,6 +43,22 @@ async fn watch_at_stale_node_moves_to_fresh_one_without_going_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn watch_with_recovered_history_takes_an_earlier_one_for_stale() {
+    let at = |revision| {
+        let freshness = Freshness { revision, ..Freshness::default() };
+        Ok(WatchConfigResponse { freshness: Some(freshness), not_modified: true, ..Default::default() })
+    };
+    let node = Node::start(Act::Serve);
+    let stream = node.pushes(&[1]);
+    let (config, _) = client([node.endpoint.clone()]).subscribe("shop", "live").wait(PATIENCE).init().await;
+    let mut alarm = config.stale_alarm();
+    node.will(Act::Say(stale(1)));
+    stream.send(at(180_000_000_000_000)).await.unwrap();
+    stream.send(at(90)).await.unwrap();
+    assert!(timeout(PATIENCE, alarm.changed()).await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn watch_behind_balancer_dials_anew_to_leave_stale_node() {
     let (own, fresh) = (Node::start(Act::Serve), Node::start(Act::Serve));
     let (stream, _rest) = (own.pushes(&[5]), fresh.pushes(&[6]));

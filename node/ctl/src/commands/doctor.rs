@@ -11,7 +11,7 @@ use meridian_client::proto::formats::PINS_STATE_VERSION;
 
 use super::environments;
 use super::status::outlook::{Outlook, warning};
-use super::status::status_error;
+use super::status::{histories, status_error};
 use crate::exit;
 use crate::global::Global;
 use crate::output::{Exit, Output};
@@ -31,8 +31,8 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
 }
 
 async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
-    let client = global.client().await?;
-    let status = client.cluster_status().await.map_err(status_error)?;
+    let client = global.connect().await?.client()?;
+    let status = histories::cluster_status(&client).await.map_err(status_error)?;
     let has_members = !status.nodes.is_empty();
     let mut diagnoses = of_cluster(status);
     if !has_members {

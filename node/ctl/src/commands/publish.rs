@@ -155,6 +155,7 @@ pub(crate) async fn publish(
     let trace = Trace::given_or_new(publish.traceparent);
     connection.options.traceparent = Some(trace.traceparent());
     let client = connection.client()?;
+    client.prefer_latest_history().await;
     let document = write::document(publish.format, input::document(&publish.file, publish.format)?);
     // Printed first, because the trace matters most when the publish fails.
     if publish.show_trace {

@@ -2,6 +2,7 @@
 //!
 //! A new column is one entry in [`STATUS_COLUMNS`]. Its value comes from the message `Node` in `admin.proto`.
 
+pub(super) mod histories;
 pub(super) mod outlook;
 mod unguarded;
 
@@ -79,7 +80,7 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
     let deadline = Instant::now() + timeout;
     let mut explain_at = Some(Instant::now() + SILENT_WAIT);
     let (status, is_healthy) = loop {
-        let status = client.cluster_status().await.map(Status::from);
+        let status = histories::cluster_status(client).await.map(Status::from);
         let is_healthy = status.as_ref().is_ok_and(Status::is_healthy);
         // A starting node fails in several ways, but a wrong token stays wrong.
         let is_final = status.as_ref().is_err_and(|error| !error.is_retryable());

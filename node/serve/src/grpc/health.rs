@@ -3,9 +3,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::http::HeaderValue;
+use axum::response::Response;
 use meridian_proto::admin::admin_service_server;
+use meridian_proto::formats::{HISTORY_METADATA, MISSES_MEMBER_METADATA};
+use meridian_replication::Handle;
+use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+use tower::util::MapResponseLayer;
 
 use super::{SdkService, Services, sdk_services};
 use crate::lifecycle::{Health, HealthError, NotServingError};
@@ -33,6 +39,23 @@ pub async fn report_health(services: Services) -> Result<(), Infallible> {
     }
     Serving::default().report(&reporter, &foreign).await;
     Ok(())
+}
+
+/// Lets a command compare the histories of its endpoints. That needs no token, because only one history may know it.
+pub(super) fn naming_history(health: Routes, member: Option<Handle>) -> Routes {
+    let Some(member) = member else { return health };
+    let name = move |mut response: Response| {
+        let view = member.catalog().view();
+        // A node that joins has no history yet.
+        if view.revision > 0 {
+            response.headers_mut().insert(HISTORY_METADATA, view.directory.version_floor().into());
+        }
+        if !member.hears_all_members() {
+            response.headers_mut().insert(MISSES_MEMBER_METADATA, HeaderValue::from_static("true"));
+        }
+        response
+    };
+    health.into_axum_router().route_layer(MapResponseLayer::new(name)).into()
 }
 
 impl Serving {

@@ -16,7 +16,7 @@ use futures::FutureExt as _;
 #[cfg(not(feature = "simulation"))]
 use futures::future::LocalBoxFuture;
 use meridian_replication::platform::{self, adopt};
-use meridian_replication::{FatalError, Handle, Options, PeerTls};
+use meridian_replication::{FatalError, Handle, Options, PeerTls, StartError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, timeout};
@@ -182,7 +182,8 @@ async fn run_with(
     levels.register(metrics.registry());
     let counter_errors = counters::register(metrics.registry());
     let backup_metrics = backup::schedule::Metrics::register(metrics.registry());
-    let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone());
+    let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone())
+        .with_budget(frontend.derived.clone());
 
     let console = http::console::Source::default();
     let metrics = Arc::new(metrics);
@@ -305,7 +306,10 @@ async fn run_with(
 
 fn is_rejection(fatal: &FatalError) -> bool {
     match fatal {
-        FatalError::Wiped(_) | FatalError::Removed { .. } | FatalError::NotLetIn(_) => true,
+        FatalError::Wiped(_)
+        | FatalError::Removed { .. }
+        | FatalError::Retired { .. }
+        | FatalError::NotLetIn(_) => true,
         FatalError::Storage(_) | FatalError::Raft(_) => false,
     }
 }
@@ -329,9 +333,13 @@ async fn start_replication(
 ) -> anyhow::Result<Handle> {
     let options = Options { tls, ..config.replication() };
     #[cfg(feature = "simulation")]
-    return meridian_replication::start(options, listener).await.context("cannot start");
+    let started = meridian_replication::start(options, listener).await;
     #[cfg(not(feature = "simulation"))]
-    backup::blocking(move || meridian_replication::start(options, listener)).await.context("cannot start")
+    let started = backup::blocking(move || meridian_replication::start(options, listener)).await;
+    match started {
+        Err(StartError::Rejected(fatal)) => Err(RejectedError(fatal).into()),
+        started => started.context("cannot start"),
+    }
 }
 
 /// Monitors a component that is stopped separately.

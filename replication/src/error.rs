@@ -98,6 +98,9 @@ pub enum StartError {
     /// The data directory, the log or a snapshot.
     #[error("{0}")]
     Storage(String),
+    /// A restart does not help.
+    #[error(transparent)]
+    Rejected(FatalError),
     /// A thread, a runtime or a socket could not be created.
     #[error("{what}")]
     Machine {
@@ -128,6 +131,11 @@ pub enum FatalError {
         /// Unix milliseconds.
         at_ms: u64,
     },
+    #[error(
+        "node {node_id} was removed from the cluster, which was recovered from node {recovered_id}: this node is retired. \
+         Keep its data directory, because `meridian recover changes` lists what only it has (`meridian help quorum-lost`)"
+    )]
+    Retired { node_id: u64, recovered_id: u64 },
     /// The cluster refused the join request for good.
     #[error("the cluster does not let this node in: {0}")]
     NotLetIn(String),

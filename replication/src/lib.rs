@@ -25,6 +25,7 @@ mod options;
 pub mod platform;
 mod raft;
 pub mod reads;
+mod recovery_mark;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod state;
@@ -46,6 +47,7 @@ pub use membership::roster::{Lag, Progress};
 pub use meridian_proto::admin::node::Service as ServiceState;
 pub use network::acceptor::AddressFilter;
 pub use network::drill::{Drill, DrillError};
+pub use network::identity::OTHER_DIRECTORY;
 pub use network::tls::{Authorities, PeerTls, TlsError, peer_name};
 pub use no_room::{HistorySize, NoRoom};
 pub use options::{Founder, Join, Options};

@@ -31,3 +31,5 @@ mod status;
 mod testing;
 mod wire;
 pub mod writes;
+
+pub use wire::audit_record;

@@ -52,7 +52,7 @@ pub(crate) fn parse_role(number: i32) -> Option<Role> {
 }
 
 /// A record with the hash of the chain up to it.
-pub(crate) fn audit_record(record: &Record, hash: &Hash) -> admin::AuditRecord {
+pub fn audit_record(record: &Record, hash: &Hash) -> admin::AuditRecord {
     let request_id = record.request_id.map(|id| uuid::Uuid::from_bytes(id.0).hyphenated().to_string());
     admin::AuditRecord {
         sequence: record.sequence,

@@ -2,7 +2,7 @@
 //!
 //! This command is not in `meridian-ctl`, because it also reads the data directory of a stopped node.
 
-mod tail;
+pub(super) mod tail;
 mod verify;
 
 use std::io::{self, Write as _};

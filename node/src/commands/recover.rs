@@ -12,13 +12,14 @@ use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Ve
 
 use super::continuation::Floor;
 
+mod changes;
 mod text;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Recover {
     #[command(subcommand)]
-    inspect: Option<RecoverCommand>,
+    read: Option<RecoverCommand>,
 
     /// Data directory of the stopped node to recover from
     #[arg(long, value_name = "DIR", required = true)]
@@ -46,11 +47,24 @@ enum RecoverCommand {
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
+    /// List the changes of a retired node that the recovered cluster may lack
+    ///
+    /// Prints audit records, oldest first. For a node that has not met the recovered one, it prints all of them.
+    #[command(after_help = "Example:\n  \
+        meridian recover changes --data-dir /var/lib/meridian")]
+    Changes {
+        /// Data directory of the stopped node
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
 }
 
 /// Returns the text to print. Must be called outside an async runtime.
 pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
-    if let Some(RecoverCommand::Inspect { data_dir }) = command.inspect {
+    if let Some(RecoverCommand::Changes { data_dir }) = &command.read {
+        return changes::list(&Stopped::open(data_dir)?, as_json);
+    }
+    if let Some(RecoverCommand::Inspect { data_dir }) = command.read {
         let stopped = Stopped::open(&data_dir)?;
         return Ok(match as_json {
             true => serde_json::to_string(stopped.inspection()).expect("numbers and texts have a JSON form"),

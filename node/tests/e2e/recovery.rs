@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use meridian_testing::Timers;
 
-use super::support::{JOIN_TOKEN, ManualCluster, meridian};
+use super::support::{JOIN_TOKEN, ManualCluster, Node, file, gates, http_get_with, meridian, until};
 
 /// Writes a stopped node's inspection to a file for `--survivor`.
 fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
@@ -58,6 +58,97 @@ fn recover_continues_from_longest_log() {
     let mut new = cluster.joiner(0, "r2", "voter", JOIN_TOKEN);
     new.start_ready();
     new.wait_serves("3");
+}
+
+/// Recovers the cluster from this stopped node, and starts it.
+fn recover_from(node: &mut Node) {
+    let line = ["recover", "--data-dir", node.data_dir.to_str().unwrap()];
+    let told = meridian(&line).fails(1, &["--confirm"]);
+    let phrase = told.split("--confirm \"").nth(1).unwrap().split('"').next().unwrap();
+    meridian(&[&line[..], &["--confirm", phrase]].concat()).ok();
+    node.start();
+}
+
+#[test]
+fn working_majority_retires_for_a_recovered_voter_and_keeps_its_changes() {
+    let mut cluster = ManualCluster::seeded(3, "1");
+    cluster.nodes[2].wait_serves("1");
+    cluster.nodes[2].stop();
+    let flags = file(gates(&[("checkout", true)]));
+    cluster.meridian(&["env", "create", "shop/east"]).ok();
+    cluster.meridian(&["publish", "shop/east", flags.path().to_str().unwrap(), "--format", "statsig"]).ok();
+    cluster.meridian(&["flag", "stop", "shop/east", "checkout", "--now", "--reason", "charges twice"]).ok();
+    cluster.nodes[1].meridian(&["get", "shop/east", "--linearizable"]).ok();
+
+    recover_from(&mut cluster.nodes[2]);
+    for (code, said) in [0, 1].map(|index| cluster.nodes[index].end()) {
+        assert!(
+            code == 2 && said.contains("recovered from node 3") && said.contains("charges twice"),
+            "{code}: {said}"
+        );
+    }
+    cluster.publish("2").ok();
+    cluster.nodes[2].kill();
+    let old = &cluster.nodes[0];
+    assert_eq!(old.refuses_start(&["this node is retired"]), 2);
+    let changes = meridian(&["recover", "changes", "--data-dir", old.data_dir.to_str().unwrap()]);
+    assert!(!changes.says(&["create-environment", "charges twice"]).contains("shop/live"));
+
+    // The recovery was a mistake.
+    for node in &mut cluster.nodes[..2] {
+        fs::remove_file(node.data_dir.join("retired")).unwrap();
+        node.timers = Timers::ELECTIONS;
+        node.start();
+    }
+    cluster.publish("3").ok();
+}
+
+#[test]
+fn recovered_learner_retires_no_majority_but_is_reported_and_preferred() {
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+    let mut learner = cluster.joiner(0, "r2", "learner", JOIN_TOKEN);
+    learner.start_ready();
+    learner.stop();
+    recover_from(&mut learner);
+    learner.wait_ready();
+    cluster.nodes.push(learner);
+    let [old, recovered] = &cluster.nodes[..] else { unreachable!() };
+
+    old.wait_counted("meridian_rival_nodes");
+    let check = old.meridian(&["status", "--check"]);
+    assert!(check.code == 10 && check.stdout.contains("because it is not a voter"), "{}", check.stdout);
+    let doctor = old.meridian(&["doctor"]).stdout;
+    assert!(doctor.contains("keep that node") && !doctor.contains("member remove"), "{doctor}");
+
+    // On a busy machine, a comparison can run out of time.
+    until("the status names both histories", || {
+        let check = cluster.meridian(&["status", "--check"]);
+        let both = format!(
+            "{} has the recovered one, which is shown here, and {}",
+            recovered.listen.grpc, old.listen.grpc
+        );
+        check.code == 10 && check.stdout.contains(&both) && check.stdout.contains("answered by node 2")
+    });
+    until("a publish goes to the recovered node", || cluster.publish("2").stderr.contains("two histories"));
+    recovered.wait_serves("2");
+
+    // The agent prefers the old node. It starts without a copy, and then with one of the recovered history.
+    let mut agent = cluster.agent(0, &cluster.endpoints(), &key);
+    let bearer = format!("authorization: Bearer {key}");
+    for document in ["3", "4"] {
+        recovered
+            .meridian(&["publish", "shop/live", file(document).path().to_str().unwrap(), "--format", "json"])
+            .ok();
+        agent.start_ready();
+        until("the agent follows the recovered node", || {
+            let path = "/v1/projects/shop/environments/live/config";
+            http_get_with(&agent.listen.http.to_string(), path, &[&bearer])
+                == Some((200, document.to_owned()))
+        });
+        agent.stop();
+    }
+    old.meridian(&["env", "create", "shop/east"]).ok();
 }
 
 #[test]

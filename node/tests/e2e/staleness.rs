@@ -105,5 +105,7 @@ fn voter_from_an_old_image_of_its_disk_is_reported_and_catches_up() {
     cluster.nodes[2].start();
     cluster.nodes[0].wait_says("the log of node 3 has gone back");
     cluster.nodes[2].wait_serves("2");
+    assert!(cluster.nodes[1].meridian(&["doctor"]).stdout.contains("node 3 has lost acknowledged entries"));
+    assert_eq!(cluster.nodes[0].metric(r#"meridian_raft_voter_lost_entries{node="3"}"#), Some(1.0));
     assert_eq!(cluster.nodes[0].metric("meridian_raft_restarts_total"), Some(0.0));
 }

@@ -53,6 +53,8 @@ FAULTS: list[tuple[str, dict]] = [
     ("DiskLow", {"disk_free_bytes": 2**31}),
     ("ReadOnly", {"read_only": 1}),
     ("SnapshotPostponed", {"snapshot_postponed": 1}),
+    ("TwoHistories", {"rival_nodes": 1}),
+    ("EntriesLost", {"raft_voter_lost_entries node=2": 1}),
     ("StreamsNearLimit", {"config_streams": 90}),
     ("Overloaded", {"admission_decisions_total limit=key outcome=refused": "0+9", "admission_delivery_waiting": 4}),
     ("LightClientsRefused", {REFUSALS("light", "key"): "0+1", REFUSALS("light", "total"): "0+1"}),

@@ -16,6 +16,11 @@ impl Handle {
         self.state.coordinator.roster().listed()
     }
 
+    /// Whether the other members have just answered this node, so that none of them runs a recovered history.
+    pub fn hears_all_members(&self) -> bool {
+        self.state.local.lookout.hears_all()
+    }
+
     /// Returns the progress of the other members by id. Empty unless this node leads.
     pub fn followers(&self) -> BTreeMap<u64, Progress> {
         if !self.state.raft.is_leader() {

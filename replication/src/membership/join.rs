@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Coordinator;
 use super::enrollment::{self, JoinError};
+use super::history::{Lookout, is_rival};
 use crate::error::FatalError;
 use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::peer::member_of;
@@ -51,6 +52,7 @@ pub(crate) struct LocalNode {
     /// The membership entry that this node asks for.
     pub(crate) member: Member,
     pub(crate) cluster: Arc<Coordinator>,
+    pub(crate) lookout: Lookout,
     /// The reasons why it has no membership yet, for the readiness check.
     pub(crate) waiting_for: Mutex<Vec<String>>,
     /// The progress of an incoming snapshot, for the readiness check.
@@ -136,10 +138,7 @@ fn standing(node: &LocalNode, staleness: Duration) -> Standing {
     if staleness > MAX_STALENESS {
         return Standing::Silent;
     }
-    // These two count only when the node joins.
-    let (wants_vote, forget_after_ms) = (known.wants_vote, known.forget_after_ms);
-    let own = Member { wants_vote, forget_after_ms, ..node.member.clone() };
-    if known == own { Standing::Member } else { Standing::Moved }
+    if known == known.moved_to(&node.member) { Standing::Member } else { Standing::Moved }
 }
 
 fn removed(node: &LocalNode, at_ms: u64) -> FatalError {
@@ -224,7 +223,8 @@ async fn diagnose_silence(node: &LocalNode) -> Outcome {
 
 type Answers = Vec<Result<proto::IdentifyResponse, IdentifyError>>;
 
-/// Sends `Identify` to a random sample of the seeds and known members.
+/// Sends `Identify` to a random sample of the seeds and known members. A member with a majority ignores another history,
+/// so that a rehearsal on a copy and the live cluster neither end nor join each other.
 pub(super) async fn identify_peers(node: &LocalNode) -> Answers {
     let mut addresses: BTreeSet<String> = node.cluster.join.seeds.iter().cloned().collect();
     addresses.extend(node.cluster.raft.membership().nodes().map(|(_, member)| member.peer_address.clone()));
@@ -232,7 +232,13 @@ pub(super) async fn identify_peers(node: &LocalNode) -> Answers {
     let mut addresses: Vec<String> = addresses.into_iter().collect();
     fastrand::shuffle(&mut addresses);
     addresses.truncate(MAX_PEERS_ASKED);
-    join_all(addresses.iter().map(|address| identify_peer(&node.cluster.peers, address))).await
+    let mut answers =
+        join_all(addresses.iter().map(|address| identify_peer(&node.cluster.peers, address))).await;
+    if node.cluster.raft.member(node.id).is_some() && !node.lookout.believes_rivals() {
+        let stored = node.cluster.raft.membership();
+        answers.retain(|answer| !answer.as_ref().is_ok_and(|answer| is_rival(stored.membership(), answer)));
+    }
+    answers
 }
 
 fn reported_removal(node: &LocalNode, answers: &Answers) -> Option<FatalError> {

@@ -33,7 +33,8 @@ pub(crate) async fn may_vote(peers: &Peers, node_id: u64, address: &str) -> Resu
     Ok(answer.node_id == node_id && certificate.is_some_and(|certificate| certificate.may_vote))
 }
 
-async fn identify(
+/// Like [`identify_peer`], and also returns the certificate.
+pub(crate) async fn identify(
     peers: &Peers,
     address: &str,
 ) -> Result<(proto::IdentifyResponse, Option<Certificate>), IdentifyError> {

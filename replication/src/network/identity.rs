@@ -16,6 +16,9 @@ const FROM_INCARNATION: &str = "meridian-from-incarnation";
 const TO: &str = "meridian-to";
 const TO_INCARNATION: &str = "meridian-to-incarnation";
 
+/// How a node refuses a call for an earlier incarnation. Released nodes say it only by these words.
+pub const OTHER_DIRECTORY: &str = "was known with another data directory";
+
 /// There is only one Raft group. The id leaves room for more.
 pub(crate) const GROUP_ID: u64 = 1;
 
@@ -148,7 +151,7 @@ impl IdentityCheck {
             Some(value) if value.as_bytes() == hex::encode(identity.incarnation).as_bytes() => named,
             Some(_) => {
                 return Err(Status::failed_precondition(format!(
-                    "node {} was known with another data directory: its disk was wiped or replaced",
+                    "node {} {OTHER_DIRECTORY}: it was recovered or restored, or its disk was wiped or replaced",
                     identity.node_id
                 )));
             }

@@ -8,6 +8,9 @@ use tokio::time::Instant;
 /// The heartbeats and the appends may each find the same loss, and more than once.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The follower is refilled within seconds, so the report must last until an operator looks.
+const REPORT_TIME: Duration = Duration::from_secs(24 * 3_600);
+
 #[derive(Debug)]
 pub(super) struct ReversionLog {
     node_id: u64,
@@ -17,6 +20,10 @@ pub(super) struct ReversionLog {
 impl ReversionLog {
     pub(super) fn new(node_id: u64) -> Self {
         Self { node_id, logged_at: Mutex::default() }
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.logged_at.lock().is_some_and(|at| at.elapsed() < REPORT_TIME)
     }
 
     pub(super) fn note(&self, lost_index: u64) {

@@ -10,7 +10,7 @@ use meridian_model::EnvironmentRef;
 use meridian_replication::offline::recovery::{
     IneligibleError, Inspection, Restore, Stopped, Verdict, judge, restore, verify,
 };
-use meridian_replication::{Founder, ReadError, Readiness};
+use meridian_replication::{Founder, Options, ReadError, Readiness};
 use tempfile::TempDir;
 
 use crate::support::{Cluster, TOKEN};
@@ -131,6 +131,47 @@ async fn recovery_interrupted_after_its_snapshot_is_finished_by_a_start() {
     cluster.served(1, &at, "1").await;
     cluster.publish(&at, "2").await;
     cluster.served(1, &at, "2").await;
+}
+
+/// The worst rehearsal: the copy runs at the address of its original.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovered_copy_and_restored_backup_retire_no_node() {
+    let (mut cluster, at) = with_shop(3).await;
+    cluster.ready(3).await;
+    cluster.stop(3).await;
+    let copied = TempDir::new().unwrap();
+    copy(cluster.disk(3), copied.path());
+    recover(copied.path(), judge(&inspect(copied.path()).await, &[]).unwrap()).await;
+    let backed_up = TempDir::new().unwrap();
+    let backup = cluster.up[&1].export().await.unwrap().path;
+    restored(backup, into(backed_up.path(), 3, cluster.founders[&3].clone())).await.unwrap();
+
+    cluster.start(3).await;
+    cluster.publish(&at, "1").await;
+    cluster.served(3, &at, "1").await;
+    // Only a restart shows that the others have heard from node 3 since this publish.
+    let hear = |cluster: &Cluster| [1, 2].map(|id| cluster.up[&id].hears_all_members());
+    cluster.stop(3).await;
+    cluster.until("node 3 is missed", async || hear(&cluster) == [false; 2]).await;
+    cluster.start(3).await;
+    cluster.until("node 3 is heard", async || hear(&cluster) == [true; 2]).await;
+
+    for (rehearsal, objection) in [(&copied, "an older copy"), (&backed_up, "no recovery")] {
+        cluster.stop(3).await;
+        cluster.start_with(Options { data_dir: rehearsal.path().to_owned(), ..cluster.options(3) }).await;
+        let objects = |cluster: &Cluster, id| {
+            cluster.up[&id].status().rivals.iter().any(|it| it.objection.contains(objection))
+        };
+        cluster.until(objection, async || objects(&cluster, 1)).await;
+        cluster.stop(2).await;
+        cluster.start(2).await;
+        cluster.until("a restarted node objects too", async || objects(&cluster, 2)).await;
+    }
+    cluster.stop(3).await;
+    cluster.start(3).await;
+    cluster.publish(&at, "2").await;
+    cluster.served(3, &at, "2").await;
+    cluster.until("the report ends", async || cluster.up[&1].status().rivals.is_empty()).await;
 }
 
 /// The owners of all files in a directory.

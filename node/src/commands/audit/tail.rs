@@ -73,11 +73,11 @@ fn columns([number, time, who, what, subject, version]: [&str; 6], outcome: &str
     format!("{number:<6}  {time:<23}  {who:<34}  {what:<18}  {subject:<20}  {version:<7}  {outcome}")
 }
 
-fn heading() -> String {
+pub(crate) fn heading() -> String {
     columns(["NO.", "TIME", "WHO", "WHAT", "TO WHAT", "VERSION"], "OUTCOME")
 }
 
-fn line(record: &AuditRecord) -> String {
+pub(crate) fn line(record: &AuditRecord) -> String {
     let who = match record.origin.as_str() {
         "" => record.actor.clone(),
         origin => format!("{} from {origin}", record.actor),
@@ -105,7 +105,7 @@ fn escape(text: &str) -> String {
     text.chars().map(shown).collect()
 }
 
-fn json_line(record: &AuditRecord) -> String {
+pub(crate) fn json_line(record: &AuditRecord) -> String {
     let AuditRecord { sequence, time_ms, actor, origin, action, project, subject, .. } = record;
     let AuditRecord { before_version, after_version, outcome, detail, request_id, hash, .. } = record;
     json!({

@@ -56,7 +56,7 @@ pub(super) fn recovered(verdict: &Verdict, continuation: Continuation) -> String
         "recovered: node {} is the only voter of cluster {}
 {}
 Next steps (`meridian help quorum-lost`):
-  1. Start this node.
+  1. Start this node at its old address. Keep all other old nodes off, and stop those that still run.
   2. Give each other machine a new id with `meridian init DIR --add`, and start it with an empty data directory.
 {LAST_STEPS}",
         verdict.node_id, verdict.cluster_id, continuation::text(continuation)

@@ -3,13 +3,15 @@
 //! Each step is durable before the next, and an interrupted recovery is repeated. The second cannot be undone.
 //!
 //! 1. The node votes for itself in a term above all that it has seen.
-//! 2. It gets a new incarnation, so that it and any old member that still runs refuse each other.
+//! 2. It gets a new incarnation, so that it and any old member that still runs refuse each other. It records the
+//!    old one first, by which those members recognise the recovery.
 //! 3. It gets a snapshot of its whole log at a [later revision](super::continuation), with this node as the
 //!    only member. That retires the ids of all other members.
 //! 4. Its log is purged. A start does that too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_proto::raft::Recovery;
 use openraft::storage::RaftLogStorage as _;
 
 use super::continuation::{Continuation, begin_log};
@@ -17,6 +19,8 @@ use super::eligibility::Verdict;
 use super::inspect::{LogPoint, Stopped};
 use super::owner::Owner;
 use super::{Error, wait};
+use crate::recovery_mark::Mark;
+use crate::storage::files;
 use crate::storage::log::LogStore;
 use crate::types::{Entry, EntryPayload, LeaderId, Membership, Vote};
 
@@ -50,11 +54,20 @@ impl Stopped {
         let own = self.applied.membership.membership().get_node(&node_id).cloned();
         let own = own.ok_or_else(|| Error(format!("node {node_id} is not a member of its own cluster")))?;
 
+        let recovery = Recovery {
+            node_id,
+            incarnation: own.incarnation.to_vec().into(),
+            last_index: last.index,
+            audit_sequence: self.disk.applied.state.directory().audit_head().sequence,
+        };
+
         let recovered = wait(async {
             // First, because the old peers refuse a node with a new incarnation.
             self.disk.store.require_room(&self.applied)?;
             let log = &mut self.disk.log;
             vote(log, node_id, term).await?;
+            files::remove_file(&Mark::Retired.path(self.disk.data_dir.path()))?;
+            Mark::Recovered.write(self.disk.data_dir.path(), &recovery)?;
             let incarnation = self.disk.data_dir.renew_incarnation()?;
             let alone = crate::Member { incarnation, wants_vote: false, forget_after_ms: None, ..own };
             let continuation = Continuation::after(&self.applied, min_version);

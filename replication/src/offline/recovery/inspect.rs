@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use meridian_model::audit::Link;
 use meridian_model::rollout::Step;
 use meridian_model::{Command, Mutation, Outcome};
 use meridian_proto::formats;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::owner::Owner;
 use super::{Error, wait};
+use crate::recovery_mark::Mark;
 use crate::state::applied::AppliedState;
 use crate::state::disk::Disk;
 use crate::storage::identity::DataDir;
@@ -146,6 +148,13 @@ impl Stopped {
 
     pub fn inspection(&self) -> &Inspection {
         &self.inspection
+    }
+
+    /// The audit records that the recovered cluster may lack. These are all of them, unless that cluster has retired this node.
+    pub fn unshared_audit(&self) -> impl Iterator<Item = &Link> {
+        let shared =
+            Mark::Retired.read(self.disk.data_dir.path()).map_or(0, |recovery| recovery.audit_sequence);
+        self.applied.state.directory().audit(shared).map(|(_, link)| link)
     }
 }
 

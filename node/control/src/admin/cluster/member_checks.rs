@@ -9,6 +9,7 @@ use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 use meridian_serve::observability::host_checks::{NodeFacts, diagnose};
 
 use super::facts::is_current;
+use super::fork_checks::{KEEP_IT, may_be_recovered};
 
 /// Returns the problems of each subject, or one line that it is fine.
 pub(super) fn diagnoses(reports: &[NodeReport], freshness: Freshness, now_ms: u64) -> Vec<Diagnosis> {
@@ -36,6 +37,9 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
             false => String::new(),
         };
         Some(match &report.status {
+            Err(problem) if may_be_recovered(reports, id) => {
+                Subject::Members.needs_human(format!("node {id}: {problem}"), KEEP_IT)
+            }
             Err(problem) => Subject::Members.needs_human(
                 format!("node {id}: {problem}"),
                 format!(

@@ -99,6 +99,20 @@ pub(super) const NODE_ALERTS: &[NodeAlert] = &[
         summary: "cannot write a snapshot, and its log keeps growing",
     },
     NodeAlert {
+        name: "MeridianTwoHistories",
+        expr: "max_over_time(meridian_rival_nodes[1m]) > 0",
+        lasts: "1m",
+        severity: PAGE,
+        summary: "has found another history of its cluster, so a stop may miss clients",
+    },
+    NodeAlert {
+        name: "MeridianEntriesLost",
+        expr: "meridian_raft_voter_lost_entries == 1",
+        lasts: "1m",
+        severity: TICKET,
+        summary: "has found that voter {{ or $labels.exported_node $labels.node }} has lost acknowledged entries",
+    },
+    NodeAlert {
         name: "MeridianStreamsNearLimit",
         expr: "meridian_config_streams > 0.8 * meridian_config_streams_limit",
         lasts: "15m",

@@ -43,6 +43,12 @@ impl Collector for Raft {
                 ConstGauge::new(values[index] as f64).encode(metric.encode_family(&labels)?)?;
             }
         }
+        let status = handle.status();
+        let help = "Addresses of members at which another history of this cluster answers";
+        out.gauge("meridian_rival_nodes", help, status.rivals.len() as f64)?;
+        let help = "1 for a day after this node, as the leader, has found that the voter lacks entries which it had acknowledged";
+        let reverted = status.reverted_voters.iter().map(|id| ([("node", id.to_string())], 1.0));
+        out.gauges("meridian_raft_voter_lost_entries", help, reverted)?;
         let Flushes { counts, sum } = handle.flushes();
         let seconds = FLUSH_MICROS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::INFINITY]);
         let buckets: Vec<(f64, u64)> = seconds.zip(counts).collect();

@@ -1,6 +1,6 @@
 //! Finds the document of each kept release on disk: in the newest snapshot, or in the log after it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_model::state::Changes;
@@ -17,6 +17,8 @@ pub(crate) struct DocumentIndex {
     snapshot: Option<SnapshotFile>,
     /// Documents that were published after the snapshot: at most two for each log entry.
     logged: BTreeMap<Digest, Logged>,
+    /// Documents that have lost their last release after the snapshot, in the order of the log. Some may be back.
+    dropped: Vec<Dropped>,
     pub(crate) count: u64,
     /// Size of all documents as they are stored now. The next snapshot needs no more for them, unless it rebuilds some.
     pub(crate) bytes: u64,
@@ -26,6 +28,12 @@ pub(crate) struct DocumentIndex {
 struct Logged {
     index: u64,
     bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Dropped {
+    index: u64,
+    digest: Digest,
 }
 
 /// The source of log entries.
@@ -54,8 +62,9 @@ const DOCUMENT_HEADER_BYTES: u64 = 44;
 
 impl DocumentIndex {
     pub(crate) fn of(snapshot: SnapshotFile) -> Self {
-        let (count, bytes) = (snapshot.digests().len() as u64, snapshot.documents_bytes());
-        Self { snapshot: Some(snapshot), logged: BTreeMap::new(), count, bytes }
+        let mut documents = Self::default();
+        documents.rebase(snapshot);
+        documents
     }
 
     pub(crate) fn snapshot(&self) -> Option<&SnapshotFile> {
@@ -73,18 +82,24 @@ impl DocumentIndex {
         for digest in &changes.dropped_documents {
             let logged = self.logged.remove(digest).map(|logged| logged.bytes);
             let bytes = logged.or_else(|| self.snapshot.as_ref()?.document_bytes(digest));
+            self.dropped.push(Dropped { index, digest: *digest });
             self.count -= 1;
             self.bytes = self.bytes.saturating_sub(bytes.unwrap_or(0));
         }
     }
 
     /// Switches to a newer snapshot of this member's own state, so that the log before it can go.
+    ///
+    /// Derives the figures anew, because the snapshot may store any document in another form than the last one did.
     pub(crate) fn rebase(&mut self, snapshot: SnapshotFile) {
-        for (digest, logged) in self.logged.extract_if(.., |_, logged| logged.index <= snapshot.index()) {
-            // Replaces the estimated size, so that the sum does not drift.
-            self.bytes =
-                (self.bytes + snapshot.document_bytes(&digest).unwrap_or(0)).saturating_sub(logged.bytes);
-        }
+        self.logged.retain(|_, logged| logged.index > snapshot.index());
+        self.dropped =
+            self.dropped.iter().copied().filter(|dropped| dropped.index > snapshot.index()).collect();
+        let dropped = BTreeSet::from_iter(self.dropped.iter().map(|dropped| &dropped.digest));
+        let outdated =
+            Vec::from_iter(dropped.into_iter().filter_map(|digest| snapshot.document_bytes(digest)));
+        self.count = (snapshot.digests().len() - outdated.len() + self.logged.len()) as u64;
+        self.bytes = snapshot.documents_bytes() - outdated.iter().sum::<u64>() + self.logged_bytes();
         self.snapshot = Some(snapshot);
     }
 
@@ -99,7 +114,11 @@ impl DocumentIndex {
         if !self.snapshot.as_ref().is_some_and(SnapshotFile::takes_patches) {
             return 0;
         }
-        self.bytes.saturating_sub(self.logged.values().map(|logged| logged.bytes).sum())
+        self.bytes.saturating_sub(self.logged_bytes())
+    }
+
+    fn logged_bytes(&self) -> u64 {
+        self.logged.values().map(|logged| logged.bytes).sum()
     }
 
     pub(crate) fn locate(&self, digest: &Digest) -> Option<Location> {

@@ -298,3 +298,6 @@ impl Store {
 fn rows_bytes(rows: u64, directory: &Directory) -> u64 {
     rows * ROW_BYTES + directory.id_list_bytes()
 }
+
+#[cfg(test)]
+mod tests;

@@ -151,6 +151,15 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     let flags = file(r#"{"checkout":true}"#);
     run(&format!("publish pay/live {} --format json", flags.path().display())).ok();
     let team = run("operator create team --role publisher --project pay").ok();
+    // More flags than the facts of a write list.
+    let poll = |state: &str, owner: &str| {
+        let flag = serde_json::json!({"state": state, "variants": {"on": true}, "defaultVariant": "on"});
+        let flags = serde_json::Map::from_iter((0..70).map(|number| (format!("f{number}"), flag.clone())));
+        let source = file(serde_json::json!({"flags": flags, "metadata": {"owner": owner}}).to_string());
+        run(&format!("mirror run pay/copy --from flagd --url {} --once", source.path().display()))
+    };
+    run("mirror add pay/copy --from flagd").ok();
+    poll("ENABLED", "payments").ok();
 
     let noise = |length| {
         format!("\"{}\"", String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(length)))
@@ -182,6 +191,8 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     });
     run("flag stop pay/live checkout --now --reason twice").ok();
     run("flag enable pay/live checkout").ok();
+    poll("DISABLED", "growth");
+    until("the mirror's switch-offs pass", || !run("get pay/copy").ok().contains("ENABLED"));
     run("rollback shop/live --to 1").ok();
     run("env set shop/live --keep-releases 2").ok();
     publish_when_there_is_room(&cluster, "3");
@@ -279,10 +290,10 @@ fn gigabyte_on_slow_disks_keeps_the_leader() {
         ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "250"),
         ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "350"),
     ];
-    publish_on_slow_disks(&ManualCluster::new(3).start_with(&default_timers), "2s", 16);
+    publish_on_slow_disks(&ManualCluster::new(3).start_with(&default_timers), "2s", 64);
 }
 
-/// Publishes until each node has filled so many files of its log, of 64 MiB each.
+/// Publishes until each node has filled so many files of its log, of 16 MiB each.
 fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
     let nodes = &cluster.nodes;
     cluster.seed_release("1");
@@ -295,7 +306,7 @@ fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
     let mut random = fastrand::Rng::with_seed(1);
     // It compresses to 3 MB.
     let noise = String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(4_100_000));
-    let publishes = (files << 26) / 3_000_000 + 1;
+    let publishes = (files << 24) / 3_000_000 + 1;
     for number in 1..=publishes {
         cluster.publish_within(&format!(r#"[{number},"{noise}"]"#), "2m").ok();
         assert_eq!(terms(nodes), first_terms, "after publish {number}");

@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// receives a snapshot, which a new one would restart.
 const MAX_LOG_BYTES: u64 = 1 << 30;
 
-/// The same bound for small entries, each of which takes 200 bytes of memory. Ticks alone reach it in six days.
+/// The same bound for small entries, each of which takes 200 bytes of memory.
 const MAX_LOG_ENTRIES: u64 = 500_000;
 
 /// Each member draws its share of both bounds, so that equal members do not write snapshots together.

@@ -175,7 +175,7 @@ async fn damaged_newest_snapshot_costs_nothing_after_a_purge() {
     handle.state.peers.sending.note(u64::MAX);
     publish(&handle, 4_000_000, 5).await;
     let older = handle.export().await.unwrap().revision;
-    publish(&handle, 4_000_000, 20).await;
+    publish(&handle, 4_000_000, 5).await;
     handle.export().await.unwrap();
     until("the log is purged", || handle.state.store.usage.stats().first_index > 0).await;
     assert_eq!(handle.state.store.usage.stats().first_index, older + 1);
@@ -184,7 +184,7 @@ async fn damaged_newest_snapshot_costs_nothing_after_a_purge() {
     let snapshots = || newest_first(&handle.state.store.dirs.snapshots).unwrap();
     fs::write(&snapshots()[0], "damaged").unwrap();
     let restarted = start(temp.path()).unwrap();
-    assert_releases(&restarted, 25).await;
+    assert_releases(&restarted, 10).await;
     until("there are two snapshots again", || restarted.state.store.has_fallback()).await;
     restarted.stop().await;
 
@@ -201,12 +201,12 @@ async fn failed_snapshot_raises_an_alarm_and_is_retried() {
     fs::remove_dir(dir).unwrap();
     // A file system without free blocks.
     std::os::unix::fs::symlink("/proc", dir).unwrap();
-    publish(&handle, 4_000_000, 17).await;
+    publish(&handle, 4_000_000, 5).await;
     until("the alarm is raised", || handle.storage().snapshot_postponed).await;
     let refused = handle.export().await.unwrap_err().to_string();
     assert!(refused.contains("free space"), "{refused}");
     publish(&handle, 100, 1).await;
-    assert_releases(&handle, 18).await;
+    assert_releases(&handle, 6).await;
     assert!(handle.readiness().is_ready());
 
     fs::remove_file(dir).unwrap();

@@ -50,6 +50,7 @@ use self::tail::Tail;
 use self::usage::Extent;
 use self::writer::Engine;
 use super::Error;
+use super::space::{MAX_CHUNK_BYTES, Space};
 use crate::trace::Step;
 use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
 
@@ -82,14 +83,14 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     /// A small disk gets small chunks, because a purge frees only whole ones.
-    pub(crate) fn on(space: super::space::Space) -> Self {
+    pub(crate) fn on(space: Space) -> Self {
         Self { chunk_bytes: space.chunk_bytes() as usize, ..Self::default() }
     }
 }
 
 impl Default for Bounds {
     fn default() -> Self {
-        Self { chunk_bytes: 64 << 20, cache_bytes: 64 << 20, tail_bytes: 8 << 20 }
+        Self { chunk_bytes: MAX_CHUNK_BYTES, cache_bytes: MAX_CHUNK_BYTES, tail_bytes: 8 << 20 }
     }
 }
 

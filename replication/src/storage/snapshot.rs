@@ -150,7 +150,7 @@ impl SnapshotDir {
     /// Fails unless so many bytes leave a margin, because a member without room for its log is read-only.
     pub(crate) fn require_room(&self, bytes: u64) -> Result<(), Error> {
         let space = Space::measure(&self.dir)?;
-        space.require(&self.dir, bytes + space.chunk_bytes())
+        space.require(&self.dir, bytes + space.margin_bytes())
     }
 
     /// The newest intact snapshot. Sets damaged ones aside on the way.

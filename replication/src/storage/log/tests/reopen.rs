@@ -30,6 +30,26 @@ async fn acknowledged_writes_survive_a_crash() {
     append(&mut reopened, entries(3, 121..=121, 200)).await.unwrap();
 }
 
+/// Releases up to 0.4.0 wrote files of 64 MiB.
+#[tokio::test]
+async fn log_with_larger_files_opens_and_frees_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open_with(dir.path(), Bounds { chunk_bytes: 4 * SMALL.chunk_bytes, ..SMALL });
+    append(&mut store, entries(1, 0..=109, 200)).await.unwrap();
+    drop(store);
+    let larger = chunks(dir.path());
+    assert!(larger.iter().all(|file| file.metadata().unwrap().len() > 2 * SMALL.chunk_bytes as u64));
+
+    let mut store = open(dir.path());
+    append(&mut store, entries(1, 110..=149, 200)).await.unwrap();
+    assert_eq!(all(&store).await, entries(1, 0..=149, 200));
+    store.purge(id(1, 119)).await.unwrap();
+    store.sync().await.unwrap();
+    drop(store);
+    assert!(!larger.iter().any(|file| file.exists()));
+    assert_eq!(all(&open(dir.path())).await, entries(1, 120..=149, 200));
+}
+
 #[tokio::test]
 async fn a_commit_gets_into_the_file_without_another_write() {
     let dir = tempfile::tempdir().unwrap();

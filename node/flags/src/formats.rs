@@ -188,6 +188,7 @@ pub mod rule {
         STOP_GUESSED = meridian_proto::rule::STOP_GUESSED;
         STOP_INVERTED = "stop/inverted";
         STOP_LAYER = "stop/layer";
+        STOP_NO_FLAG = "stop/no-flag";
         STOP_NONE = meridian_proto::rule::STOP_NONE;
         STOP_NOT_RESUMED = "stop/not-resumed";
         STOP_RESTORED = "stop/after-restore";
@@ -285,6 +286,8 @@ impl fmt::Display for Finding {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     findings: Vec<Finding>,
+    /// False only if no flag declares a safe value.
+    pub has_safe_values: bool,
 }
 
 impl Report {

@@ -9,12 +9,14 @@ mod conditions;
 mod edit;
 mod error;
 mod index;
-mod nested;
+pub(crate) mod nested;
+mod outline;
 pub mod payload;
 mod resume;
 mod rewording;
 pub(crate) mod safe_value;
 pub(crate) mod scan;
+mod stamps;
 pub(crate) mod stop;
 pub(crate) mod switch;
 pub(crate) mod text;
@@ -26,12 +28,16 @@ pub use check::{check, effect};
 pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
 pub use index::Index;
-pub use resume::{Resumption, names_switch, published_in};
+pub use nested::why_no_flag;
+pub use resume::{Resumption, published_in};
 pub use rewording::{Content, Rewording};
-pub use stop::{STOP_RECORD, SafeValue, Stop, abandonment, is_inverted, is_running_experiment, stopped};
+pub use safe_value::removed_safe_values;
+pub use stop::{
+    STOP_RECORD, SafeValue, Stop, abandonment, is_inverted, is_running_experiment, stopped, without_record,
+};
 pub use value::{
-    ObjectValue, changed_ids, changed_values, differs_in_value, edit_between, has_other_form, short_value,
-    with_change,
+    ObjectValue, changed_ids, changed_values, differs_in_value, differs_only_in_switch, edit_between,
+    has_other_form, short_value, with_change,
 };
 
 pub use crate::formats::graph::{Connection, Id, REST, Type};

@@ -145,6 +145,36 @@ impl<'a> Node<'a> {
         Self(json.trim_ascii())
     }
 
+    /// The value that `text` begins with.
+    pub(crate) fn leading(text: &'a str) -> Option<Self> {
+        let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
+        Some(Self(value.get()))
+    }
+
+    /// The object or array that `text` begins with. `value_bytes` gets the key of each entry, if it has one, and the text
+    /// from its value on. It returns the length of that value, and so need not parse one that it knows.
+    pub(crate) fn leading_container(
+        text: &'a str,
+        mut value_bytes: impl FnMut(Option<&str>, &'a str) -> Option<usize>,
+    ) -> Option<Self> {
+        let after =
+            |rest: &'a str, mark: char| Some(rest.trim_ascii_start().strip_prefix(mark)?.trim_ascii_start());
+        let has_keys = text.starts_with('{');
+        let (mut separator, end) = if has_keys { ('{', '}') } else { ('[', ']') };
+        let mut rest = after(text, separator).filter(|inside| inside.starts_with(end)).unwrap_or(text);
+        while !rest.starts_with(end) {
+            rest = after(rest, std::mem::replace(&mut separator, ','))?;
+            let mut key = None;
+            if has_keys {
+                let quoted = Self::leading(rest)?;
+                key = Some(quoted.string()?);
+                rest = after(&rest[quoted.0.len()..], ':')?;
+            }
+            rest = rest[value_bytes(key.as_deref(), rest)?..].trim_ascii_start();
+        }
+        Some(Self(&text[..=text.len() - rest.len()]))
+    }
+
     /// Its position in the text that it was read from.
     pub(crate) fn span_in(self, whole: &[u8]) -> std::ops::Range<usize> {
         let start = self.0.as_ptr().addr() - whole.as_ptr().addr();

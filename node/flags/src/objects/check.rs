@@ -7,9 +7,8 @@ use meridian_model::Shown;
 
 use super::scan::is_rest;
 use super::stop::{SafeValue, has_record};
-use super::text::entries;
 use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Type};
-use crate::formats::json::Node;
+use crate::formats::json::{Node, find};
 use crate::formats::path::Path;
 use crate::formats::{self, Finding, Options, dialect, rule, slips};
 
@@ -42,7 +41,7 @@ pub fn check(
     if edited.len() > formats::max_checked_bytes(format) {
         validate(&edited, &|_| false)?;
     }
-    let new = Index::new(format, edited.clone())?;
+    let new = old.edited(edited.clone())?;
     let is_written = |id: &Id, change: &Change| match change {
         // This brings back what a record holds, which no validation has read.
         Change::Switch(true) | Change::Resume(_) => {
@@ -64,13 +63,9 @@ pub fn check(
         warnings = found?;
         warnings.extend(crate::rules::warnings(old, &new, &written, &warnings));
         warnings.extend(lookalikes(old, &new, &written));
+        warnings.extend(super::removed_safe_values(old, &new));
     }
     warnings.extend(opens(old, &new, changes));
-    let kept = changes.iter().filter_map(|(id, change)| match change {
-        Change::Reword(rewording) => rewording.warning(&new, id),
-        _ => None,
-    });
-    warnings.extend(kept.take(MAX_OPENS));
     Ok((new, warnings))
 }
 
@@ -185,7 +180,8 @@ impl<'a> Scope<'a> {
             users.into_iter().map(|reference| &*reference.from).chain(written.iter().copied()).collect();
         let list = |of_type: &Type| {
             let key = of_type.item_key()?;
-            let items = entries(Node::checked(new.document()).member(of_type.map()?)?, Some(key));
+            let root = new.root();
+            let items = root.entries_of(find(&root.entries(), of_type.map()?)?, Some(key));
             Some((*of_type, items.into_iter().map(|(name, _)| of_type.id(&name)).collect()))
         };
         Self { old, ids, lists: new.format().types().iter().filter_map(list).collect() }

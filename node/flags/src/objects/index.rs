@@ -3,47 +3,65 @@
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
+use std::slice::from_ref;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use meridian_model::bounds::max_derived_bytes;
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
-use sha2::{Digest as _, Sha256};
+use sha2::Digest as _;
 
 use super::nested::{self, Nested};
-use super::scan::{Condition, Scan};
+use super::outline::{Outline, Outlined};
+use super::scan::{Condition, Scan, Trace};
+use super::stamps::Stamps;
 use super::text::{Layout, splice};
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
 use crate::formats::dialect;
 use crate::formats::json::Node;
 
 #[derive(Debug)]
+#[cfg_attr(test, derive(PartialEq))]
 pub struct Index {
     format: Format,
     document: Bytes,
+    outline: Outline,
     /// Sorted by id.
     objects: Vec<Object>,
+    /// One for each of the `objects`.
+    traces: Vec<Trace>,
     /// Found on demand, because few operators name one.
     nested: OnceLock<Vec<Nested>>,
     rest: Object,
-    rest_source: String,
+    pub(super) rest_source: String,
     /// Sorted by `from`.
     references: Vec<Reference>,
     /// Positions in `references`, sorted by `to`.
     incoming: Vec<usize>,
     pub(super) conditions: HashMap<Box<str>, Condition>,
-    /// For each id and each `TYPE/*`, the sum of the hashes of its objects and references.
-    stamps: HashMap<Id, u128>,
+    stamps: Stamps,
     size_bytes: usize,
 }
 
 impl Index {
     /// Indexes a document that is JSON.
     pub fn new(format: Format, document: Bytes) -> Result<Self, TooManyObjects> {
+        Self::scan(format, document, None)
+    }
+
+    /// Equals [`Self::new`] for another document of this format, and scans only the objects that differ.
+    pub fn edited(&self, document: Bytes) -> Result<Self, TooManyObjects> {
+        Self::scan(self.format, document, Some(self))
+    }
+
+    fn scan(format: Format, document: Bytes, earlier: Option<&Self>) -> Result<Self, TooManyObjects> {
+        let node = Node::checked(&document);
+        let outline = Outline::new(format, node, earlier.map(Self::root));
         let Scan { mut objects, mut references, conditions, rest_digest, rest_source, .. } =
-            Scan::new(format, &document)?;
-        objects.sort_by(|a, b| a.id.cmp(&b.id));
+            Scan::new(format, &document, Outlined { node, outline: &outline }, earlier)?;
+        objects.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
+        let (objects, traces): (Vec<_>, Vec<_>) = objects.into_iter().unzip();
         references.sort_by(|a, b| a.from.cmp(&b.from));
         let mut incoming = Vec::from_iter(0..references.len());
         incoming.sort_by_key(|position| &references[*position].to);
@@ -57,18 +75,29 @@ impl Index {
             is_stopped: false,
             span: 0..0,
         };
-        let stamps = stamps(objects.iter().chain([&rest]), &references);
+        let mut stamps = earlier.map(|earlier| earlier.stamps.clone()).unwrap_or_default();
+        let old_objects = earlier.map(Self::objects).unwrap_or_default();
+        let old_rest = earlier.map(|earlier| from_ref(&earlier.rest)).unwrap_or_default();
+        let old_references = earlier.map(Self::references).unwrap_or_default();
+        stamps.replace_objects(without_equal_ends(old_objects, &objects, is_same_object));
+        stamps.replace_objects([old_rest, from_ref(&rest)]);
+        stamps.replace_references(without_equal_ends(old_references, &references, Reference::eq));
         /// An entry with its allocations and its share of the tables.
         const ENTRY_BYTES: usize = 128;
-        let texts = (stamps.keys().map(|id| 2 * id.len()))
+        let texts = (stamps.ids().map(|id| 2 * id.len()))
             .chain(references.iter().map(|reference| reference.path.len()))
             .chain(conditions.keys().map(|key| key.len()));
-        let size_bytes =
-            document.len() + rest_source.len() + texts.map(|bytes| bytes + ENTRY_BYTES).sum::<usize>();
+        let size_bytes = document.len()
+            + rest_source.len()
+            + outline.size_bytes()
+            + traces.iter().map(|trace| size_of::<Trace>() + trace.condition_keys.len()).sum::<usize>()
+            + texts.map(|bytes| bytes + ENTRY_BYTES).sum::<usize>();
         Ok(Self {
             format,
             document,
+            outline,
             objects,
+            traces,
             nested: OnceLock::new(),
             rest,
             rest_source,
@@ -126,12 +155,13 @@ impl Index {
         let prefix = format!("{id}.");
         let from_first = &all[all.partition_point(|nested| *nested.object.id < *prefix)..];
         let below = from_first.iter().take_while(move |nested| nested.object.id.starts_with(&prefix));
-        below.filter(move |nested| *nested.owner() == *id).map(|nested| &nested.object)
+        below
+            .filter(move |nested| self.owner(&nested.object.id).as_deref() == Some(id))
+            .map(|nested| &nested.object)
     }
 
     pub(super) fn nested(&self, id: &str) -> Option<&Nested> {
-        let all = id.contains('.').then(|| self.all_nested())?;
-        Some(&all[all.binary_search_by_key(&id, |nested| &nested.object.id).ok()?])
+        nested::get(self, id)
     }
 
     pub(super) fn all_nested(&self) -> &[Nested] {
@@ -143,6 +173,21 @@ impl Index {
             return Some(&self.rest);
         }
         Some(&self.objects[self.objects.binary_search_by_key(&id, |object| &object.id).ok()?])
+    }
+
+    pub(super) fn root(&self) -> Outlined<'_> {
+        Outlined { node: Node::checked(&self.document), outline: &self.outline }
+    }
+
+    /// `None` also for an id that a list has twice, because the references of the two are mixed.
+    pub(super) fn traced(&self, id: &str) -> Option<(&Object, &Trace)> {
+        let position = self.objects.partition_point(|object| *object.id < *id);
+        let has_id = |position: usize| self.objects.get(position).is_some_and(|object| *object.id == *id);
+        (has_id(position) && !has_id(position + 1)).then(|| (&self.objects[position], &self.traces[position]))
+    }
+
+    pub(super) fn has_text(&self, span: &Range<usize>, value: Node<'_>) -> bool {
+        self.document[span.clone()] == *value.text().as_bytes()
     }
 
     /// The object's text in the document.
@@ -209,7 +254,8 @@ impl Index {
 
     /// The sorted ids of the objects that only one index has, or that have another digest.
     pub fn differing<'a>(&'a self, other: &'a Self) -> Vec<&'a Id> {
-        let ids = self.objects.iter().chain(&other.objects).chain([&self.rest]).map(|object| &object.id);
+        let objects = without_equal_ends(&self.objects, &other.objects, is_same_object);
+        let ids = objects.into_iter().flatten().chain([&self.rest]).map(|object| &object.id);
         BTreeSet::from_iter(ids.filter(|id| self.differs(other, id))).into_iter().collect()
     }
 
@@ -221,7 +267,7 @@ impl Index {
     /// exactly if they agree in these. `TYPE/*` mentions all ids of a type.
     pub fn stamp(&self, mentions: &[Id]) -> u128 {
         let stamp = |id: &Id| self.stamps.get(id).or_else(|| self.stamps.get(&self.owner(id)?));
-        mentions.iter().filter_map(stamp).fold(0, |sum, stamp| sum.wrapping_add(*stamp))
+        mentions.iter().filter_map(stamp).fold(0, u128::wrapping_add)
     }
 
     /// The keys of `condition_map` that an object names, once for each place.
@@ -255,28 +301,16 @@ impl Index {
     }
 }
 
-fn stamps<'a>(objects: impl Iterator<Item = &'a Object>, references: &[Reference]) -> HashMap<Id, u128> {
-    let hash = |parts: &[&[u8]]| {
-        // UTF-8 never has this byte.
-        let hash =
-            parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part).chain_update([0xff]));
-        u128::from_le_bytes(*hash.finalize().first_chunk().expect("SHA-256 has 32 bytes"))
-    };
-    let (mut by_id, mut by_type) = (HashMap::<Id, u128>::new(), [0_u128; Type::NAMED.len()]);
-    let mut add = |id: &Id, hash: u128| {
-        let of_type = Type::split(id).map(|(of_type, _)| &mut by_type[of_type as usize]);
-        for sum in of_type.into_iter().chain([by_id.entry(id.clone()).or_default()]) {
-            *sum = sum.wrapping_add(hash);
-        }
-    };
-    objects.for_each(|object| add(&object.id, hash(&[object.id.as_bytes(), &object.digest.0])));
-    for Reference { from, connection, to, path } in references {
-        let hash = hash(&[from.as_bytes(), &[*connection as u8], to.as_bytes(), path.as_bytes()]);
-        add(from, hash);
-        add(to, hash);
-    }
-    by_id.extend(Type::NAMED.map(|of_type| (of_type.id("*"), by_type[of_type as usize])));
-    by_id
+fn is_same_object(one: &Object, other: &Object) -> bool {
+    one.digest == other.digest && one.id == other.id
+}
+
+/// What is left of two lists without their common beginning and their common end.
+fn without_equal_ends<'a, T>(one: &'a [T], other: &'a [T], is_same: fn(&T, &T) -> bool) -> [&'a [T]; 2] {
+    let first = one.iter().zip(other).take_while(|(a, b)| is_same(a, b)).count();
+    let [one, other] = [&one[first..], &other[first..]];
+    let last = one.iter().rev().zip(other.iter().rev()).take_while(|(a, b)| is_same(a, b)).count();
+    [one, other].map(|list| &list[..list.len() - last])
 }
 
 fn equal_range<'a, T>(sorted: &'a [T], id: &str, key: impl Fn(&'a T) -> &'a Id) -> &'a [T] {
@@ -301,3 +335,6 @@ fn reach<'a, I: Iterator<Item = &'a Reference>>(
     }
     found
 }
+
+#[cfg(test)]
+mod tests;

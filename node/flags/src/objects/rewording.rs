@@ -90,7 +90,7 @@ impl Rewording {
     }
 
     /// Tells the operator that the switch in a text has not counted.
-    pub(super) fn warning(&self, new: &Index, id: &Id) -> Option<Finding> {
+    pub(crate) fn warning(&self, new: &Index, id: &Id) -> Option<Finding> {
         let (Content::Text(json), None) = (&self.content, self.active) else { return None };
         let object = new.get(id)?;
         let given = Position::of(object.of_type, Node::checked(json))? == Position::On;
@@ -114,7 +114,7 @@ pub(super) fn with_new_segments(
     if new.is_empty() || others.iter().all(|(_, change)| kind(change).is_none()) {
         return Ok(None);
     }
-    Ok(Some(Index::new(index.format(), edit(index, &Vec::from_iter(new.into_iter().cloned()))?)?))
+    Ok(Some(index.edited(edit(index, &Vec::from_iter(new.into_iter().cloned()))?)?))
 }
 
 /// A new flag with the members that the operator has given.

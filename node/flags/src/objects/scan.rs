@@ -1,4 +1,6 @@
 //! Collects the objects and references that a format's `scan` finds, within the bounds of an index.
+//!
+//! A scan takes an object from an earlier index if all that it has read of that object is the same.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -9,11 +11,13 @@ use std::sync::Arc;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_DOCUMENT_BYTES, MAX_OBJECTS, MAX_REFERENCES};
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
+use meridian_proto::documents::ItemKey;
 use sha2::{Digest as _, Sha256};
 
+use super::outline::Outlined;
 use super::switch::Position;
-use super::text::rewrite;
-use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
+use super::text::rewrite_entries;
+use super::{Connection, Id, Index, Object, REST, Reference, TooManyObjects, Type};
 use crate::formats::dialect;
 use crate::formats::json::{Kind, Members, Node};
 
@@ -21,7 +25,7 @@ use crate::formats::json::{Kind, Members, Node};
 const MAX_PATH_BYTES: usize = 32 << 20;
 
 /// An entry of the map of shared conditions.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Condition {
     pub(crate) span: Range<usize>,
     pub(crate) digest: Digest,
@@ -30,11 +34,25 @@ pub(crate) struct Condition {
     pub(crate) links: Arc<[(Connection, Id)]>,
 }
 
-#[derive(Default)]
+/// What the scan of an object has read besides its text, and what it has found besides the object.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Trace {
+    /// Its position in a list, which the paths of its references have.
+    item: Option<usize>,
+    /// The keys of the conditions that it names, as JSON, one on each line.
+    pub(super) condition_keys: Box<str>,
+    /// It has found the first so many references from the object. Others come from other parts of the document.
+    references: usize,
+}
+
 pub(crate) struct Scan<'a> {
     pub(crate) document: &'a [u8],
+    root: Outlined<'a>,
+    earlier: Option<&'a Index>,
     path_bytes: usize,
-    pub(super) objects: Vec<Object>,
+    /// The references from here on are those of the next object.
+    first_reference: usize,
+    pub(super) objects: Vec<(Object, Trace)>,
     pub(crate) references: Vec<Reference>,
     pub(crate) conditions: HashMap<Box<str>, Condition>,
     pub(crate) rest_digest: Sha256,
@@ -48,6 +66,9 @@ pub(crate) struct Extras<'a> {
     pub(crate) kind: Option<Cow<'a, str>>,
     /// Has the digests of the object's conditions.
     pub(crate) conditions: Sha256,
+    /// As in [`Trace`].
+    pub(crate) condition_keys: String,
+    pub(crate) item: Option<usize>,
 }
 
 /// Whether a top-level member belongs to `rest`.
@@ -59,18 +80,32 @@ pub(super) fn is_rest(format: Format, key: &str) -> bool {
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(format: Format, document: &'a [u8]) -> Result<Self, TooManyObjects> {
-        let (root, mut scan, mut parts) =
-            (Node::checked(document), Self { document, ..Self::default() }, Vec::new());
+    pub(super) fn new(
+        format: Format,
+        document: &'a [u8],
+        root: Outlined<'a>,
+        earlier: Option<&'a Index>,
+    ) -> Result<Self, TooManyObjects> {
+        let mut scan = Self {
+            document,
+            root,
+            earlier,
+            path_bytes: 0,
+            first_reference: 0,
+            objects: Vec::with_capacity(earlier.map_or(0, |earlier| earlier.objects().len())),
+            references: Vec::new(),
+            conditions: HashMap::new(),
+            rest_digest: Sha256::new(),
+            rest_source: String::new(),
+        };
+        let parts = root.entries();
+        let root = root.node;
         if root.kind() != Kind::Object {
             scan.rest_digest.update(root.text());
             return Ok(Self { rest_source: root.text().to_owned(), ..scan });
         }
-        let split = |key: &str, part: Node<'a>| {
-            parts.push((Cow::from(key.to_owned()), part));
-            is_rest(format, key).then(|| part.text().into())
-        };
-        scan.rest_source = rewrite(root, split, &[]);
+        let select = |key: &str, part: Node<'a>| is_rest(format, key).then(|| part.text().into());
+        scan.rest_source = rewrite_entries(root, &parts, select, &[]);
         for (key, part) in parts.iter().filter(|(key, _)| is_rest(format, key)) {
             scan.add_to_rest(key, Digest::of(part.text().as_bytes()));
         }
@@ -78,24 +113,71 @@ impl<'a> Scan<'a> {
         scan.check_bounds().map(|()| scan)
     }
 
+    /// The members or items of a top-level member.
+    pub(crate) fn entries(&self, part: Node<'a>, key: Option<ItemKey>) -> Vec<(Cow<'a, str>, Node<'a>)> {
+        self.root.entries_of(part, key)
+    }
+
+    /// For a format whose objects inherit from `rest`.
+    pub(crate) fn reuse_only_with_same_rest(&mut self) {
+        self.earlier.take_if(|earlier| earlier.rest_source != self.rest_source);
+    }
+
+    /// Conditions come before all objects.
+    pub(crate) fn add_condition(
+        &mut self,
+        key: &str,
+        node: Node<'a>,
+        links: impl FnOnce() -> Arc<[(Connection, Id)]>,
+    ) {
+        let same =
+            self.earlier.and_then(|it| it.conditions.get(key).filter(|old| it.has_text(&old.span, node)));
+        let condition = Condition {
+            span: node.span_in(self.document),
+            digest: same.map_or_else(|| Digest::of(node.text().as_bytes()), |same| same.digest),
+            uses: 0,
+            links: same.map_or_else(links, |same| same.links.clone()),
+        };
+        self.conditions.insert(key.into(), condition);
+    }
+
+    /// Takes an unchanged object with its references from the earlier index. Otherwise the caller scans and adds it.
+    pub(crate) fn reuse(&mut self, id: &str, node: Node<'a>, item: Option<usize>) -> bool {
+        let Some(earlier) = self.earlier.filter(|_| self.check_bounds().is_ok()) else { return false };
+        let Some((object, trace)) = earlier.traced(id) else { return false };
+        let keys = Vec::from_iter(trace.condition_keys.lines().filter_map(|key| Node::of(key).string()));
+        let is_same = |key: &Cow<'_, str>| {
+            let [old, new] = [&earlier.conditions, &self.conditions].map(|all| Some(all.get(&**key)?.digest));
+            old == new
+        };
+        if trace.item != item || !earlier.has_text(&object.span, node) || !keys.iter().all(is_same) {
+            return false;
+        }
+        for key in keys {
+            if let Some(condition) = self.conditions.get_mut(&*key) {
+                condition.uses += 1;
+            }
+        }
+        for reference in &earlier.references_from(id)[..trace.references] {
+            self.path_bytes += reference.path.len();
+            self.references.push(reference.clone());
+        }
+        self.first_reference = self.references.len();
+        self.objects.push((Object { span: node.span_in(self.document), ..object.clone() }, trace.clone()));
+        true
+    }
+
+    /// The caller has just added the references in the object's text.
     pub(crate) fn add(
         &mut self,
         of_type: Type,
         name: &str,
         node: Node<'a>,
         members: &Members<'a>,
+        Extras { kind, conditions, condition_keys, item }: Extras<'_>,
     ) -> Result<(), TooManyObjects> {
-        self.add_with(of_type, name, node, members, Extras::default())
-    }
-
-    pub(crate) fn add_with(
-        &mut self,
-        of_type: Type,
-        name: &str,
-        node: Node<'a>,
-        members: &Members<'a>,
-        Extras { kind, conditions }: Extras<'_>,
-    ) -> Result<(), TooManyObjects> {
+        let references = self.references.len() - self.first_reference;
+        self.first_reference = self.references.len();
         let (id, digest) = (of_type.id(name), Digest(conditions.chain_update(node.text()).finalize().into()));
         if &*id == REST {
             self.add_to_rest(name, digest);
@@ -105,15 +187,9 @@ impl<'a> Scan<'a> {
         let enabled = position.map(|position| position == Position::On);
         let is_stopped = position == Some(Position::Stopped);
         let kind = kind.as_deref().unwrap_or(of_type.as_str()).into();
-        self.objects.push(Object {
-            id,
-            of_type,
-            kind,
-            digest,
-            enabled,
-            is_stopped,
-            span: node.span_in(self.document),
-        });
+        let object =
+            Object { id, of_type, kind, digest, enabled, is_stopped, span: node.span_in(self.document) };
+        self.objects.push((object, Trace { item, condition_keys: condition_keys.into(), references }));
         self.check_bounds()
     }
 

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use meridian_model::bounds::max_derived_bytes;
+use meridian_model::document::Format;
 use meridian_proto::documents::ItemKey;
 
-use crate::formats::json::{Kind, Node};
+use crate::formats::json::{Kind, Members, Node};
 
 /// Longer runs of whitespace are not copied, because they would multiply with the number of new lines.
 const MAX_INDENT_BYTES: usize = 64;
@@ -19,22 +20,30 @@ const MAX_COMPARED_DEPTH: usize = 16;
 
 /// JSON with sorted keys, uniform escapes and no whitespace. Equal values have the same one.
 pub(crate) fn canonical(json: &str) -> String {
-    canonical_at(Node::of(json), 0)
+    canonical_at(Node::of(json), 0, true)
 }
 
-fn canonical_at(node: Node<'_>, depth: usize) -> String {
+/// Like [`canonical`], with the keys in their order.
+pub(crate) fn in_order(json: &str) -> String {
+    canonical_at(Node::of(json), 0, false)
+}
+
+pub(super) fn canonical_at(node: Node<'_>, depth: usize, sorts: bool) -> String {
     match node.kind() {
         _ if depth == MAX_COMPARED_DEPTH => Layout::default().write(node.text()),
         Kind::Object => {
             let member = |(key, value): (Cow<'_, str>, Node<'_>)| {
-                format!("{}:{}", quoted(&key), canonical_at(value, depth + 1))
+                format!("{}:{}", quoted(&key), canonical_at(value, depth + 1, sorts))
             };
             let mut members: Vec<_> = node.members().into_iter().map(member).collect();
-            members.sort_unstable();
+            if sorts {
+                members.sort_unstable();
+            }
             format!("{{{}}}", members.join(","))
         }
         Kind::Array => {
-            let items: Vec<_> = node.items().into_iter().map(|item| canonical_at(item, depth + 1)).collect();
+            let items: Vec<_> =
+                node.items().into_iter().map(|item| canonical_at(item, depth + 1, sorts)).collect();
             format!("[{}]", items.join(","))
         }
         Kind::String => quoted(&node.string().unwrap_or_default()),
@@ -79,6 +88,16 @@ pub(crate) fn rewrite<'a>(
 pub(crate) fn rewrite_named<'a>(
     container: Node<'a>,
     item_key: Option<ItemKey>,
+    change: impl FnMut(&str, Node<'a>) -> Option<Cow<'a, str>>,
+    added: &[(String, String)],
+) -> String {
+    rewrite_entries(container, &entries(container, item_key), change, added)
+}
+
+/// Like [`rewrite`], for a container whose entries are known.
+pub(super) fn rewrite_entries<'a>(
+    container: Node<'a>,
+    entries: &Members<'a>,
     mut change: impl FnMut(&str, Node<'a>) -> Option<Cow<'a, str>>,
     added: &[(String, String)],
 ) -> String {
@@ -89,12 +108,12 @@ pub(crate) fn rewrite_named<'a>(
     let gap = first_gap(container);
     let mut end = 1 + gap.len();
     let (mut result, mut is_first) = (text[..end].to_owned(), true);
-    for (key, value) in entries(container, item_key) {
+    for (key, value) in entries {
         let span = value.span_in(text.as_bytes());
         // The comma and the key.
         let before = &text[end..span.start];
         end = span.end;
-        let Some(value) = change(&key, value) else { continue };
+        let Some(value) = change(key, *value) else { continue };
         result += if is_first { before.trim_start_matches([',', ' ', '\t', '\r', '\n']) } else { before };
         result += &value;
         is_first = false;
@@ -112,7 +131,7 @@ pub(crate) fn rewrite_named<'a>(
 }
 
 /// Replaces values that were read from `json`. They come in the order of the text.
-pub(super) fn splice<'a>(
+pub(crate) fn splice<'a>(
     json: &str,
     values: impl IntoIterator<Item = (Node<'a>, impl AsRef<str>)>,
 ) -> String {
@@ -137,18 +156,21 @@ pub(crate) struct Layout<'a> {
     line_end: &'a str,
     indent: &'a str,
     depth: usize,
+    /// A written map keeps the order of its keys, because that may have a meaning.
+    is_ordered: bool,
 }
 
 impl<'a> Layout<'a> {
-    pub(super) const INDENTED: Self = Self { line_end: "\n", indent: "  ", depth: 0 };
+    pub(super) const INDENTED: Self = Self { line_end: "\n", indent: "  ", depth: 0, is_ordered: false };
 
     /// The layout that the first member of a document has.
-    pub(super) fn of(root: Node<'a>) -> Self {
+    pub(super) fn of(root: Node<'a>, format: Format) -> Self {
+        let one_line = Self { is_ordered: format == Format::Json, ..Self::default() };
         match first_gap(root).rsplit_once('\n') {
             Some((line, indent)) if indent.len() <= MAX_INDENT_BYTES => {
-                Self { line_end: if line.ends_with('\r') { "\r\n" } else { "\n" }, indent, depth: 0 }
+                Self { line_end: if line.ends_with('\r') { "\r\n" } else { "\n" }, indent, ..one_line }
             }
-            _ => Self::default(),
+            _ => one_line,
         }
     }
 
@@ -198,13 +220,23 @@ impl<'a> Layout<'a> {
         item_key: Option<ItemKey>,
         values: &[(Cow<'_, str>, Option<String>)],
     ) -> String {
+        self.set_entries(container, &entries(container, item_key), values)
+    }
+
+    /// Like [`Self::set`], for a container whose entries are known.
+    pub(super) fn set_entries(
+        self,
+        container: Node<'_>,
+        entries: &Members<'_>,
+        values: &[(Cow<'_, str>, Option<String>)],
+    ) -> String {
         let by_key: HashMap<&str, _> = values.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
-        let present: HashMap<_, _> = entries(container, item_key).into_iter().collect();
-        let new = values.iter().filter(|(key, _)| !present.contains_key(&**key));
+        let present: HashSet<&str> = entries.iter().map(|(key, _)| &**key).collect();
+        let new = values.iter().filter(|(key, _)| !present.contains(&**key));
         let added: Vec<_> = new.filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
-        let result = rewrite_named(
+        let result = rewrite_entries(
             container,
-            item_key,
+            entries,
             |key, old| by_key.get(key).copied().unwrap_or(Some(old.text())).map(Cow::from),
             &added,
         );
@@ -229,7 +261,10 @@ impl<'a> Layout<'a> {
                     values.push((key, Some(value)));
                 }
                 values.extend(others.into_keys().map(|key| (key, None)));
-                self.set(old, None, &values)
+                let text = self.set(old, None, &values);
+                let is_moved =
+                    || Node::of(&text).members().iter().zip(&values).any(|(is, wanted)| is.0 != wanted.0);
+                if self.is_ordered && is_moved() { self.write(new.text()) } else { text }
             }
             Kind::Array => {
                 let (was, is) = (old.items(), new.items());

@@ -9,11 +9,12 @@ use crate::formats::json::{Kind, Members, Node};
 use crate::formats::path::Path;
 use crate::formats::slips::Stray;
 use crate::objects::payload::{Selection, filter};
-use crate::objects::scan::Scan;
-use crate::objects::text::{entries, rewrite, rewrite_named};
+use crate::objects::scan::{Extras, Scan};
+use crate::objects::text::{rewrite, rewrite_named};
 use crate::objects::{Connection, TooManyObjects, Type};
 
 pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
+    scan.reuse_only_with_same_rest();
     let of_set = match Target::of(parts) {
         Target::Named(name) => Some((Type::Target.id(&name), Path::Root)),
         Target::Absent | Target::Unclear(_) => None,
@@ -21,9 +22,14 @@ pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), T
     for (key, map) in parts {
         let Some(of_type) = Format::Flagd.type_in(key) else { continue };
         let path = Path::Root.key(key);
-        for (index, (name, node)) in entries(*map, of_type.item_key()).into_iter().enumerate() {
-            let path = if map.kind() == Kind::Array { path.index(index) } else { path.key(&name) };
-            let (id, members) = (of_type.id(&name), node.members());
+        for (index, (name, node)) in scan.entries(*map, of_type.item_key()).into_iter().enumerate() {
+            let id = of_type.id(&name);
+            let item = (map.kind() == Kind::Array).then_some(index);
+            if scan.reuse(&id, node, item) {
+                continue;
+            }
+            let path = item.map_or(path.key(&name), |item| path.index(item));
+            let members = node.members();
             let mut uses =
                 |to: &str, path: &Path<'_>| scan.refer(&id, Connection::Uses, Type::Evaluator.id(to), path);
             if of_type == Type::Evaluator {
@@ -41,7 +47,7 @@ pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), T
                     scan.refer(&id, Connection::For, to, &owner.key("metadata").key("flagSetId"));
                 }
             }
-            scan.add(of_type, &name, node, &members)?;
+            scan.add(of_type, &name, node, &members, Extras { item, ..Extras::default() })?;
         }
     }
     Ok(())

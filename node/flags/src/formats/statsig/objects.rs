@@ -4,14 +4,13 @@ use std::collections::{HashMap, HashSet};
 
 use meridian_model::Shown;
 use meridian_model::document::Format;
-use meridian_model::ids::Digest;
-use sha2::{Digest as _, Sha256};
+use sha2::Digest as _;
 
 use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
 use super::stop::has_holdout;
 use crate::formats::json::{Members, Node, find};
 use crate::formats::path::Path;
-use crate::objects::scan::{Condition, Extras, Scan};
+use crate::objects::scan::{Extras, Scan};
 use crate::objects::text::Layout;
 use crate::objects::{Connection, Id, Index, Object, REST, Reference, TooManyObjects, Type};
 
@@ -19,21 +18,25 @@ use crate::objects::{Connection, Id, Index, Object, REST, Reference, TooManyObje
 const MAX_KIND_BYTES: usize = 64;
 
 pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
-    let project = &Project::new(parts);
+    let project = &Project::read(parts, |part| scan.entries(part, None));
     for (key, node) in project.part(CONDITIONS) {
         let links =
-            Link::of_condition(node).map(|(link, _)| (link.connection, link.to.id(&link.name))).collect();
-        let (span, digest) = (node.span_in(scan.document), Digest::of(node.text().as_bytes()));
-        scan.conditions.insert(key.into(), Condition { span, digest, uses: 0, links });
+            || Link::of_condition(node).map(|(link, _)| (link.connection, link.to.id(&link.name))).collect();
+        scan.add_condition(key, node, links);
     }
     for &of_type in Format::Statsig.types() {
         let map = of_type.map().unwrap_or_default();
         let path = Path::Root.key(map);
         for (name, node) in project.part(map) {
-            let (id, path, members, mut digest) =
-                (of_type.id(name), path.key(name), node.members(), Sha256::new());
+            let id = of_type.id(name);
+            if scan.reuse(&id, node, None) {
+                continue;
+            }
+            let path = path.key(name);
+            let members = node.members();
+            let mut extras = Extras::default();
             for (index, rule) in Rule::of_spec(&members).enumerate() {
-                scan_rule(scan, &id, rule, &path.key("rules").index(index), &mut digest);
+                scan_rule(scan, &id, rule, &path.key("rules").index(index), &mut extras);
             }
             let targets = find(&members, "targetAppIDs").map_or_else(Vec::new, Node::items);
             for (index, target) in targets.into_iter().enumerate() {
@@ -47,7 +50,7 @@ pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), T
             }
             let entity = find(&members, "entity").filter(|_| matches!(of_type, Type::Gate | Type::Config));
             let kind = entity.and_then(Node::string).filter(|entity| entity.len() <= MAX_KIND_BYTES);
-            scan.add_with(of_type, name, node, &members, Extras { kind, conditions: digest })?;
+            scan.add(of_type, name, node, &members, Extras { kind, ..extras })?;
         }
     }
     project.links(|of_type, name, link, path| {
@@ -64,15 +67,16 @@ pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), T
 fn scan_override_rules<'a>(scan: &mut Scan<'a>, project: &Project<'a>) -> Result<(), TooManyObjects> {
     let mut by_rule = HashMap::new();
     for (name, rule) in project.part(OVERRIDE_RULES) {
-        let (first, mut digest) = (scan.references.len(), Sha256::new());
+        let first = scan.references.len();
+        let mut extras = Extras::default();
         scan_rule(
             scan,
             &REST.into(),
             Rule::new(rule),
             &Path::Root.key(OVERRIDE_RULES).key(name),
-            &mut digest,
+            &mut extras,
         );
-        scan.rest_digest.update(digest.finalize());
+        scan.rest_digest.update(extras.conditions.finalize());
         scan.check_bounds()?;
         by_rule.insert(name, scan.references.split_off(first));
     }
@@ -91,13 +95,13 @@ fn scan_override_rules<'a>(scan: &mut Scan<'a>, project: &Project<'a>) -> Result
     Ok(())
 }
 
-fn scan_rule(scan: &mut Scan<'_>, from: &Id, rule: Rule<'_>, path: &Path<'_>, digest: &mut Sha256) {
+fn scan_rule(scan: &mut Scan<'_>, from: &Id, rule: Rule<'_>, path: &Path<'_>, extras: &mut Extras<'_>) {
     for (index, key) in rule.conditions.into_iter().flatten().enumerate() {
-        let Some(condition) = key.string().and_then(|key| scan.conditions.get_mut(&*key)) else {
-            continue;
-        };
+        let Some(name) = key.string() else { continue };
+        extras.condition_keys.extend([key.text(), "\n"]);
+        let Some(condition) = scan.conditions.get_mut(&*name) else { continue };
         condition.uses += 1;
-        digest.update(condition.digest.0);
+        extras.conditions.update(condition.digest.0);
         for (connection, to) in condition.links.clone().iter() {
             if scan.check_bounds().is_err() {
                 return;

@@ -50,7 +50,16 @@ pub(super) struct Rule<'a> {
 
 impl<'a> Project<'a> {
     pub(super) fn new(parts: &[(Name<'a>, Node<'a>)]) -> Self {
-        Self(parts.iter().map(|(key, part)| (key.clone(), part.members().into_iter().collect())).collect())
+        Self::read(parts, Node::members)
+    }
+
+    /// `members` reads a part that is an object.
+    pub(super) fn read(
+        parts: &[(Name<'a>, Node<'a>)],
+        members: impl Fn(Node<'a>) -> Vec<(Name<'a>, Node<'a>)>,
+    ) -> Self {
+        let members = |part: Node<'a>| if part.kind() == Kind::Object { members(part) } else { Vec::new() };
+        Self(parts.iter().map(|(key, part)| (key.clone(), members(*part).into_iter().collect())).collect())
     }
 
     /// The members of a part, sorted by name.

@@ -8,19 +8,24 @@ use crate::formats::json::{Members, Node, find};
 use crate::formats::path::Path;
 use crate::formats::slips::Stray;
 use crate::objects::payload::Selection;
-use crate::objects::scan::Scan;
-use crate::objects::text::{entries, rewrite, rewrite_named};
+use crate::objects::scan::{Extras, Scan};
+use crate::objects::text::{rewrite, rewrite_named};
 use crate::objects::{Connection, Id, TooManyObjects, Type};
 
 pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {
     for (key, list) in parts {
         let Some(of_type) = Format::Unleash.type_in(key) else { continue };
-        for (index, (name, node)) in entries(*list, of_type.item_key()).into_iter().enumerate() {
+        for (index, (name, node)) in scan.entries(*list, of_type.item_key()).into_iter().enumerate() {
+            let id = of_type.id(&name);
+            let item = Some(index);
+            if scan.reuse(&id, node, item) {
+                continue;
+            }
             let members = node.members();
             if of_type == Type::Feature {
-                references(scan, &of_type.id(&name), &members, &Path::Root.key(key).index(index));
+                references(scan, &id, &members, &Path::Root.key(key).index(index));
             }
-            scan.add(of_type, &name, node, &members)?;
+            scan.add(of_type, &name, node, &members, Extras { item, ..Extras::default() })?;
         }
     }
     Ok(())

@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use flate2::Compression;
 use flate2::write::GzEncoder;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name};
@@ -287,7 +286,7 @@ impl Table for Events {
 }
 
 fn gzip<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = GzEncoder::new(Vec::new(), crate::render::gzip::QUICK);
     let written = parts.into_iter().try_for_each(|part| encoder.write_all(part));
     written.and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }

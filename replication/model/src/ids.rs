@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use sha2::{Digest as _, Sha256};
 
 /// The name of a project, an environment or a region: 1 to 64 of `a-z 0-9 . _ -`, starting with a letter or
@@ -112,7 +113,15 @@ pub struct Digest(pub [u8; 32]);
 
 impl Digest {
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Self::of_parts(&[bytes])
+    }
+
+    /// The digest of the parts in a row.
+    pub fn of_parts(parts: &[&[u8]]) -> Self {
+        // Unlike `sha2`, this library uses vector instructions on a processor without instructions for SHA-256.
+        let mut context = Context::new(&SHA256);
+        parts.iter().for_each(|part| context.update(part));
+        Self(context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
     /// Avoids [`hex::encode`], which appends character by character, because every response has a digest.

@@ -43,7 +43,7 @@ impl Coding {
 
     /// For a response that only one client gets.
     pub(crate) fn pack_quickly(self, plain: Bytes) -> Result<Bytes, Error> {
-        self.pack_at(flate2::Compression::fast(), plain)
+        self.pack_at(gzip::QUICK, plain)
     }
 
     fn pack_at(self, gzip_level: flate2::Compression, plain: Bytes) -> Result<Bytes, Error> {

@@ -10,6 +10,9 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 use flate2::{Compress, FlushCompress};
 
+/// Level 1 of zlib-rs has only the fixed Huffman codes, which leave JSON much larger.
+pub(crate) const QUICK: flate2::Compression = flate2::Compression::new(2);
+
 /// Names deflate, and no time, file or operating system.
 pub(crate) const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 

@@ -21,12 +21,12 @@ use std::fs::File;
 use std::io::{BufReader, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use meridian_model::Digest;
 use meridian_model::checksum::Checksum;
 use meridian_proto::{formats, raft as proto};
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
 
 use super::{BUFFER_BYTES, read_error};
 use crate::storage::{Error, progress};
@@ -149,7 +149,7 @@ impl Order {
 pub(super) struct Writer<W> {
     path: PathBuf,
     out: W,
-    hash: Sha256,
+    hash: Context,
     pub(super) length: u64,
     version: u32,
     order: Order,
@@ -165,7 +165,7 @@ impl<W: Write> Writer<W> {
         let mut writer = Writer {
             path: path.to_owned(),
             out,
-            hash: Sha256::new(),
+            hash: Context::new(&SHA256),
             length: 0,
             version: if meta.takes_patches() { formats::SNAPSHOT } else { 1 },
             order: Order::Rows { last: None },
@@ -229,7 +229,7 @@ impl<W: Write> Writer<W> {
         self.put(&self.documents.to_be_bytes())?;
         let length = self.length + 8 + 32;
         self.put(&length.to_be_bytes())?;
-        let checksum: [u8; 32] = self.hash.clone().finalize().into();
+        let checksum = checksum_so_far(&self.hash);
         self.put(&checksum)?;
         Ok(self.out)
     }
@@ -256,7 +256,7 @@ fn bounded(what: &str, bytes: usize, limit: usize) -> Result<(), Error> {
 pub(crate) struct Reader {
     path: PathBuf,
     pub(super) file: BufReader<File>,
-    hash: Sha256,
+    hash: Context,
     length: u64,
     left: u64,
     pub(super) version: u32,
@@ -276,7 +276,7 @@ impl Reader {
         let mut reader = Reader {
             path: path.to_owned(),
             file: BufReader::with_capacity(BUFFER_BYTES, file),
-            hash: Sha256::new(),
+            hash: Context::new(&SHA256),
             length,
             left: length,
             version: 0,
@@ -327,13 +327,13 @@ impl Reader {
     fn unknown_version(&mut self, of: &'static str, found: u32, known: u32) -> Result<Error, Error> {
         let rewind = self.file.rewind();
         rewind.map_err(Error::io("read", &self.path))?;
-        self.hash = Sha256::new();
+        self.hash = Context::new(&SHA256);
         self.left = self.length;
         while self.left > 32 {
             let step = (self.left - 32).min(64 << 10) as usize;
             self.fill(&mut vec![0; step])?;
         }
-        let expected: [u8; 32] = self.hash.clone().finalize().into();
+        let expected = checksum_so_far(&self.hash);
         if self.array()? != expected {
             return Err(self.damaged("its version is unknown and its checksum does not match"));
         }
@@ -385,7 +385,7 @@ impl Reader {
             return Err(self.damaged("its counts do not match its records"));
         }
         let length = self.number()?;
-        let expected: [u8; 32] = self.hash.clone().finalize().into();
+        let expected = checksum_so_far(&self.hash);
         self.checksum = self.array()?;
         if self.left != 0 || length != self.length {
             return Err(self.damaged(format!("it has {} bytes instead of {length}", self.length)));
@@ -429,4 +429,8 @@ impl Reader {
     fn damaged(&self, why: impl Into<String>) -> Error {
         Error::damaged(&self.path, why)
     }
+}
+
+fn checksum_so_far(hash: &Context) -> [u8; 32] {
+    hash.clone().finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
 }

@@ -15,15 +15,16 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
+use std::marker::PhantomData;
 
 use bytes::Bytes;
 use meridian_flags::formats::STATSIG_ENVELOPE_BYTES;
 use meridian_flags::objects::STOP_RECORD;
+use meridian_model::Digest;
 use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use sha2::{Digest as _, Sha256};
 
 use crate::render::cache::{self, Renderings, Variant};
 use crate::render::coding::Coding;
@@ -85,8 +86,7 @@ pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
 
 /// 16 hex digits that change with the content and with the release.
 fn checksum(document: &[u8], time_ms: u64) -> String {
-    let hash = Sha256::new().chain_update(document).chain_update(time_ms.to_be_bytes()).finalize();
-    hex::encode(&hash[..8])
+    hex::encode(&Digest::of_parts(&[document, &time_ms.to_be_bytes()]).0[..8])
 }
 
 /// Copies a map of specs, in which the disabled ones keep only their holdouts.
@@ -101,8 +101,7 @@ fn push_specs(out: &mut String, specs: &str, holdouts: &mut Holdouts<'_>) -> Res
     }
 
     let mut copied = 0;
-    for (_, spec) in members(specs)? {
-        let spec: Spec<'_> = serde_json::from_str(spec)?;
+    for (_, spec) in members_as::<Spec<'_>>(specs)? {
         let rules = spec.rules.get();
         if !spec.enabled && rules.starts_with('[') {
             // A raw value borrows from the input, so its address gives its offset.
@@ -177,10 +176,14 @@ fn holdout_conditions(project: &str) -> Result<BTreeSet<String>, serde_json::Err
 
 /// The members of an object in order, as written. Keys keep their quotes.
 fn members(object: &str) -> Result<Vec<(&str, &str)>, serde_json::Error> {
-    struct InOrder;
+    Ok(members_as::<&RawValue>(object)?.into_iter().map(|(key, value)| (key, value.get())).collect())
+}
 
-    impl<'de> Visitor<'de> for InOrder {
-        type Value = Vec<(&'de str, &'de str)>;
+fn members_as<'a, T: Deserialize<'a>>(object: &'a str) -> Result<Vec<(&'a str, T)>, serde_json::Error> {
+    struct InOrder<T>(PhantomData<T>);
+
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for InOrder<T> {
+        type Value = Vec<(&'de str, T)>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("an object")
@@ -188,15 +191,15 @@ fn members(object: &str) -> Result<Vec<(&str, &str)>, serde_json::Error> {
 
         fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
             let mut members = Vec::new();
-            while let Some((key, value)) = object.next_entry::<&'de RawValue, &'de RawValue>()? {
-                members.push((key.get(), value.get()));
+            while let Some((key, value)) = object.next_entry::<&'de RawValue, T>()? {
+                members.push((key.get(), value));
             }
             Ok(members)
         }
     }
 
     let mut reader = serde_json::Deserializer::from_str(object);
-    let members = reader.deserialize_map(InOrder)?;
+    let members = reader.deserialize_map(InOrder(PhantomData))?;
     reader.end()?;
     Ok(members)
 }

@@ -48,6 +48,10 @@ pub(super) struct GuardedSocket<S> {
     guard: SocketGuard,
     is_first_read: bool,
     must_pause: bool,
+    /// Mirrors [`Traffic::backlog`], so that an ordinary write and its flush take no lock.
+    has_backlog: bool,
+    /// Sent bytes that are not yet credited.
+    sent_bytes: u64,
 }
 
 /// Detects a stalled reader and a flood of control frames. Cheap to clone.
@@ -65,8 +69,6 @@ struct Traffic {
     /// Unexplained received bytes as of `control_at`.
     control_bytes: u64,
     control_at: Instant,
-    /// Sent bytes that are not yet credited.
-    sent: u64,
     is_flooded: bool,
     has_seen_proxy_header: bool,
 }
@@ -77,12 +79,19 @@ impl<S> GuardedSocket<S> {
             backlog: None,
             control_bytes: 0,
             control_at: Instant::now(),
-            sent: 0,
             is_flooded: false,
             has_seen_proxy_header: false,
         };
         let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
-        (Self { socket, guard: guard.clone(), is_first_read: true, must_pause: false }, guard)
+        let socket = Self {
+            socket,
+            guard: guard.clone(),
+            is_first_read: true,
+            must_pause: false,
+            has_backlog: false,
+            sent_bytes: 0,
+        };
+        (socket, guard)
     }
 
     pub(super) fn get_mut(&mut self) -> &mut S {
@@ -137,13 +146,13 @@ impl SocketGuard {
 }
 
 impl Traffic {
-    /// Returns whether the connection is flooded.
-    fn received(&mut self, bytes: usize) -> bool {
+    /// Takes the credit out of `sent_bytes`. Returns whether the connection is flooded.
+    fn received(&mut self, bytes: usize, sent_bytes: &mut u64) -> bool {
         // Spares an ordinary request the clock.
         let is_small = self.control_bytes + (bytes as u64) < CONTROL_BYTES_PER_S;
         let forgotten = if is_small { 0 } else { self.decay() };
-        let answered = self.sent / SENT_PER_CONTROL_BYTE;
-        self.sent %= SENT_PER_CONTROL_BYTE;
+        let answered = *sent_bytes / SENT_PER_CONTROL_BYTE;
+        *sent_bytes %= SENT_PER_CONTROL_BYTE;
         self.control_bytes =
             self.control_bytes.saturating_sub(forgotten.saturating_add(answered)) + bytes as u64;
         self.is_flooded |= self.control_bytes > MAX_CONTROL_BYTES;
@@ -159,20 +168,6 @@ impl Traffic {
         }
         passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000
     }
-
-    fn sent(&mut self, bytes: usize) {
-        self.sent += bytes as u64;
-        if let Some((_, out)) = &mut self.backlog {
-            *out += bytes as u64;
-        }
-    }
-
-    /// Returns whether the backlog is new.
-    fn start_backlog(&mut self) -> bool {
-        let is_new = self.backlog.is_none();
-        self.backlog.get_or_insert_with(|| (Instant::now(), 0));
-        is_new
-    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
@@ -181,7 +176,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { socket, guard, is_first_read, must_pause } = &mut *self;
+        let Self { socket, guard, is_first_read, must_pause, sent_bytes, .. } = &mut *self;
         if mem::take(must_pause) {
             context.waker().wake_by_ref();
             return Poll::Pending;
@@ -191,7 +186,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
         let read = &buffer.filled()[before..];
         let mut traffic = guard.traffic.lock();
         traffic.has_seen_proxy_header |= mem::take(is_first_read) && proxy_protocol::is_header(read);
-        if traffic.received(read.len()) || traffic.has_seen_proxy_header {
+        if traffic.received(read.len(), sent_bytes) || traffic.has_seen_proxy_header {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         *must_pause = traffic.control_bytes > PAUSE_BYTES;
@@ -200,12 +195,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
 }
 
 impl<S> GuardedSocket<S> {
-    fn written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn written(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         match &written {
-            Poll::Ready(Ok(bytes)) => self.guard.traffic.lock().sent(*bytes),
+            Poll::Ready(Ok(bytes)) => {
+                self.sent_bytes += *bytes as u64;
+                if self.has_backlog
+                    && let Some((_, sent_bytes)) = &mut self.guard.traffic.lock().backlog
+                {
+                    *sent_bytes += *bytes as u64;
+                }
+            }
             Poll::Ready(Err(_)) => {}
             Poll::Pending => {
-                if self.guard.traffic.lock().start_backlog() {
+                if !mem::replace(&mut self.has_backlog, true) {
+                    self.guard.traffic.lock().backlog = Some((Instant::now(), 0));
                     self.guard.backlogged.notify_one();
                 }
             }
@@ -252,7 +255,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
     /// A flush means that the writer has no backlog.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = ready!(Pin::new(&mut self.socket).poll_flush(context));
-        self.guard.traffic.lock().backlog = None;
+        if mem::take(&mut self.has_backlog) {
+            self.guard.traffic.lock().backlog = None;
+        }
         Poll::Ready(flushed)
     }
 

@@ -81,10 +81,11 @@ async fn control_frames_over_budget_count_as_flood() {
         (vec![Received(HALF), Sent(HALF), Received(HALF), Sent(HALF), Received(HALF)], true),
     ] {
         let (_, guard) = GuardedSocket::new(tokio::io::empty());
+        let mut sent_bytes = 0;
         for step in &steps {
             match step {
-                Received(bytes) => drop(guard.traffic.lock().received(*bytes as usize)),
-                Sent(bytes) => guard.traffic.lock().sent(*bytes as usize),
+                Received(bytes) => drop(guard.traffic.lock().received(*bytes as usize, &mut sent_bytes)),
+                Sent(bytes) => sent_bytes += *bytes,
                 Asked => guard.on_request(),
                 Answered(parts) => (0..*parts).for_each(|_| guard.on_response_frame()),
                 Uploaded(bytes) => guard.on_body_frame(*bytes as usize),

@@ -18,7 +18,7 @@ pub const SNAPSHOT: u32 = 2;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 6;
+pub const STATE: u32 = 7;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
@@ -48,6 +48,13 @@ pub const TAKES_PATCH_METADATA: &str = "meridian-takes-patch";
 /// The gRPC metadata with which a client that reports opens a config stream. See `ReportConfig`.
 pub const CLIENT_ID_METADATA: &str = "meridian-client-id";
 pub const RECONNECT_METADATA: &str = "meridian-reconnect";
+
+/// The gRPC metadata in a member's health check that names its history: the version at which the cluster has continued after
+/// its last recovery or restore, or 0.
+pub const HISTORY_METADATA: &str = "meridian-history";
+
+/// Accompanies [`HISTORY_METADATA`] while another member does not answer, because that one may have been recovered.
+pub const MISSES_MEMBER_METADATA: &str = "meridian-misses-member";
 
 /// The gRPC metadata of a rejection by a client that cannot use the old version either.
 pub const OLD_TOO_METADATA: &str = "meridian-rejects-old-too";

@@ -107,6 +107,10 @@ pub struct Abort {
     /// The version of the rollout. 0: the running one.
     #[prost(uint64, tag = "1")]
     pub version: u64,
+    /// Set by checks and alerts. A rollout that only stops flags, or moves users toward their safe values, then goes on, and the
+    /// response has `ignored`. Revision 4. Without that in `needs`, an older leader aborts any rollout.
+    #[prost(bool, tag = "2")]
+    pub unless_retreat: bool,
 }
 /// Changes or deletes an ID list. The fields are those of `meridian.admin.v1.ChangeIdListRequest`. `Options.accept` with
 /// `removal` or `removed` allows the removal of more than half of the list.
@@ -357,6 +361,9 @@ pub struct WriteResponse {
     /// Why the leader has not taken a mirror's document. The other fields then describe the switches that have passed.
     #[prost(message, optional, tag = "22")]
     pub hold: ::core::option::Option<Look>,
+    /// With EFFECT_UNCHANGED: why the leader has ignored an abort with `unless_retreat`.
+    #[prost(string, tag = "23")]
+    pub ignored: ::prost::alloc::string::String,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -1139,6 +1146,9 @@ pub struct PolicyAdditions {
     /// The names of up to 8 checks that each stage must pass after its bake time.
     #[prost(string, repeated, tag = "2")]
     pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A stop that gives the safe value of the settled document skips the stages. Revision 4, and state version 7.
+    #[prost(bool, tag = "3")]
+    pub stops_now: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]

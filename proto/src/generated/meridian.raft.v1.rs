@@ -607,6 +607,8 @@ pub struct RolloutPolicy {
     pub stage_bakes: ::prost::alloc::vec::Vec<rollout_policy::Bake>,
     #[prost(string, repeated, tag = "15")]
     pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "16")]
+    pub stops_now: bool,
 }
 /// Nested message and enum types in `RolloutPolicy`.
 pub mod rollout_policy {
@@ -1651,6 +1653,39 @@ pub struct IdentifyResponse {
     /// Absent before release 0.2.0.
     #[prost(message, optional, tag = "11")]
     pub settings: ::core::option::Option<SharedSettings>,
+    /// Absent unless `meridian recover` of 0.5.0 or later has rewritten this node.
+    #[prost(message, optional, tag = "80")]
+    pub recovery: ::core::option::Option<Recovery>,
+}
+/// The data directory from which a cluster was recovered. Also stored, in the files `recovered` and `retired`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recovery {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The one that the old members know.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub incarnation: ::prost::bytes::Bytes,
+    /// The end of its log.
+    #[prost(uint64, tag = "3")]
+    pub last_index: u64,
+    /// Both histories have the audit records up to this one.
+    #[prost(uint64, tag = "4")]
+    pub audit_sequence: u64,
+}
+/// A node with another history of this cluster, at the address of a member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rival {
+    /// Of the member.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub peer_address: ::prost::alloc::string::String,
+    /// Why it does not retire the reporting node.
+    #[prost(string, tag = "3")]
+    pub objection: ::prost::alloc::string::String,
+    /// The last entry that the member is known to have applied in the reporting node's history.
+    #[prost(uint64, tag = "4")]
+    pub applied_index: u64,
 }
 /// The settings that all voters must share.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1741,6 +1776,9 @@ pub struct Member {
     /// never.
     #[prost(uint64, optional, tag = "8")]
     pub forget_after_ms: ::core::option::Option<u64>,
+    /// The newest state version that it allowed when it became a member. 0 before release 0.5.0.
+    #[prost(uint32, tag = "70")]
+    pub state_version: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderId {
@@ -1936,8 +1974,12 @@ pub struct SnapshotProgress {
     #[prost(message, optional, tag = "2")]
     pub installed: ::core::option::Option<Vote>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StatusRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatusRequest {
+    /// Makes the call larger than a packet. The node ignores it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub padding: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {
     #[prost(uint64, tag = "1")]
@@ -2015,6 +2057,20 @@ pub struct StatusResponse {
     /// Absent before 0.4.0, and until the node has measured its disk.
     #[prost(message, optional, tag = "62")]
     pub spare_room: ::core::option::Option<SpareRoom>,
+    /// For how long its padded calls to each voter have failed. Nodes before 0.5.0 send none of these three fields.
+    #[prost(map = "uint64, uint64", tag = "70")]
+    pub failing_probes_ms: ::std::collections::HashMap<u64, u64>,
+    #[prost(enumeration = "Stall", tag = "71")]
+    pub stall: i32,
+    /// It avoids the lead, because it has lately stepped down without progress.
+    #[prost(bool, tag = "72")]
+    pub is_backing_off: bool,
+    /// Nodes before 0.5.0 send neither of these.
+    #[prost(message, repeated, tag = "80")]
+    pub rivals: ::prost::alloc::vec::Vec<Rival>,
+    /// The voters that it has found, as the leader and in the last day, to lack entries which they had acknowledged.
+    #[prost(uint64, repeated, tag = "81")]
+    pub reverted_voters: ::prost::alloc::vec::Vec<u64>,
 }
 /// The free space of a disk, less the next snapshots and the reserve for emergencies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2261,6 +2317,43 @@ pub struct RolloutHold {
     /// `reason` without the commands that abort or advance. Leaders before 0.3.0 leave it empty.
     #[prost(string, tag = "6")]
     pub fact: ::prost::alloc::string::String,
+}
+/// Why a leader makes no progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Stall {
+    /// It makes progress, or does not lead.
+    Unspecified = 0,
+    /// Padded calls pass between it and no majority.
+    Blocked = 1,
+    /// A majority answers too late for its lease.
+    NoLease = 2,
+    /// An entry is not committed in the time that its bytes need.
+    NoCommit = 3,
+}
+impl Stall {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STALL_UNSPECIFIED",
+            Self::Blocked => "STALL_BLOCKED",
+            Self::NoLease => "STALL_NO_LEASE",
+            Self::NoCommit => "STALL_NO_COMMIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STALL_UNSPECIFIED" => Some(Self::Unspecified),
+            "STALL_BLOCKED" => Some(Self::Blocked),
+            "STALL_NO_LEASE" => Some(Self::NoLease),
+            "STALL_NO_COMMIT" => Some(Self::NoCommit),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod peer_service_client {

@@ -305,6 +305,7 @@ impl Mutation {
 
     fn state_version_without_documents(&self) -> u32 {
         match self {
+            Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,
             Self::Amend { amendment: Amendment::SetKeptReleases(_), .. } => HISTORY_STATE_VERSION,
             Self::StepRollout { step: Step::Lost(_), .. } => RESUME_STATE_VERSION,
             Self::Publish { settled: Some(_), .. } => 5,

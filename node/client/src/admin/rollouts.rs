@@ -13,6 +13,9 @@ use crate::read::ReadMode;
 use crate::response::Answer;
 use crate::stubs::Stubs;
 
+/// An older node would store the policy without that choice.
+const STOPS_NOW_NEEDS: u32 = 4;
+
 impl Client {
     /// Lists the policies, and the last rollout of the selected environments.
     pub fn rollouts(&self, message: ListRolloutsRequest) -> Answer<'_, ListRolloutsResponse> {
@@ -59,7 +62,7 @@ impl Client {
             let id = request_id(&mut base.request_id);
             let effect = if base.validate_only { Effect::None } else { Effect::Change(&id) };
             let mut message = SetPolicyRequest::default();
-            message.needs = NEEDS;
+            message.needs = if additions.stops_now { STOPS_NOW_NEEDS } else { NEEDS };
             message.base = Some(base);
             message.additions = Some(additions);
             self.caller.change(effect, message, send_policy).await

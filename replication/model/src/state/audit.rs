@@ -432,6 +432,7 @@ fn policy_detail(policy: &Policy) -> String {
         &format!("bake {} s", policy.bake_s),
         if policy.confirm { "confirm" } else { "" },
         if policy.switches_now { "switches now" } else { "" },
+        if policy.stops_now { "stops now" } else { "" },
         &guards.join(", "),
         &checks,
         &format!("stages [{}]", stages.join(", ")),

@@ -95,6 +95,7 @@ pub(super) fn policy_to_proto(policy: &Policy) -> pb::RolloutPolicy {
         guards,
         confirm,
         switches_now,
+        stops_now,
         limits,
     } = *policy;
     let stage = |regions: &Vec<Name>| pb::rollout_policy::Stage {
@@ -113,6 +114,7 @@ pub(super) fn policy_to_proto(policy: &Policy) -> pb::RolloutPolicy {
         guards: Signal::ALL.map(|signal| guards.mode(signal) as u32).into(),
         confirm,
         switches_now,
+        stops_now,
         growth_percent: limits.growth_percent,
         growth_bytes: limits.growth_bytes,
         removed_percent: limits.removed_percent,
@@ -137,6 +139,7 @@ pub(super) fn policy_from_proto(policy: pb::RolloutPolicy) -> Result<Policy, Dec
         guards,
         confirm: policy.confirm,
         switches_now: policy.switches_now,
+        stops_now: policy.stops_now,
         limits: Limits {
             growth_percent: policy.growth_percent,
             growth_bytes: policy.growth_bytes,

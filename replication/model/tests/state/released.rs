@@ -49,6 +49,8 @@ const FEATURES: &[Feature] = &[
     (6, "a rollout that has lost clients", |it| {
         it.environments().any(|(at, _)| it.last_rollout(at).is_some_and(|last| !last.losses.is_empty()))
     }),
+    (7, "state version 7", |it| it.state_version() >= 7),
+    (7, "a policy whose stops skip the stages", |it| it.policies().any(|(_, policy)| policy.stops_now)),
 ];
 
 /// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.

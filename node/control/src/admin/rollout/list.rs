@@ -99,7 +99,9 @@ async fn describe_rows(
         None => (BTreeMap::new(), BTreeMap::new()),
     };
     let mut response = DescribeRolloutsResponse::default();
-    for (name, policy) in directory.policies().filter(|(_, policy)| policy.has_additions()) {
+    for (name, policy) in
+        directory.policies().filter(|(_, policy)| policy.has_additions() || policy.stops_now)
+    {
         response.policies.insert(name.to_string(), wire::policy_additions(policy));
     }
     let known = survey.map(Survey::regions).unwrap_or_default();

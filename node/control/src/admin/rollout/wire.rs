@@ -40,13 +40,15 @@ pub(super) fn policy_additions(policy: &Policy) -> PolicyAdditions {
         additions.stage_bake_ms = (1..policy.stage_count()).map(own_ms).collect();
     }
     additions.required_checks = texts(&policy.required_checks);
+    additions.stops_now = policy.stops_now;
     additions
 }
 
 pub(super) fn parse_policy(given: &RolloutPolicy, additions: &PolicyAdditions) -> Result<Policy, Status> {
     let RolloutPolicy { confirm, switches_now, .. } = *given;
     let bake_s = seconds("bake_ms", given.bake_ms)?;
-    let mut policy = Policy { bake_s, confirm, switches_now, ..Policy::default() };
+    let mut policy =
+        Policy { bake_s, confirm, switches_now, stops_now: additions.stops_now, ..Policy::default() };
     if ![0, given.stages.len()].contains(&additions.stage_bake_ms.len()) {
         return Err(Status::invalid_argument(
             "stage_bake_ms does not match the stages: give one time for each",

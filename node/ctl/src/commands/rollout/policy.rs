@@ -209,7 +209,11 @@ impl From<Status> for Policy {
             bake_ms: policy.bake_ms,
             confirm: policy.confirm,
             guards: policy.guards.into_iter().collect(),
-            switches: if policy.switches_now { "now" } else { "staged" },
+            switches: match (policy.switches_now, additions.stops_now) {
+                (true, _) => "now",
+                (false, true) => "stops",
+                (false, false) => "staged",
+            },
             limits: policy.limits.into_iter().collect(),
             environments,
             warnings,
@@ -237,6 +241,7 @@ impl Policy {
         let guards = pairs(self.guards.iter().filter(|(_, mode)| *mode != "on"));
         parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
         parts.extend((self.switches == "now").then(|| "switches go at once".to_owned()));
+        parts.extend((self.switches == "stops").then(|| "stops to the safe value go at once".to_owned()));
         parts.join("; ")
     }
 
@@ -267,10 +272,10 @@ impl View for Policy {
         };
         // Without other regions, the last named stage completes them.
         let everywhere = after(self.stages.len().saturating_sub(usize::from(self.other_regions.is_empty())));
-        let change = if self.switches == "now" {
-            "a change, unless it is a switch,"
-        } else {
-            "a change, also of one flag,"
+        let change = match self.switches {
+            "now" => "a change, unless it is a switch,",
+            "stops" => "a change, unless it is such a stop,",
+            _ => "a change, also of one flag,",
         };
         writeln!(
             to,

@@ -64,7 +64,8 @@ pub struct Settings {
     /// service-level [default: on]
     #[arg(long, value_name = "[SIGNAL=]MODE", value_delimiter = ',')]
     pub guard: Vec<String>,
-    /// How a change that only switches flags goes out: staged or now [default: staged]
+    /// How a change that only switches flags goes out: staged, now, or stops, with which only a stop to the flag's safe
+    /// value skips the stages [default: staged]
     #[arg(long, value_name = "HOW")]
     pub switches: Option<String>,
     /// A limit of the checks at publish, e.g. growth-percent=100. `policy show` lists them
@@ -123,8 +124,11 @@ impl Settings {
         }
         match self.switches.as_deref() {
             None => {}
-            Some(how @ ("now" | "staged")) => policy.switches_now = how == "now",
-            Some(how) => return Err(invalid("switches", how, "write staged or now")),
+            Some(how @ ("now" | "stops" | "staged")) => {
+                policy.switches_now = how == "now";
+                additions.stops_now = how == "stops";
+            }
+            Some(how) => return Err(invalid("switches", how, "write stops, staged or now")),
         }
         for limit in &self.limit {
             let parsed = limit.split_once('=').and_then(|(name, value)| Some((name, value.parse().ok()?)));

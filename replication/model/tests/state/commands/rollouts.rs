@@ -39,6 +39,7 @@ fn policy() -> impl Strategy<Value = Policy> {
             guards,
             confirm: number == 0,
             switches_now: number == 1,
+            stops_now: number == 2,
             limits,
         }
     })

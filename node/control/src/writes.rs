@@ -8,6 +8,7 @@
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
 //! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
+//! | `retreats` | whether a rollout is a retreat, and whether a stop skips the stages |
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
@@ -33,8 +34,10 @@ mod publish;
 mod queue;
 mod receipt;
 mod request;
+mod retreats;
 mod rollback;
 mod running;
+mod safe_values;
 mod schedule;
 mod size;
 mod targets;
@@ -83,6 +86,7 @@ struct Shared {
     /// Changes of objects take turns, so that they do not conflict in the log.
     turns: turns::Turns<EnvironmentRef>,
     syncs: mirror::Syncs,
+    without_safe_values: safe_values::WithoutSafeValues,
 }
 
 impl Writes {
@@ -95,6 +99,7 @@ impl Writes {
             waiting_dry_runs: Shares::default(),
             turns: turns::Turns::new(MAX_WAITING_CHANGES),
             syncs: mirror::Syncs::default(),
+            without_safe_values: Default::default(),
         }))
     }
 

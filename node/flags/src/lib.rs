@@ -10,6 +10,7 @@
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`rules`] | the rules of flags in one model for all formats, and their sentences |
 //! | [`checks`] | the limits on what one publish changes |
+//! | [`retreat`] | whether a change only moves users toward safe values |
 //! | [`pins`] | what a write does to pins, and what they do to the write |
 
 #![forbid(unsafe_code)]
@@ -18,4 +19,5 @@ pub mod checks;
 pub mod formats;
 pub mod objects;
 pub mod pins;
+pub mod retreat;
 pub mod rules;

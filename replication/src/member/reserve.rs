@@ -10,6 +10,7 @@ use meridian_model::Mutation;
 use meridian_model::bounds::MAX_SMALL_IDS;
 use meridian_model::command::Amendment;
 use meridian_model::facts::{Facts, ObjectEdit, Origin};
+use meridian_model::rollout::Pace;
 use meridian_proto::raft::SpareRoom;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -35,7 +36,7 @@ pub(crate) struct LargestHistories(Mutex<Option<(Instant, Vec<HistorySize>)>>);
 pub(crate) fn is_growth(mutation: &Mutation, facts: Option<&Facts>) -> bool {
     match mutation {
         // Without facts, as before state version 4, a stop looks like any other publish.
-        Mutation::Publish { .. } => facts.is_some_and(|facts| !is_switch(facts)),
+        Mutation::Publish { pace, .. } => facts.is_some_and(|facts| !is_switch(pace, facts)),
         // An incident may need a few ids on a block list.
         Mutation::ChangeIdList { change, .. } => change.added.iter().nth(MAX_SMALL_IDS).is_some(),
         Mutation::CreateProject { .. }
@@ -46,14 +47,17 @@ pub(crate) fn is_growth(mutation: &Mutation, facts: Option<&Facts>) -> bool {
 }
 
 /// Whether a write stops a flag, ends a stop, or only switches flags.
-fn is_switch(facts: &Facts) -> bool {
+fn is_switch(pace: &Pace, facts: &Facts) -> bool {
     let only_switches = facts.changed.as_ref().is_some_and(|changed| {
         let mut edits = changed.first.iter().map(|changed| changed.edit);
+        // The facts list only the first objects. The others of a whole document can be anything.
         changed.total > 0
-            && changed.is_complete()
+            && (changed.is_complete() || facts.origin == Origin::Objects)
             && edits.all(|edit| matches!(edit, ObjectEdit::On | ObjectEdit::Off))
     });
     only_switches
+        // A mirror skips the stages only for its switches, and to take a launch back.
+        || facts.origin == Origin::Mirror && matches!(pace, Pace::Now | Pace::Switch(_))
         || facts.new_pins.iter().any(|pin| pin.stop.is_some())
         || facts.origin == Origin::Objects && !facts.ended_pins.is_empty()
         || !facts.leaving_pins.is_empty()

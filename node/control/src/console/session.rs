@@ -9,9 +9,9 @@ use meridian_proto::admin::admin_service_server::AdminService as AdminV1;
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use meridian_proto::admin_v2::{
-    AmendRequest, CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest,
+    Abort, AmendRequest, CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest,
     DescribeObjectsResponse, HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest,
-    TryUserResponse, WriteRequest, WriteResponse,
+    TryUserResponse, WriteRequest, WriteResponse, write_request,
 };
 use meridian_proto::reason;
 use meridian_serve::auth;
@@ -171,6 +171,29 @@ impl Session {
             }
             answer => answer,
         }
+    }
+
+    /// Returns why the leader has ignored the abort, if it has.
+    pub(crate) async fn abort_unless_retreat(
+        &self,
+        asked: ChangeRolloutRequest,
+    ) -> Result<Option<String>, Status> {
+        let mut abort = Abort::default();
+        abort.version = asked.version;
+        abort.unless_retreat = true;
+        let mut write = WriteRequest::default();
+        write.project = asked.project;
+        write.environment = asked.environment;
+        write.request_id = asked.request_id;
+        write.what = Some(write_request::What::Abort(abort));
+        write.options.get_or_insert_default().reason = asked.reason;
+        let answer = match self.call(AdminV2::write, write.clone()).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                forward::call(self.leader().await?.write(write)).await
+            }
+            answer => answer,
+        };
+        Ok(Some(answer?.ignored).filter(|why| !why.is_empty()))
     }
 
     pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {

@@ -68,7 +68,17 @@ async fn change(call: Call) -> Result<Response, Status> {
     let unknown = "action is missing or unknown: use pause, resume, advance or abort";
     let action = action.ok_or_else(|| Status::invalid_argument(unknown))?.into();
     let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
-    match session.change_rollout(asked.clone()).await {
+    let mut ignored = Ok(None);
+    if is_webhook && asked.action() == Action::Abort {
+        ignored = session.abort_unless_retreat(asked.clone()).await;
+    }
+    let changed = match ignored {
+        Ok(Some(why)) => return gateway::respond(move || json!({ "ignored": why })).await,
+        // After a webhook's abort this repeats its request id, and so only fetches the rollout from the leader.
+        Ok(None) => session.change_rollout(asked.clone()).await,
+        Err(status) => Err(status),
+    };
+    match changed {
         Ok(rollout) => {
             let additions = additions_to(&session.caller, &rollout);
             let described = DescribedRollout::new(rollout.clone(), additions);
@@ -133,7 +143,7 @@ impl Webhook {
         let sent = read.await.unwrap_or(Some(String::new()))?;
         let reason = reason.into_iter().chain([sent]).find_map(|text| writable(&text));
         let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
-        Some(Step { action, reason, version, ..Step::default() })
+        Some(Step { action, reason, version, stage: 0, request_id: uuid::Uuid::new_v4().to_string() })
     }
 }
 

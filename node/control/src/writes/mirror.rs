@@ -6,18 +6,25 @@
 mod document;
 mod list;
 mod syncs;
+mod take_back;
 
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::Id;
+use meridian_model::facts::Origin;
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Shown};
+use meridian_replication::ProposeError;
 
 pub(crate) use self::syncs::{Overdue, State, SyncStatus, Syncs};
-use super::attempt::Prepared;
+use super::attempt::{Attempt, Prepared};
+use super::objects::prepare_objects;
 use super::pipeline::{Job, MAX_ATTEMPTS};
-use super::{Conflict, Effect, MirrorOptions, Options, Receipt, Sender, Shared, What, Write, WriteError};
+use super::{
+    Conflict, Effect, MirrorOptions, NamedChange, Options, Pace, Receipt, Sender, Shared, What, Write,
+    WriteError,
+};
 
 pub(super) async fn submit(
     shared: &Shared,
@@ -38,6 +45,7 @@ pub(super) async fn submit(
         }
         What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
     };
+    let mut has_room = true;
     for _ in 0..MAX_ATTEMPTS {
         let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
@@ -46,7 +54,9 @@ pub(super) async fn submit(
             (None, What::List(name, change), _) => {
                 list::prepare_mirrored_list(&job.on(&view), name, change).await?
             }
-            (None, _, Some(sent)) => document::prepare_mirrored(&job.on(&view), mirror, sent).await?,
+            (None, _, Some(sent)) => {
+                document::prepare_mirrored(&job.on(&view), mirror, sent, has_room).await?
+            }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
         let receipt = match prepared {
@@ -58,8 +68,12 @@ pub(super) async fn submit(
             }
             Prepared { receipt, .. } => Ok(receipt),
         };
-        if !matches!(receipt, Err(WriteError::Refused(Refusal::Stale))) {
-            return receipt;
+        match receipt {
+            Err(WriteError::Refused(Refusal::Stale)) => {}
+            Err(WriteError::Propose { error: ProposeError::NoRoom(_), .. }) if has_room && sent.is_some() => {
+                has_room = false;
+            }
+            receipt => return receipt,
         }
     }
     Err(WriteError::Busy(Refusal::Stale.to_string()))
@@ -104,6 +118,26 @@ pub(super) fn warn_of_pause(directory: &Directory, at: &EnvironmentRef, receipt:
 fn pause_warning(at: &EnvironmentRef) -> Finding {
     let text = format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
     Finding::warning(rule::PIN_FULL, text)
+}
+
+/// Changes objects in all regions, as `--now` does, but without pins.
+async fn prepare_everywhere(
+    attempt: &Attempt<'_>,
+    changes: Vec<NamedChange>,
+    reason: &str,
+) -> Result<Prepared, WriteError> {
+    let Write { at, id, options, .. } = attempt.write;
+    let options =
+        Options { pace: Pace::Now, reason: reason.to_owned(), mirror: options.mirror, ..Options::default() };
+    let what = What::Objects { changes: changes.clone(), format: None };
+    let write = Write { at: at.clone(), id: *id, what, options };
+    let mut prepared = prepare_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
+    if let Some(facts) = &mut prepared.facts {
+        facts.origin = Origin::Mirror;
+        facts.new_pins.clear();
+    }
+    prepared.receipt.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
+    Ok(prepared)
 }
 
 impl Prepared {

@@ -28,8 +28,8 @@ use super::publish::{prepare_publish, repeat_publish};
 use super::rollback::{prepare_rollback, repeat_rollback};
 use super::validation::{Valid, validate};
 use super::{
-    Author, Conflict, Effect, ListChange, Mode, NamedChange, Receipt, Sender, Shared, To, What, Write,
-    WriteError, Writes,
+    Author, Conflict, Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, Sender, Shared, To,
+    What, Write, WriteError, Writes,
 };
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
@@ -59,6 +59,11 @@ enum Validated<'a> {
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
+        let by_policy = match write.options.pace == Pace::Now && sender.author.is_policy_only() {
+            true => Box::pin(self.without_needless_now(sender, write)).await?,
+            false => None,
+        };
+        let write = by_policy.as_deref().unwrap_or(write);
         self.check_overrides(sender, write)?;
         write.check()?;
         let job = Job::new(&self.0, sender, write);
@@ -71,6 +76,21 @@ impl Writes {
             Box::pin(warn_of_faults(&self.0.access, sender, write, &mut receipt)).await;
         }
         Ok(receipt)
+    }
+
+    /// Runbooks and the flags page stop a flag with `--now`. That overrides nothing if the policy skips the stages anyway.
+    async fn without_needless_now(
+        &self,
+        sender: &Sender,
+        write: &Write,
+    ) -> Result<Option<Box<Write>>, WriteError> {
+        let What::Objects { changes, .. } = &write.what else { return Ok(None) };
+        let job = Job::new(&self.0, sender, write);
+        let is_needless = write.check().is_ok() && job.on(&job.log.view()).stops_skip_stages(changes).await?;
+        Ok(is_needless.then(|| {
+            let options = Options { pace: Pace::Policy, ..write.options.clone() };
+            Box::new(Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options })
+        }))
     }
 
     /// A plan may have any option, because it uses them to find out what a change needs.
@@ -134,9 +154,9 @@ impl<'a> Job<'a> {
         Err(WriteError::Busy(Refusal::Stale.to_string()))
     }
 
-    /// Whether the leader would take the write on this view.
-    pub(super) async fn check(&self, view: &View) -> Result<(), WriteError> {
-        self.prepare(view, &self.validate().await?).await.map(drop)
+    /// What the leader would propose on this view.
+    pub(super) async fn check(&self, view: &View) -> Result<Prepared, WriteError> {
+        self.prepare(view, &self.validate().await?).await
     }
 
     /// The rules of a format do not depend on the state, so a document passes them once.

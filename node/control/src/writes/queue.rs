@@ -11,7 +11,7 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Origin};
 use meridian_model::issuer::Principal;
-use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
+use meridian_model::queue::{Intent, QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
 use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
@@ -42,6 +42,14 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_NAMED_BYTES: usize = 256;
 
 type Numbered = (u64, Arc<QueuedChange>);
+
+/// What the leader finds about a queued change that is due.
+enum Verdict {
+    Fits,
+    GoesFirst,
+    /// With the reason.
+    Dropped(String),
+}
 
 /// `receipt` describes the change as it would be made on the newest document.
 pub(super) async fn enqueue(
@@ -178,13 +186,17 @@ impl Writes {
         let view = self.handle().catalog().view();
         let head = view.directory.find_environment(at)?.head;
         let mut fit = Vec::new();
+        let mut retreats = Vec::new();
         let mut drops = Vec::new();
         for (number, change) in view.directory.due_changes(at) {
-            match self.objection(&view, &sender, at, change).await? {
-                None => fit.push((number, change.clone())),
-                Some(why) => drops.push(DroppedChange { number, why }),
+            match self.judge(&view, &sender, at, change).await? {
+                Verdict::Fits => fit.push((number, change.clone())),
+                Verdict::GoesFirst => retreats.push((number, change.clone())),
+                Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
             }
         }
+        // Retreats get a rollout of their own, because a check may abort one that also has a launch.
+        let fit = if retreats.is_empty() { fit } else { retreats };
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
             let job = Job::new(&self.0, &sender, &write);
@@ -207,14 +219,13 @@ impl Writes {
         }
     }
 
-    /// Why a queued change must be dropped, if it must.
-    async fn objection(
+    async fn judge(
         &self,
         view: &View,
         sender: &Sender,
         at: &EnvironmentRef,
         change: &QueuedChange,
-    ) -> Result<Option<String>, WriteError> {
+    ) -> Result<Verdict, WriteError> {
         let directory = &view.directory;
         // A token that has only expired or was rotated has made its change in good standing. The log itself drops the
         // changes of a revoked sign-in.
@@ -223,7 +234,7 @@ impl Writes {
             && !directory.has_expired(&change.token)
             && !directory.operators().any(|operator| operator.principal() == change.principal);
         if is_revoked {
-            return Ok(Some(format!("the token of {} was revoked", change.by)));
+            return Ok(Verdict::Dropped(format!("the token of {} was revoked", change.by)));
         }
         let head = directory.find_environment(at)?.head;
         let write = write_of(at, head, &[change]);
@@ -232,7 +243,10 @@ impl Writes {
             let ids = change.objects.iter().map(|object| object.id.clone()).collect();
             let mut now = change.objects.iter().zip(value_digests(newest, ids).await?);
             if let Some((object, _)) = now.find(|(object, digest)| object.digest != *digest) {
-                return Ok(Some(format!("{} has changed since: make the change again", Shown(&object.id))));
+                return Ok(Verdict::Dropped(format!(
+                    "{} has changed since: make the change again",
+                    Shown(&object.id)
+                )));
             }
         }
         match job.check(view).await {
@@ -240,8 +254,17 @@ impl Writes {
             Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
                 Err(error)
             }
-            Err(error) if error.is_refusal() => Ok(Some(format!("the leader refuses it now: {error}"))),
-            checked => checked.map(|()| None),
+            Err(error) if error.is_refusal() => {
+                Ok(Verdict::Dropped(format!("the leader refuses it now: {error}")))
+            }
+            checked => {
+                let prepared = checked?;
+                // A further rollout delays the colleagues, so other retreats get one only where checks run.
+                let is_at_stake = change.objects.iter().any(|object| object.change.intent() == Intent::Stop)
+                    || directory.policy_of(at).is_some_and(|(_, policy)| !policy.required_checks.is_empty());
+                let goes_first = is_at_stake && job.on(view).begins_retreat(prepared).await?;
+                Ok(if goes_first { Verdict::GoesFirst } else { Verdict::Fits })
+            }
         }
     }
 }

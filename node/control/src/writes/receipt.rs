@@ -39,6 +39,8 @@ pub(crate) struct Receipt {
     pub(crate) git_revert: Option<GitRevert>,
     /// Why a mirror's document is not taken. The other fields then describe the switches that have passed.
     pub(crate) hold: Option<SyncStatus>,
+    /// Why a rollout goes on despite an abort.
+    pub(crate) ignored: Option<String>,
     /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -107,6 +109,7 @@ impl Receipt {
             targets: Vec::new(),
             git_revert: None,
             hold: None,
+            ignored: None,
             written: None,
         }
     }

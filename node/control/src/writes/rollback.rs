@@ -3,18 +3,21 @@
 
 use std::sync::Arc;
 
+use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, Seen};
 use meridian_model::pin::{Cause, PinMode};
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
-use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Version};
+use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Shown, Version};
 use meridian_replication::Committed;
 use meridian_replication::failpoint::planted;
 
 use super::attempt::{Attempt, Prepared};
 use super::checks::{Candidate, check_change, refuse_unaccepted};
+use super::error::and_more;
 use super::log::Log;
 use super::pins::PinCheck;
+use super::safe_values;
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
 use super::{Author, Conflict, Effect, Mode, Receipt, To, Write, WriteError};
@@ -33,16 +36,23 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
     };
     match to {
         To::Revert(version, signal) => {
-            take_back(attempt, Origin::Revert, step(version, Step::Revert(signal))).await
+            take_back(attempt, Origin::Revert, step(version, Step::Revert(signal)))
+                .await
+                .map(name_ended_stops)
         }
-        To::Abort(version) => {
+        To::Abort(version) | To::AbortUnlessRetreat(version) => {
             attempt.directory.find_environment(at)?;
             // The log refuses the abort of a rollout that has ended as too late.
             let last =
                 attempt.directory.last_rollout(at).filter(|last| last.is_running() || version.is_some());
             let last = last.ok_or_else(|| Conflict::NoRollout(at.clone()))?;
+            let version = version.unwrap_or(last.version);
+            let spares_retreat = matches!(to, To::AbortUnlessRetreat(_)) && !planted("check-aborts-retreat");
+            if spares_retreat && last.covers(version) && attempt.is_retreat_running().await? {
+                return Ok(ignore_abort(attempt, last));
+            }
             let origin = options.source.unwrap_or(Origin::Abort);
-            take_back(attempt, origin, step(version.unwrap_or(last.version), Step::Abort)).await
+            take_back(attempt, origin, step(version, Step::Abort)).await
         }
         // The log takes version 0 as an abort, and the message as its reason.
         To::Previous if means_abort(attempt) => {
@@ -75,11 +85,37 @@ pub(super) async fn repeat_rollback(
         {
             return Err(Refusal::RequestIdReused.into());
         }
-        if matches!(to, To::Abort(_)) || release.provenance.origin == Some(Origin::Abort) {
+        if matches!(to, To::Abort(_) | To::AbortUnlessRetreat(_))
+            || release.provenance.origin == Some(Origin::Abort)
+        {
             effect = Effect::Aborted;
         }
     }
     log.complete(Receipt::new(effect, 0), first)
+}
+
+fn ignore_abort(attempt: &Attempt<'_>, retreat: &Rollout) -> Prepared {
+    let mut receipt = Receipt::new(Effect::Unchanged, retreat.newest);
+    receipt.revision = attempt.revision;
+    receipt.ignored = Some(format!(
+        "version {} only stops flags or moves users toward their safe values, so its rollout goes on: an operator \
+         ends it with `meridian rollout abort {} --reason TEXT`",
+        retreat.version, attempt.write.at
+    ));
+    Prepared { mutation: None, facts: None, receipt }
+}
+
+/// No operator reads the receipt of a guard, so its reason names the stops that end.
+fn name_ended_stops(mut prepared: Prepared) -> Prepared {
+    let mut ended =
+        prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect.ends_pin());
+    if let (Some(first), Some(Mutation::StepRollout { reason, .. })) = (ended.next(), &mut prepared.mutation)
+    {
+        let note = format!("; this ends the stop of {}{}", Shown(&first.pin.id), and_more(ended.count()));
+        reason.truncate(reason.floor_char_boundary(MAX_TEXT_BYTES.saturating_sub(note.len())));
+        reason.push_str(&note);
+    }
+    prepared
 }
 
 /// Prepares a mutation that ends the running rollout, and brings back the settled document.
@@ -114,7 +150,7 @@ async fn take_back(
             Ok(Ok(())) => pin_check = checked,
             Ok(Err(_)) | Err(_) => {
                 pin_check.is_unchecked = true;
-                pin_check.published = pins.published_at(settled.version);
+                pin_check.ruling.published = pins.published_at(settled.version);
             }
         }
     }
@@ -208,6 +244,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     let mut warnings =
         check_change(attempt, Candidate::Restored { release: &target, content, may_change_format }).await?;
     refuse_unaccepted(at, &warnings)?;
+    warnings.extend(Box::pin(safe_values::removal(attempt, kept.as_ref().unwrap_or(&document))).await);
     if has_bound_keys(attempt.write, directory) {
         warnings.extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
     }

@@ -27,6 +27,8 @@ pub(crate) struct Grammar {
     pub(crate) renumber: fn(&str, Node<'_>, &Renumbering<'_>) -> String,
     /// The first object with the salts, targets and switch of the second. The list pairs their rules.
     pub(crate) adopt: fn(Type, Node<'_>, Node<'_>, &[Option<usize>]) -> String,
+    /// The members of an object and of its [`Rule::source`] that decide which users are in the rule's share.
+    pub(crate) seed: for<'a> fn(Node<'a>, Node<'a>) -> Vec<Option<Node<'a>>>,
     /// What a condition may name: its kind and name. `None` for any other id.
     pub(crate) segment: fn(&Index, &str) -> Option<(Kind, String)>,
     /// A line of JavaScript that reads the flag.

@@ -6,5 +6,6 @@ mod findings;
 mod fixture;
 mod projects;
 mod properties;
+mod retreats;
 mod words;
 mod writing;

@@ -240,7 +240,10 @@ impl Interface {
             ("/objects/shop/live", json!({"enabled": {"gate/checkout": false}})),
             ("/objects/shop/live", json!({"enabled": {"gate/checkout": false}, "now_reason": "why"})),
             ("/rollout/shop/live", json!({"action": "pause", "reason": "why"})),
+            // An alert leaves this switch-off, and aborts the launch after it.
             ("/rollout/shop/live?action=abort&reason=why", json!({})),
+            ("/rollout/shop/live", json!({"action": "abort", "reason": "why"})),
+            ("/objects/shop/live", json!({"enabled": {"gate/checkout": true}, "again": true})),
             ("/rollout/shop/live?action=abort&reason=why", json!({})),
         ] {
             let (status, answer) = http_post_with(&admin, path, &[&bearer], &body.to_string()).unwrap();

@@ -44,7 +44,8 @@ fn what(given: Option<write_request::What>) -> Result<What, Status> {
         }
         Some(Given::Rollback(rollback)) => rollback_to(rollback.to_version),
         Some(Given::Abort(abort)) => {
-            What::Rollback(To::Abort(Some(abort.version).filter(|version| *version > 0)))
+            let to = if abort.unless_retreat { To::AbortUnlessRetreat } else { To::Abort };
+            What::Rollback(to(Some(abort.version).filter(|version| *version > 0)))
         }
         Some(Given::List(list)) => What::List(list.name.parse().map_err(invalid_list)?, list_change(list)?),
         Some(_) | None => {
@@ -201,6 +202,7 @@ fn response(answer: Receipt) -> WriteResponse {
         message.blocks_for_ms = schedule.blocks_for_s * 1_000;
     }
     response.hold = answer.hold.map(mirrors::look);
+    response.ignored = answer.ignored.unwrap_or_default();
     response.has_no_policy = answer.has_no_policy;
     response.changed = answer.changed;
     response.consequences = answer.consequences;

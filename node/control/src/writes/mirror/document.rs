@@ -18,15 +18,15 @@ use meridian_model::{Document, Format, Refusal, Shown};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::failpoint::planted;
 
-use super::{State, SyncStatus};
+use super::take_back::prepare_take_back;
+use super::{State, SyncStatus, prepare_everywhere};
 use crate::writes::attempt::{Attempt, Prepared};
 use crate::writes::documents::Documents;
 use crate::writes::log::Log;
-use crate::writes::objects::prepare_objects;
 use crate::writes::pins::PinCheck;
 use crate::writes::publish::prepare_publish;
 use crate::writes::validation::{Valid, id_lists, validate};
-use crate::writes::{NamedChange, Options, Pace, What, Write, WriteError};
+use crate::writes::{NamedChange, Write, WriteError};
 
 /// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
 const OLDER_PATIENCE: Duration = Duration::from_secs(600);
@@ -73,6 +73,7 @@ pub(super) async fn prepare_mirrored(
     attempt: &Attempt<'_>,
     mirror: &Mirror,
     sent: &Sent,
+    has_room: bool,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
@@ -91,7 +92,7 @@ pub(super) async fn prepare_mirrored(
         // An upgrade of Unleash can lower its revision. The pins stay, because this may also be a replica that lags.
         if let Sent::Valid(valid, _) = sent
             && switches.is_empty()
-            && matches!(prepare_unchanged(attempt, &valid.document).await, Ok(Some(_)))
+            && matches!(compare(attempt, &valid.document).await, Ok(Compared::Same(_)))
         {
             return Ok(Prepared::nothing(directory, at));
         }
@@ -106,6 +107,10 @@ pub(super) async fn prepare_mirrored(
         && !planted("mirror-stages-switches");
     let taken = match sent {
         Sent::Invalid(hold, _) => Err(hold.clone()),
+        Sent::Valid(..) if !has_room => Err(SyncStatus::new(
+            State::Held,
+            "the voters' disks have room only for emergencies, such as switch-offs: see `meridian doctor`",
+        )),
         // The stages would delay them.
         Sent::Valid(..) if is_staged && !switches.is_empty() => {
             Err(SyncStatus::new(State::Waiting, "switches go first"))
@@ -136,8 +141,12 @@ async fn prepare_whole(
     sent: &Index,
     served: &[Arc<Index>],
 ) -> Result<Result<Prepared, SyncStatus>, WriteError> {
-    if let Some(unchanged) = prepare_unchanged(attempt, &valid.document).await? {
-        return Ok(Ok(unchanged));
+    let wanted = match compare(attempt, &valid.document).await? {
+        Compared::Same(unchanged) => return Ok(Ok(*unchanged)),
+        Compared::Differs(wanted) => wanted,
+    };
+    if let Some(take_back) = Box::pin(prepare_take_back(attempt, &wanted)).await? {
+        return Ok(Ok(take_back));
     }
     let newest = served.last().map(Arc::as_ref);
     let hold = hold_removal(attempt, sent, newest);
@@ -148,11 +157,14 @@ async fn prepare_whole(
     }
 }
 
-/// `None` if an object differs from the newest release, once the pins are kept. Layout and order do not count.
-async fn prepare_unchanged(
-    attempt: &Attempt<'_>,
-    document: &Document,
-) -> Result<Option<Prepared>, WriteError> {
+/// A source's document beside the newest release, once the pins are kept. Layout and order do not count.
+enum Compared {
+    Same(Box<Prepared>),
+    /// With the pins kept.
+    Differs(Document),
+}
+
+async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
     let at = &attempt.write.at;
@@ -162,7 +174,7 @@ async fn prepare_unchanged(
     let changed = pin_check.facts.as_ref().and_then(|facts| facts.changed.as_ref());
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
-        return Ok(None);
+        return Ok(Compared::Differs(pin_check.kept.unwrap_or_else(|| document.clone())));
     }
     // An abort would need the pins that the running rollout makes needless.
     if directory.running_rollout(at).is_some() {
@@ -170,7 +182,7 @@ async fn prepare_unchanged(
     }
     let mut prepared = Prepared::nothing(directory, at);
     prepared.facts = pins.record(pin_check, &mut prepared.receipt);
-    Ok(Some(prepared))
+    Ok(Compared::Same(Box::new(prepared)))
 }
 
 /// Holds under every policy, because a broken source often looks like an empty one.
@@ -223,24 +235,13 @@ fn wait_for_turn(attempt: &Attempt<'_>) -> Option<SyncStatus> {
     Some(SyncStatus::new(State::Waiting, text))
 }
 
-/// Switches objects in all regions, as `flag disable --now` does, but without pins.
 async fn prepare_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
-    let Write { at, id, options, .. } = attempt.write;
     if changes.is_empty() {
-        return Ok(Prepared::nothing(attempt.directory, at));
+        return Ok(Prepared::nothing(attempt.directory, &attempt.write.at));
     }
     let is_off = changes.iter().all(|named| named.change.switch() != Some(true));
-    let reason = if is_off { "off at the source" } else { "switched at the source" }.to_owned();
-    let options = Options { pace: Pace::Now, reason, mirror: options.mirror, ..Options::default() };
-    let what = What::Objects { changes: changes.clone(), format: None };
-    let write = Write { at: at.clone(), id: *id, what, options };
-    let mut prepared = prepare_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
-    if let Some(facts) = &mut prepared.facts {
-        facts.origin = Origin::Mirror;
-        facts.new_pins.clear();
-    }
-    prepared.receipt.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
-    Ok(prepared)
+    prepare_everywhere(attempt, changes, if is_off { "off at the source" } else { "switched at the source" })
+        .await
 }
 
 /// A stop hides the source's switch, so the switch goes into the stop while the document waits.

@@ -1,6 +1,7 @@
 //! `meridian rollout check`: runs an operator's command beside a wait, and reports what it finds.
 //!
 //! Only exit codes 0 and 1 are findings. A command that cannot run, hangs or lacks data leaves the stage waiting.
+//! So does a failure during a retreat, because the errors that it sees may be those that the retreat cures.
 
 use std::convert::Infallible;
 use std::ffi::OsStr;
@@ -10,7 +11,7 @@ use clap::Args;
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::is_running;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, WriteRequest};
+use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, WriteRequest, WriteResponse};
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::goal::Goal;
 use super::wait::{self, POLL_INTERVAL, Wait};
 use crate::error::{CommandError, Kind};
+use crate::findings;
 use crate::flags;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
@@ -53,6 +55,9 @@ pub struct CheckArgs {
     /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     wait_for: Option<Duration>,
+    /// Let a failure also abort a rollout that only stops flags or moves users toward their safe values
+    #[arg(long)]
+    abort_retreats: bool,
 }
 
 /// The shell ends an empty command with 0, so an unset variable would pass every stage.
@@ -166,7 +171,7 @@ impl Checker<'_> {
         let is_missing = additions.missing_checks.iter().any(|it| it == name.as_str());
         match status.code() {
             Some(0) if additions.has_baked && is_missing => {
-                if self.report(|| self.pass(rollout.stage)).await? {
+                if self.report(|| self.pass(rollout.stage)).await?.is_some() {
                     note("passed");
                 }
             }
@@ -174,7 +179,13 @@ impl Checker<'_> {
             Some(1) => {
                 note(&format!("failed{said}"));
                 let reason = format!("check {name} failed{said}");
-                self.report(|| self.abort(&reason)).await?;
+                let answer = self.report(|| self.abort(&reason)).await?.unwrap_or_default();
+                if !answer.ignored.is_empty() {
+                    note(&format!("no result, because {}", answer.ignored));
+                }
+                for warning in answer.warnings {
+                    self.output.note(&clean(&findings::line(&warning.into())));
+                }
             }
             _ => note(&format!("no result, because it ended with {status}{said}")),
         }
@@ -182,18 +193,18 @@ impl Checker<'_> {
     }
 
     /// Repeats a report until the cluster decides it, because the next run may miss what this one has found. Returns
-    /// false if the rollout has moved on.
-    async fn report<F: Future<Output = Result<(), Error>>>(
+    /// `None` if the rollout has moved on.
+    async fn report<T, F: Future<Output = Result<T, Error>>>(
         &self,
         send: impl Fn() -> F,
-    ) -> Result<bool, CommandError> {
+    ) -> Result<Option<T>, CommandError> {
         loop {
             match send().await {
-                Ok(()) => return Ok(true),
+                Ok(answer) => return Ok(Some(answer)),
                 Err(Error::Refused { reason, .. })
                     if [reason::ROLLOUT_MOVED, reason::NO_ROLLOUT].contains(&reason.as_str()) =>
                 {
-                    return Ok(false);
+                    return Ok(None);
                 }
                 // Both reports name their rollout, so a second one does no harm.
                 Err(error) if error.is_retryable() => {
@@ -214,13 +225,14 @@ impl Checker<'_> {
         self.client.pass_check(request).await
     }
 
-    async fn abort(&self, reason: &str) -> Result<(), Error> {
+    async fn abort(&self, reason: &str) -> Result<WriteResponse, Error> {
         let mut abort = Abort::default();
         abort.version = self.version;
+        abort.unless_retreat = !self.args.abort_retreats;
         let mut request = WriteRequest::default();
         (request.project, request.environment) = self.args.environment.parts();
         request.what = Some(What::Abort(abort));
         reason.clone_into(&mut request.options.get_or_insert_default().reason);
-        self.client.write(request).await.map(drop)
+        self.client.write(request).await
     }
 }

@@ -50,6 +50,9 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
+    seed: |spec, rule| {
+        vec![spec.member("salt"), rule.member("salt").or(rule.member("id")), rule.member("idType")]
+    },
     segment,
     code,
     fits: |_, text| is_version(text, 1..=4),

@@ -36,6 +36,10 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber,
     adopt,
+    seed: |_, strategy| {
+        let parameter = |key| strategy.member(PARAMETERS)?.member(key);
+        vec![strategy.member("name"), parameter("groupId"), parameter("stickiness")]
+    },
     segment,
     code: |flag| format!("unleash.isEnabled({}, context)", quoted(&flag.name)),
     fits: |takes, text| if takes == Takes::Time { is_time(text) } else { is_version(text, 3..=3) },

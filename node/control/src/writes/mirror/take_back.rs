@@ -1,0 +1,95 @@
+//! Keeps a mirror's rollout from spreading a launch that its source has taken back (ADR 0050).
+//!
+//! Other changes at the source wait for the rollout, because a busy source would otherwise never finish one.
+
+use meridian_flags::objects::{Id, changed_ids};
+use meridian_flags::retreat::{Compass, Direction};
+use meridian_model::Document;
+use meridian_model::facts::Origin;
+use meridian_model::queue::ObjectChange;
+use meridian_replication::failpoint::planted;
+
+use super::{State, SyncStatus, prepare_everywhere};
+use crate::writes::attempt::{Attempt, Prepared};
+use crate::writes::rollback::prepare_rollback;
+use crate::writes::{Effect, NamedChange, Options, To, What, Write, WriteError};
+
+const REASON: &str = "taken back at the source";
+
+/// The changes of the running rollout, as the source sees them now.
+#[derive(Default)]
+struct Carried {
+    taken_back: Vec<Id>,
+    has_retreat: bool,
+}
+
+/// `wanted` is the source's document with the pins kept. `None` if it takes no launch back.
+pub(super) async fn prepare_take_back(
+    attempt: &Attempt<'_>,
+    wanted: &Document,
+) -> Result<Option<Prepared>, WriteError> {
+    let directory = attempt.directory;
+    let at = &attempt.write.at;
+    let Some(running) = directory.running_rollout(at) else { return Ok(None) };
+    let origin = directory.release(at, running.version).and_then(|release| release.provenance.origin);
+    if origin != Some(Origin::Mirror) || planted("mirror-spreads-launch") {
+        return Ok(None);
+    }
+    let Carried { taken_back, has_retreat } = compare(attempt, wanted).await?;
+    if taken_back.is_empty() {
+        return Ok(None);
+    }
+    // An abort would undo the retreat, so such a rollout goes on without the launch.
+    let prepared = if has_retreat && !planted("mirror-aborts-retreat") {
+        let restore =
+            |id: &Id| NamedChange { name: id.to_string(), change: ObjectChange::AsInVersion(running.from) };
+        let mut prepared =
+            prepare_everywhere(attempt, taken_back.iter().map(restore).collect(), REASON).await?;
+        // A mirror would report these objects as switched off.
+        prepared.receipt.changed.clear();
+        prepared.receipt.consequences.clear();
+        prepared
+    } else {
+        prepare_abort(attempt).await?
+    };
+    let text = format!("the source has taken back a change of version {}", running.version);
+    Ok(Some(prepared.held(SyncStatus::new(State::Waiting, text))))
+}
+
+async fn compare(attempt: &Attempt<'_>, wanted: &Document) -> Result<Carried, WriteError> {
+    let documents = attempt.documents;
+    let served = <[_; 2]>::try_from(documents.served_indexes(attempt.directory).await?);
+    let (Ok([settled, newest]), Ok(wanted)) = (served, documents.index(wanted).await?) else {
+        return Ok(Carried::default());
+    };
+    let pins = attempt.stop_pins();
+    let work = move || {
+        let compass = Compass::new(&pins);
+        let is_taken_back = |id: &Id| {
+            compass.direction(&newest, &wanted, id) == Direction::Retreat
+                || compass.direction(&settled, &wanted, id) != Direction::Other
+        };
+        let mut carried = Carried::default();
+        for changed in changed_ids(&settled, &newest) {
+            match compass.direction(&settled, &newest, &changed.id) {
+                Direction::Retreat => carried.has_retreat = true,
+                Direction::Other if is_taken_back(&changed.id) => carried.taken_back.push(changed.id),
+                Direction::Other | Direction::Neutral => {}
+            }
+        }
+        Ok(carried)
+    };
+    documents.run(work).await
+}
+
+/// The abort of a source makes no pin, so the source can launch again.
+async fn prepare_abort(attempt: &Attempt<'_>) -> Result<Prepared, WriteError> {
+    let Write { at, id, options, .. } = attempt.write;
+    let Options { source, mirror, .. } = *options;
+    let options = Options { source, mirror, reason: REASON.to_owned(), ..Options::default() };
+    let write = Write { at: at.clone(), id: *id, what: What::Rollback(To::Abort(None)), options };
+    let mut prepared = prepare_rollback(&Attempt { write: &write, ..*attempt }, To::Abort(None)).await?;
+    // After a release with a hold, each mirror sends its document again at once.
+    prepared.receipt.effect = Effect::Released;
+    Ok(prepared)
+}

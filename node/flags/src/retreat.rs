@@ -1,0 +1,172 @@
+//! Tells whether a change is a retreat: it only stops flags, or moves users toward their safe values (ADR 0050).
+//!
+//! The answer depends only on two documents and the stops, so it is the same for each kind of write.
+
+mod users;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use meridian_model::Format;
+use meridian_model::pin::Pin;
+
+use crate::formats::dialect;
+use crate::formats::json::Node;
+use crate::objects::{
+    Id, Index, Object, SafeValue, Stop, changed_ids, differs_in_value, is_inverted, is_running_experiment,
+    safe_value,
+};
+use crate::rules;
+use crate::rules::grammar::compact;
+
+/// The text that a [`Compass`] compares, because an abort waits for it. Further rules are not classified.
+const MAX_COMPARED_BYTES: usize = 64 << 20;
+
+/// Where a change moves users. That of several changes is their maximum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Direction {
+    /// Each user keeps their value.
+    Neutral,
+    Retreat,
+    /// A launch, or a change that cannot be classified.
+    Other,
+}
+
+/// Finds the directions of changes in one environment. All of this blocks.
+pub struct Compass<'a> {
+    pins: &'a [Pin],
+    compared_bytes: Cell<usize>,
+}
+
+/// The safe value that needs no guess: the declared one, or false for an on/off flag that is not a kill switch.
+pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
+    let object = index.get(id).filter(|object| !is_group_of_users(object))?;
+    let stop = Stop::new(index, id, None).ok()??;
+    let declared = safe_value::chosen(object.of_type, Node::of(index.source(object)));
+    let is_known = !stop.is_guess && (matches!(declared, Some(Ok(_))) || !is_inverted(index, id));
+    is_known.then_some(stop.value.json)
+}
+
+impl<'a> Compass<'a> {
+    pub fn new(pins: &'a [Pin]) -> Self {
+        Self { pins, compared_bytes: Cell::new(0) }
+    }
+
+    pub fn is_retreat(&self, old: &Index, new: &Index) -> bool {
+        let directions = changed_ids(old, new).into_iter().map(|it| self.direction(old, new, &it.id));
+        directions.max() == Some(Direction::Retreat)
+    }
+
+    /// The direction of one object. The old document names the safe value, so that a launch cannot declare itself safe.
+    pub fn direction(&self, old: &Index, new: &Index, id: &Id) -> Direction {
+        match (old.get(id), new.get(id)) {
+            (None, None) => Direction::Neutral,
+            (None, Some(_)) | (Some(_), None) => Direction::Other,
+            _ if !old.differs(new, id) => Direction::Neutral,
+            (Some(before), Some(after)) if old.format() == Format::Json => {
+                self.of_entry(old, before, new, after).unwrap_or(Direction::Other)
+            }
+            _ => match self.of_flag(old, new, id) {
+                Some(direction) => direction,
+                None if differs_in_value(old, new, id) => Direction::Other,
+                None => Direction::Neutral,
+            },
+        }
+    }
+
+    /// Plain JSON has an unknown schema, so only the switches of its flags may differ.
+    fn of_entry(&self, old: &Index, before: &Object, new: &Index, after: &Object) -> Option<Direction> {
+        let flipped = flipped_booleans(&compact(old.source(before)), &compact(new.source(after)))?;
+        // A flag can have several ids, and a stop names one of them.
+        let stopped =
+            self.pins.iter().map(|pin| &pin.id).filter(|id| old.owner(id).as_ref() == Some(&before.id));
+        let mut by_place = BTreeMap::new();
+        for id in stopped.chain(old.nested_in(&before.id).map(|flag| &flag.id)).chain([&before.id]) {
+            let flag = old.get(id)?;
+            if new.get(id).is_some_and(|now| now.enabled != flag.enabled) {
+                by_place
+                    .entry(flag.span.start)
+                    .or_insert_with(|| self.of_flag(old, new, id).unwrap_or(Direction::Other));
+            }
+        }
+        (by_place.len() == flipped).then(|| by_place.into_values().max().unwrap_or(Direction::Neutral))
+    }
+
+    /// `None` if it cannot tell.
+    fn of_flag(&self, old: &Index, new: &Index, id: &Id) -> Option<Direction> {
+        let before = old.get(id)?;
+        let after = new.get(id)?;
+        let [gave, gives] = [old, new].map(|index| SafeValue::of(index, id));
+        let is_same_value = gave.as_ref().map(|it| &it.json) == gives.as_ref().map(|it| &it.json);
+        let ends_groups = is_running_experiment(old, id) && !is_running_experiment(new, id);
+        match [&gave, &gives].map(|value| value.as_ref().is_some_and(|value| self.is_stop(id, value))) {
+            [_, true] if !is_same_value || ends_groups => return Some(Direction::Retreat),
+            [true, false] => return Some(Direction::Other),
+            _ if old.targets(id).ne(new.targets(id)) => return Some(Direction::Other),
+            _ => {}
+        }
+        let safe = likely_safe_value(old, before);
+        let of_rules = || self.of_rules(old, new, id, safe.as_deref());
+        let is_safe = match (before.enabled, after.enabled, gives) {
+            // These rules reach no user now, but a resume serves them.
+            (Some(false), Some(false), _) if is_same_value => {
+                return of_rules().filter(|it| *it == Direction::Retreat).or(Some(Direction::Neutral));
+            }
+            (Some(true), Some(true), _) | (None, None, _) => return of_rules(),
+            (_, _, Some(gives)) => Some(gives.json) == safe,
+            // Users get the flag's default with exceptions, or else the application's default.
+            (Some(true), Some(false), None) => {
+                let default = (dialect(new.format()).stop.gives)(Node::of(new.source(after)));
+                safe.is_some_and(|safe| default.map_or(safe != "true", |default| default.json == safe))
+            }
+            // No user had the safe value of this on/off flag.
+            _ => safe.as_deref() == Some("true") && gave.is_some_and(|gave| gave.json == "false"),
+        };
+        is_safe.then_some(Direction::Retreat)
+    }
+
+    fn of_rules(&self, old: &Index, new: &Index, id: &Id, safe: Option<&str>) -> Option<Direction> {
+        let read = |index| {
+            self.spend(0)?;
+            let choices = users::Choices::of(index, rules::read(index, id)?)?;
+            self.spend(choices.work_bytes()).and(Some(choices))
+        };
+        let before = read(old)?;
+        let after = read(new)?;
+        let is_mutual = || after.only_move_to(safe, &before);
+        before
+            .only_move_to(safe, &after)
+            .then(|| if is_mutual() { Direction::Neutral } else { Direction::Retreat })
+    }
+
+    fn is_stop(&self, id: &Id, value: &SafeValue) -> bool {
+        let mut stops = self.pins.iter().filter(|pin| pin.id == *id).filter_map(|pin| pin.stop.as_ref());
+        stops.any(|stop| stop.value == value.digest())
+    }
+
+    fn spend(&self, bytes: usize) -> Option<()> {
+        self.compared_bytes.set(self.compared_bytes.get().saturating_add(bytes));
+        (self.compared_bytes.get() <= MAX_COMPARED_BYTES).then_some(())
+    }
+}
+
+/// A kill switch is safe while it is on. Other flags have the guess of a stop, because a mirror's source declares nothing.
+fn likely_safe_value(index: &Index, flag: &Object) -> Option<String> {
+    match known_safe_value(index, &flag.id) {
+        None if is_inverted(index, &flag.id) => Some("true".to_owned()),
+        None if !is_group_of_users(flag) => Some(Stop::new(index, &flag.id, None).ok()??.value.json),
+        known => known,
+    }
+}
+
+/// Such a gate has no safe value, because rules also use it to keep users out.
+fn is_group_of_users(object: &Object) -> bool {
+    ["segment", "holdout"].contains(&&*object.kind)
+}
+
+/// `None` if the texts differ in more than the words `true` and `false`.
+fn flipped_booleans(old: &str, new: &str) -> Option<usize> {
+    let [before, after] = [old, new].map(|text| text.split(|it: char| !it.is_ascii_alphabetic()));
+    let is_alike = old.replace("true", "false") == new.replace("true", "false");
+    is_alike.then(|| before.zip(after).filter(|(before, after)| before != after).count())
+}

@@ -22,7 +22,7 @@ fi
 if [[ $part = @(all|deployment) ]]; then
     # terraform/check.sh finds the provider in target/conda/plugins.
     from_conda+=(terraform-provider-aws=5.100)
-    from_debian+=(debootstrap libnginx-mod-stream man-db nginx openssh-client prometheus systemd-container)
+    from_debian+=(debootstrap libnginx-mod-stream man-db nginx openssh-client prometheus prometheus-alertmanager systemd-container)
 fi
 [[ $part != @(all|deployment|outages) ]] || from_debian+=(haproxy)
 
@@ -46,7 +46,7 @@ with_apt() {
     export DEBIAN_FRONTEND=noninteractive
     apt-get update --quiet && apt-get install --quiet --yes --no-install-recommends "$@" || return
     # These packages start a server, and the tests start their own.
-    for package; do [[ $package != @(glewlwyd|haproxy|nginx|prometheus) ]] || service "$package" stop || true; done
+    for package; do [[ $package != @(glewlwyd|haproxy|nginx|prometheus*) ]] || service "$package" stop || true; done
 }
 
 # or_skip INSTALLER PACKAGE…

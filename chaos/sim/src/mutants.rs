@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 24] = [
+const BUGS: [Bug; 29] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -32,11 +32,23 @@ const BUGS: [Bug; 24] = [
         scene: Some(Scene::Deposed),
         ..bug("skip-log-alignment", 1, "a start leaves a log that contradicts the snapshot")
     },
+    Bug { liveness: true, ..bug("blocked-leader-stays", 1, "a leader ignores that probes fail") },
+    Bug {
+        liveness: true,
+        ..bug("lead-returns", 1, "the placement gives the lead back while its fault lasts")
+    },
     bug_in_writes("pins-unchecked-race", 4, "a publish is not checked again when a pin commits first"),
     bug_in_writes("pins-skip-rollback", 4, "a rollback ignores pins"),
     bug_in_writes("rollback-untested", 4, "a rollback restores a version whose rollout did not finish"),
     bug_in_writes("keep-pins-from-rollout", 4, "`--keep-pins` copies an object from a running rollout"),
     bug_in_writes("mirror-stages-switches", 6, "a mirror takes a kill switch through the stages"),
+    bug_in_writes("check-aborts-retreat", 1, "a check or an alert aborts a retreat"),
+    bug_in_writes(
+        "mirror-spreads-launch",
+        1,
+        "a mirror's rollout goes on with a launch that the source took back",
+    ),
+    bug_in_writes("mirror-aborts-retreat", 3, "a mirror takes a launch back together with a retreat"),
     bug_in_writes("stops-skip-source", 11, "`apply` undoes a stop"),
     bug_in_writes("stops-skip-edits", 11, "a change of a flag is not held under its stop"),
     bug_in_writes("resume-switches-on", 7, "a resume switches on a flag that was published off"),
@@ -52,10 +64,12 @@ struct Bug {
     scene: Option<Scene>,
     /// The model test of writes detects it.
     writes: bool,
+    /// The test of liveness detects it.
+    liveness: bool,
 }
 
 const fn bug(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
-    Bug { name, seed, meaning, scene: None, writes: false }
+    Bug { name, seed, meaning, scene: None, writes: false, liveness: false }
 }
 
 const fn bug_in_writes(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
@@ -97,7 +111,10 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
 fn first_violation(program: &Path, bug: &Bug, seeds: u64) -> anyhow::Result<Option<(u64, String)>> {
     let others = (1..=seeds).filter(|seed| *seed != bug.seed);
     for seed in std::iter::once(bug.seed).chain(others).take(usize::try_from(seeds)?) {
-        let mut run = soak::command(program, Run { seed, scene: bug.scene, writes: bug.writes });
+        let mut run = soak::command(
+            program,
+            Run { seed, scene: bug.scene, writes: bug.writes, liveness: bug.liveness },
+        );
         let Output { status, stdout, .. } =
             run.env(VARIABLE, bug.name).output().context("cannot start a run")?;
         let output = String::from_utf8_lossy(&stdout);

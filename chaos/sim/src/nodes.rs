@@ -22,7 +22,8 @@ const JOIN_TOKEN: &str = "simulated-node-that-joins";
 const GRPC: u16 = 7400;
 const PEER: u16 = 7401;
 const HTTP: u16 = 7402;
-const ADMIN: u16 = 7403;
+pub(crate) const ADMIN: u16 = 7403;
+pub(crate) const PORTS: [u16; 4] = [GRPC, PEER, HTTP, ADMIN];
 
 pub(crate) struct Snapshot {
     pub(crate) index: u64,

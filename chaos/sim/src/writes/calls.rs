@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use meridian_client::proto::admin::change_rollout_request::Action;
 use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{self as v1, object_change, rollout};
@@ -13,6 +13,7 @@ use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Client, Config, Error, Fetched, IdSet, Options, Outcome, Reporter};
 use meridian_model::Format;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -21,11 +22,10 @@ use super::words::{
     Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, PIPELINE, PRICE, Pace, SWITCH,
     Seen, Ticket, Values, What, Write,
 };
-use crate::nodes::{TOKEN, endpoint};
+use crate::nodes::{ADMIN, TOKEN, address, endpoint};
 use crate::plan::Plan;
 
 const PROJECT: &str = "shop";
-const ENVIRONMENT: &str = "live";
 const REASON: &str = "simulated";
 const SECRET: &str = "simulated-secret-of-the-application";
 
@@ -47,6 +47,7 @@ impl Drop for Application {
 }
 
 pub(super) struct Calls {
+    environment: &'static str,
     admin: Client,
     /// Has an SDK key, because the guards do not count tokens.
     application: Client,
@@ -63,6 +64,7 @@ impl Calls {
         };
         let operator = |name| Ok((name, client(&token(name), 0..plan.nodes())?));
         Ok(Self {
+            environment: "live",
             admin: client(TOKEN, 0..plan.nodes())?,
             application: client(SECRET, 0..1)?,
             operators: OPERATORS
@@ -74,34 +76,47 @@ impl Calls {
         })
     }
 
+    /// For a cluster that is prepared.
+    pub(super) async fn in_new_environment(plan: &Plan, environment: &'static str) -> Result<Self> {
+        let calls = Self { environment, ..Self::new(plan)? };
+        calls.create_environment().await?;
+        Ok(calls)
+    }
+
+    async fn create_environment(&self) -> Result<()> {
+        let request = v1::CreateEnvironmentRequest {
+            project: PROJECT.into(),
+            environment: self.environment.into(),
+            request_id: new_id(),
+        };
+        patiently(|| self.admin.create_environment(request.clone())).await?;
+        Ok(())
+    }
+
     pub(super) async fn send(
         &self,
         by: &str,
         mut request: v2::WriteRequest,
     ) -> Result<v2::WriteResponse, Error> {
         request.project = PROJECT.into();
-        request.environment = ENVIRONMENT.into();
+        request.environment = self.environment.into();
         patiently(|| self.operators[by].write(request.clone())).await
     }
 
     /// What each region serves, in the order of the stages.
     pub(super) async fn served(&self) -> Result<Vec<Config>> {
-        futures::future::try_join_all(self.regions.iter().map(served)).await
+        futures::future::try_join_all(self.regions.iter().map(|region| served(region, self.environment)))
+            .await
     }
 
     /// Creates the environment, the operators, and a policy under which only an operator ends a stage.
     pub(super) async fn prepare(&self, plan: &Plan) -> Result<()> {
         let project = v1::CreateProjectRequest { project: PROJECT.into(), request_id: new_id() };
         patiently(|| self.admin.create_project(project.clone())).await?;
-        let environment = v1::CreateEnvironmentRequest {
-            project: PROJECT.into(),
-            environment: ENVIRONMENT.into(),
-            ..Default::default()
-        };
-        self.admin.create_environment(environment).await?;
+        self.create_environment().await?;
         let key = v1::CreateKeyRequest {
             project: PROJECT.into(),
-            environment: ENVIRONMENT.into(),
+            environment: self.environment.into(),
             secret: SECRET.into(),
             ..Default::default()
         };
@@ -131,7 +146,7 @@ impl Calls {
         self.admin.set_rollout_policy(request).await?;
         // Each node must know the operators before they call it.
         for region in &self.regions {
-            let _ = served(region).await;
+            let _ = served(region, self.environment).await;
         }
         Ok(())
     }
@@ -187,7 +202,7 @@ impl Calls {
     /// Version 0 is the newest.
     pub(super) async fn release(&self, version: u64) -> Result<Done> {
         let request =
-            v1::GetReleaseRequest { project: PROJECT.into(), environment: ENVIRONMENT.into(), version };
+            v1::GetReleaseRequest { project: PROJECT.into(), environment: self.environment.into(), version };
         let node = self.current_node().await?;
         let stored = patiently(|| node.release(request.clone())).await?;
         Ok(Done {
@@ -201,7 +216,7 @@ impl Calls {
     pub(super) async fn look(&self) -> Result<Seen> {
         let served = self.served().await?;
         let node = &self.regions[0];
-        let lists = v1::ListIdListsRequest { project: PROJECT.into(), environment: ENVIRONMENT.into() };
+        let lists = v1::ListIdListsRequest { project: PROJECT.into(), environment: self.environment.into() };
         let (pins, lists, stage) =
             tokio::join!(self.pins(), patiently(|| node.id_lists(lists.clone())), self.stage(),);
         let pins = pins?.into_iter();
@@ -219,7 +234,7 @@ impl Calls {
     async fn pins(&self) -> Result<Vec<v2::Pin>> {
         let mut request = v2::ListEnvironmentsRequest::default();
         request.project = PROJECT.into();
-        request.environment = ENVIRONMENT.into();
+        request.environment = self.environment.into();
         let listed = patiently(|| self.regions[0].environments(request.clone())).await?;
         Ok(listed.environments.into_iter().flat_map(|environment| environment.pins).collect())
     }
@@ -228,7 +243,7 @@ impl Calls {
     pub(super) async fn stage(&self) -> Result<Option<usize>> {
         let request = v1::ListRolloutsRequest {
             project: PROJECT.into(),
-            environment: ENVIRONMENT.into(),
+            environment: self.environment.into(),
             ..Default::default()
         };
         let listed = patiently(|| self.regions[0].rollouts(request.clone())).await?;
@@ -241,7 +256,7 @@ impl Calls {
     pub(super) async fn advance(&self, stage: usize) -> Result<()> {
         let request = v1::ChangeRolloutRequest {
             project: PROJECT.into(),
-            environment: ENVIRONMENT.into(),
+            environment: self.environment.into(),
             action: Action::Advance.into(),
             reason: REASON.into(),
             version: 0,
@@ -252,9 +267,37 @@ impl Calls {
         Ok(())
     }
 
+    /// Reports what `rollout check` reports for exit code 1. Returns whether the leader has ignored it.
+    pub(super) async fn fail_check(&self) -> Result<bool> {
+        let mut abort = v2::Abort::default();
+        abort.unless_retreat = true;
+        let mut request = v2::WriteRequest::default();
+        request.request_id = new_id();
+        request.what = Some(write_request::What::Abort(abort));
+        request.options.get_or_insert_default().reason = REASON.into();
+        Ok(!self.send(OPERATORS[1], request).await?.ignored.is_empty())
+    }
+
+    /// Calls the webhook of a node. Returns whether the leader has ignored it.
+    pub(super) async fn alert(&self, node: usize) -> Result<bool> {
+        let request = format!(
+            "POST /rollout/{PROJECT}/{}?action=abort HTTP/1.1\r\nhost: {}\r\nauthorization: Bearer {}\r\n\
+             content-length: 0\r\nconnection: close\r\n\r\n",
+            self.environment,
+            address(node),
+            token(OPERATORS[1])
+        );
+        let mut stream = turmoil::net::TcpStream::connect((address(node), ADMIN)).await?;
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await?;
+        ensure!(answer.starts_with("HTTP/1.1 200"), "the webhook answers {answer}");
+        Ok(answer.contains("\"ignored\""))
+    }
+
     /// Starts a client in the first stage, which reads until it is dropped.
     pub(super) fn application(&self) -> Application {
-        let mut watch = self.application.watch(PROJECT, ENVIRONMENT, 0);
+        let mut watch = self.application.watch(PROJECT, self.environment, 0);
         let reporter = watch.manual_reports();
         let reading = tokio::spawn(async move {
             loop {
@@ -365,7 +408,7 @@ impl Calls {
     async fn amend(&self, amendment: Amendment) -> Result<()> {
         let mut request = v2::AmendRequest::default();
         request.project = PROJECT.into();
-        request.environment = ENVIRONMENT.into();
+        request.environment = self.environment.into();
         request.request_id = new_id();
         request.reason = REASON.into();
         request.amendment = Some(amendment);
@@ -375,7 +418,7 @@ impl Calls {
 
     /// A node that has all that is committed.
     async fn current_node(&self) -> Result<&Client> {
-        served(&self.regions[0]).await?;
+        served(&self.regions[0], self.environment).await?;
         Ok(&self.regions[0])
     }
 }
@@ -409,10 +452,10 @@ async fn patiently<'a, T>(call: impl Fn() -> meridian_client::Answer<'a, T>) -> 
 }
 
 /// What a region serves after all that is committed.
-async fn served(region: &Client) -> Result<Config> {
+async fn served(region: &Client, environment: &str) -> Result<Config> {
     let request = GetConfigRequest {
         project: PROJECT.into(),
-        environment: ENVIRONMENT.into(),
+        environment: environment.into(),
         demand: Some(Demand { linearizable: true, ..Demand::default() }),
         ..Default::default()
     };

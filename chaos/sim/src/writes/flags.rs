@@ -36,6 +36,10 @@ pub(super) fn document(format: Format, random: &mut Random) -> String {
     let names = FLAGS.iter().map(|flag| flag.name).filter(|_| !random.one_in(6));
     let names = Vec::from_iter(names.chain(["search", "banner"]));
     let flags = Map::from_iter(names.into_iter().map(|name| (name.to_owned(), object(format, name, random))));
+    document_of(format, flags)
+}
+
+pub(super) fn document_of(format: Format, flags: Map<String, Value>) -> String {
     let condition = json!({"type": "user_field", "field": "country", "operator": "any", "targetValue": ["DE"], "idType": "userID"});
     let document = match format {
         Format::Statsig => json!({

@@ -3,11 +3,12 @@
 //! 1. What the source has off is off in all regions after a look, unless the mirror is paused.
 //! 2. No operator switches that on, unless the mirror is paused or a pin says that the switch was set here.
 //! 3. A look takes all that is not pinned, or has a cause to wait. It makes no pin.
+//! 4. A look aborts a rollout only if it would bring one of that rollout's objects back as it was settled.
 
 use anyhow::{Result, bail, ensure};
 
 use super::model::Model;
-use super::words::{Answer, Field, LIST, Mirror, SWITCH, Values, What, Write, differences, with};
+use super::words::{Answer, Field, LIST, Mirror, SWITCH, Values, What, Write, differences, part, with};
 
 /// With this many releases in an hour, a mirror's document waits a minute.
 const BUSY_RELEASES: usize = 60;
@@ -38,6 +39,18 @@ impl Model {
         );
         let off = [&self.settled, &self.newest()].map(|served| switched_on(sent, served)).concat();
         match answer {
+            Answer::Done(done) if done.is_held && done.rollback_of > 0 && off.is_empty() => {
+                let is_taken_back = |field: &Field| {
+                    part(sent, field.object) == part(&self.settled, field.object)
+                        || read.pins.iter().any(|pin| pin.object == field.object && pin.returns_in(sent))
+                };
+                let carried = differences(&self.settled, &self.newest());
+                ensure!(carried.iter().any(is_taken_back), "`{write}` aborts, and takes nothing back");
+                self.cut_rollout();
+                self.release(done.version, self.settled.clone(), false);
+                self.last_release = Some((write.by, done.version));
+                return Ok(());
+            }
             Answer::Done(done) if done.is_held => {
                 ensure!(!off.is_empty(), "`{write}` is held, and releases something other than switches");
                 self.switch_off(&off, done.version);

@@ -360,7 +360,7 @@ impl Model {
         });
     }
 
-    fn release(&mut self, version: u64, document: Values, is_staged: bool) {
+    pub(super) fn release(&mut self, version: u64, document: Values, is_staged: bool) {
         self.end_pins(is_staged, |pin| pin.object != LIST && pin.returns_in(&document));
         if is_staged {
             self.stage = Some(1);
@@ -376,7 +376,7 @@ impl Model {
     }
 
     /// Ends the running rollout before it is done.
-    fn cut_rollout(&mut self) {
+    pub(super) fn cut_rollout(&mut self) {
         if self.stage.take().is_some() {
             self.carried.clear();
             self.pins.iter_mut().for_each(|pin| pin.is_ending = false);

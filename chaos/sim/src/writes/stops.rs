@@ -260,6 +260,9 @@ impl Run {
         let is_staged = write.pace != Pace::Now && effect == Effect::Released;
         match (&write.what, effect) {
             (_, Effect::Aborted) => self.end_rollout(Stop::Arriving),
+            (What::Look(_), _) if answer.release.as_ref().is_some_and(|it| it.rollback_of > 0) => {
+                self.end_rollout(Stop::Arriving);
+            }
             (What::Publish { .. } | What::Rollback(_), Effect::Released) if stage.is_some() => {
                 self.stops.values_mut().for_each(|stop| *stop = Stop::Everywhere);
             }

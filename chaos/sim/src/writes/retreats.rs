@@ -1,0 +1,295 @@
+//! The model test of retreats. Its model is who is *exposed*: the users who get a flag's unsafe value from the evaluator.
+//!
+//! 1. A check or an alert leaves a rollout that only takes users out of that set, and aborts one that adds a user.
+//! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
+//! 3. A retreat begins in the first stage, and an operator's abort ends it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use anyhow::{Context as _, Result, ensure};
+use meridian_chaos::random::Random;
+use meridian_client::Error;
+use meridian_client::proto::admin::{ObjectChange, object_change};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{self as v2, Effect};
+use meridian_evaluation::trial::{Surroundings, try_user};
+use meridian_flags::objects::Index;
+use meridian_model::Format;
+use serde_json::{Map, Value, json};
+
+use super::calls::{Calls, mirror_source, new_id, options_with};
+use super::flags::{self, FLAGS, Flag};
+use super::journal::Journal;
+use super::operators::OPERATORS;
+use super::words::{MIRROR, Pace};
+use crate::nodes;
+use crate::plan::Plan;
+
+const STEPS: u64 = 40;
+const USERS: usize = 16;
+const SHARES: [u64; 3] = [0, 50, 100];
+const FORMATS: [Format; 3] = [Format::Statsig, Format::Flagd, Format::Unleash];
+
+/// Flags by name, each with the number of a user.
+type Exposed = BTreeSet<(&'static str, usize)>;
+
+struct Run {
+    calls: Calls,
+    journal: Rc<RefCell<Journal>>,
+    random: Random,
+    format: Format,
+    /// The share of each of the [`FLAGS`] in the operators' file, or at the mirror's source.
+    shares: [u64; FLAGS.len()],
+    /// Versions do not begin at 1 after a restore.
+    first_version: u64,
+    version: u64,
+    /// In the order of the stages.
+    regions: Vec<Exposed>,
+    /// From before the running rollout.
+    settled: Exposed,
+    /// By the JSON of a flag, because an evaluation is slow.
+    evaluated: BTreeMap<(Flag, String), Exposed>,
+}
+
+/// Runs on the cluster that another model test has prepared, in one environment for operators and one for a mirror.
+pub(super) async fn run(plan: Plan, journal: Rc<RefCell<Journal>>) -> Result<()> {
+    for (environment, has_mirror) in [("checked", false), ("mirrored", true)] {
+        let mut run = Run {
+            calls: Calls::in_new_environment(&plan, environment).await?,
+            journal: journal.clone(),
+            random: Random(plan.seed),
+            format: FORMATS[plan.seed as usize % FORMATS.len()],
+            shares: [50; _],
+            first_version: 0,
+            version: 0,
+            regions: Vec::new(),
+            settled: Exposed::new(),
+            evaluated: BTreeMap::new(),
+        };
+        run.write(run.document(), Pace::Usual).await?;
+        run.first_version = run.version;
+        if has_mirror {
+            run.calls.add_mirror(run.format).await?;
+        }
+        for number in 1..=STEPS {
+            let name = format!("step {number} of retreats in {environment}, {}", run.format);
+            run.journal.borrow_mut().note(name.clone());
+            if has_mirror { run.mirror_step().await } else { run.operator_step().await }.context(name)?;
+        }
+    }
+    Ok(())
+}
+
+impl Run {
+    async fn operator_step(&mut self) -> Result<()> {
+        let Some(stage) = self.calls.stage().await? else { return self.begin_rollout().await };
+        let node = self.random.below(self.regions.len());
+        match self.random.below(12) {
+            0..4 => self.advance(stage).await,
+            4 => {
+                self.write(What::Abort(v2::Abort::default()), Pace::Usual).await?;
+                ensure!(self.calls.stage().await?.is_none(), "an operator's abort is ignored");
+                Ok(())
+            }
+            5 => {
+                let flag = FLAGS[self.random.below(FLAGS.len())];
+                self.settled.retain(|(name, _)| *name != flag.name);
+                self.write(stop_or_resume(flag, false), Pace::Now).await
+            }
+            6 => {
+                self.calls.move_leader(nodes::id(node)).await;
+                self.fail(None).await
+            }
+            7..9 => self.fail(None).await,
+            _ => self.fail(Some(node)).await,
+        }
+    }
+
+    async fn begin_rollout(&mut self) -> Result<()> {
+        self.settled.clone_from(&self.regions[0]);
+        let position = self.move_share();
+        let flag = FLAGS[position];
+        let id = flags::id(self.format, flag.name);
+        let is_stopped = self.calls.stopped().await?.contains(&id);
+        let change = |change| {
+            let mut objects = v2::Objects::default();
+            objects.changes = vec![ObjectChange { id, change: Some(change) }];
+            What::Objects(objects)
+        };
+        let what = match self.random.below(5) {
+            0..3 if is_stopped => stop_or_resume(flag, true),
+            0 => stop_or_resume(flag, false),
+            1 => change(object_change::Change::AsInVersion(
+                self.random.within(self.first_version..self.version + 1),
+            )),
+            2 | 3 => change(object_change::Change::Put(self.object(position).to_string().into())),
+            _ => self.document(),
+        };
+        self.write(what, Pace::Usual).await?;
+        ensure!(self.regions[1..].iter().all(|region| *region == self.settled), "a change skips a stage");
+        Ok(())
+    }
+
+    /// An alert reaches this node, or else a check fails.
+    async fn fail(&mut self, alerted: Option<usize>) -> Result<()> {
+        let before = self.regions.clone();
+        let is_ignored = match alerted {
+            Some(node) => self.calls.alert(node).await?,
+            None => self.calls.fail_check().await?,
+        };
+        self.look().await?;
+        let actor = if alerted.is_some() { "an alert" } else { "a check" };
+        self.journal.borrow_mut().note(format!("  {actor}, ignored: {is_ignored}"));
+        if !before[0].is_subset(&self.settled) {
+            self.journal.borrow_mut().count("aborted launches");
+            ensure!(!is_ignored && self.regions[0] == self.settled, "{actor} leaves a launch");
+        } else if before[0] != self.settled {
+            self.journal.borrow_mut().count("kept retreats");
+            ensure!(is_ignored && self.regions == before, "{actor} undoes a retreat");
+        }
+        Ok(())
+    }
+
+    async fn mirror_step(&mut self) -> Result<()> {
+        let before = self.regions.clone();
+        match self.calls.stage().await? {
+            Some(stage) if self.random.one_in(2) => self.advance(stage).await?,
+            _ => {
+                self.move_share();
+                self.poll().await?;
+            }
+        }
+        let at_source = self.exposed(self.content().as_bytes())?;
+        for (stage, (before, after)) in (1..).zip(before.iter().zip(&self.regions)) {
+            let wrong = after.difference(before).find(|user| !at_source.contains(user));
+            ensure!(
+                wrong.is_none(),
+                "the region of stage {stage} exposes {wrong:?}, and the source does not"
+            );
+        }
+        Ok(())
+    }
+
+    /// Sends the document again after a release with a hold, as a mirror does.
+    async fn poll(&mut self) -> Result<()> {
+        for _ in 0..2 {
+            let mut options = v2::Options::default();
+            options.expect_version = Some(self.version);
+            options.mirror.get_or_insert_default().source = Some(mirror_source(self.format));
+            let answer = self.send(MIRROR, self.document(), options).await?;
+            self.look().await?;
+            if answer.effect() != Effect::Released || answer.hold.is_none() {
+                break;
+            }
+            self.journal.borrow_mut().count("launches taken back");
+        }
+        Ok(())
+    }
+
+    async fn advance(&mut self, stage: usize) -> Result<()> {
+        self.calls.advance(stage).await?;
+        self.look().await
+    }
+
+    async fn write(&mut self, what: What, pace: Pace) -> Result<()> {
+        let mut options = options_with(pace);
+        options.reason = "simulated".into();
+        options.again = true;
+        self.send(OPERATORS[0], what, options).await?;
+        self.look().await
+    }
+
+    async fn send(&self, by: &str, what: What, options: v2::Options) -> Result<v2::WriteResponse, Error> {
+        self.journal.borrow_mut().note(match &what {
+            What::Document(_) => format!("  {by} sends the shares {:?}", self.shares),
+            what => format!("  {what:?}"),
+        });
+        let mut request = v2::WriteRequest::default();
+        request.request_id = new_id();
+        request.options = Some(options);
+        request.what = Some(what);
+        self.calls.send(by, request).await
+    }
+
+    async fn look(&mut self) -> Result<()> {
+        let served = self.calls.served().await?;
+        self.version = served[0].release.version;
+        self.regions = served.iter().map(|config| self.exposed(&config.document)).collect::<Result<_>>()?;
+        let counts = Vec::from_iter(self.regions.iter().map(Exposed::len));
+        self.journal.borrow_mut().note(format!("  = version {}, exposed {counts:?}", self.version));
+        Ok(())
+    }
+
+    fn exposed(&mut self, document: &[u8]) -> Result<Exposed> {
+        let index = Index::new(self.format, document.to_vec().into())?;
+        let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
+        let mut exposed = Exposed::new();
+        for flag in FLAGS {
+            let is_exposed = |number: &usize| {
+                let user = Map::from_iter([("id".to_owned(), json!(format!("user-{number}")))]);
+                let tried = try_user(&index, &flags::id(self.format, flag.name), &user, &surroundings);
+                tried.ok().and_then(|tried| tried.value?.as_bool()) != Some(flag.safe_value)
+            };
+            let users = || (0..USERS).filter(is_exposed).map(|number| (flag.name, number)).collect();
+            let json = flags::find(self.format, document, flag.name).to_string();
+            exposed.extend(self.evaluated.entry((flag, json)).or_insert_with(users).iter());
+        }
+        Ok(exposed)
+    }
+
+    /// Returns the position of the flag.
+    fn move_share(&mut self) -> usize {
+        let position = self.random.below(FLAGS.len());
+        self.shares[position] = SHARES[self.random.below(SHARES.len())];
+        position
+    }
+
+    fn document(&self) -> What {
+        let mut document = v2::Document::default();
+        document.format = self.format.as_str().into();
+        document.content = self.content().into();
+        What::Document(document)
+    }
+
+    fn content(&self) -> String {
+        let objects =
+            FLAGS.iter().enumerate().map(|(position, it)| (it.name.to_owned(), self.object(position)));
+        flags::document_of(self.format, objects.collect())
+    }
+
+    fn object(&self, position: usize) -> Value {
+        let Flag { name, safe_value } = FLAGS[position];
+        let share = self.shares[position];
+        let mut object = match self.format {
+            Format::Statsig => {
+                let rule = json!({"name": "r", "id": "r", "salt": "r", "passPercentage": share, "returnValue": true, "conditions": [], "idType": "userID"});
+                json!({"type": "feature_gate", "entity": "feature_gate", "salt": name, "enabled": true, "defaultValue": false, "rules": [rule], "idType": "userID"})
+            }
+            Format::Flagd => json!({
+                "state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
+                "targeting": {"fractional": [["on", share], ["off", 100 - share]]},
+            }),
+            _ => {
+                let parameters =
+                    json!({"rollout": share.to_string(), "stickiness": "default", "groupId": name});
+                json!({"name": name, "enabled": true, "strategies": [{"name": "flexibleRollout", "parameters": parameters}]})
+            }
+        };
+        if safe_value {
+            object["meridianSafeValue"] = true.into();
+        }
+        object
+    }
+}
+
+fn stop_or_resume(flag: Flag, resume: bool) -> What {
+    let mut edit = v2::Edit::default();
+    edit.id = flag.name.into();
+    edit.resume = resume;
+    edit.active = (!resume).then_some(false);
+    let mut objects = v2::Objects::default();
+    objects.edits = vec![edit];
+    What::Objects(objects)
+}

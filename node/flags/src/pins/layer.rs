@@ -84,7 +84,7 @@ impl Layer<'_> {
 
         let rewritten =
             changes.iter().filter(|(_, change)| matches!(change, Change::Put(_) | Change::Reword(_)));
-        let rewritten = BTreeSet::from_iter(rewritten.map(|(id, _)| id));
+        let rewritten = Vec::from_iter(rewritten.filter_map(|(id, _)| served.get(id)));
         let published = |id: &Id| {
             let change = named.get(id).copied();
             let is_stop = change.is_some_and(is_stop);
@@ -94,7 +94,7 @@ impl Layer<'_> {
             // The operator has left the switch of the stop alone, in a text that `unmarked` does not cover.
             let is_echo = self.has_read(id)
                 && (is_hidden || served.format() == Format::Json)
-                && (rewritten.contains(id) || rewritten.contains(&top(id)))
+                && place(id).is_some_and(|place| rewritten.iter().any(|it| it.span.contains(&place)))
                 && !matches!(recorded(id), Some(Published::Absent | Published::Forced))
                 && keeps_switch(served);
             let is_stated = matches!(change, Some(Change::Put(_) | Change::AsIn(_) | Change::Switch(_)));

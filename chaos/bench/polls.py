@@ -183,7 +183,9 @@ def certified_directory() -> Iterator[Path]:
 
 
 def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
-    def compare(what: str, ours: Load, theirs: Load, max_cpu: float, min_rate: float = -math.inf) -> None:
+    def compare(
+        what: str, ours: Load, theirs: Load, max_cpu: float, min_rate: float = -math.inf, max_hyper: float = math.inf
+    ) -> None:
         loads = {"Meridian": ours, "nginx": theirs}
         with ExitStack() as stack:
             if scheme == "http":
@@ -195,6 +197,8 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
         results.row(f"{what}: rate", seen["Meridian", "rate"], "/s")
         results.row(f"{what}: processor time", seen["Meridian", "cpu"], "us")
         if "hyper" in loads:
+            cpu = ratios(seen["Meridian", "cpu"], seen["hyper", "cpu"])
+            results.row(f"{what}: processor time beside bare hyper", cpu, "x", at_most=max_hyper)
             for figure, title in ("rate", "rate"), ("cpu", "processor time"):
                 results.row(
                     f"{what}: bare hyper's {title} beside nginx", ratios(seen["hyper", figure], seen["nginx", figure]), "x"
@@ -217,8 +221,9 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
             config = f"{base}/v1/projects/{PROJECT}/environments/live/config"
             credential = {"authorization": f"Bearer {key(PROJECT)}"}
             _, tag = get(config, credential, directory)
-            compare("unchanged poll of Statsig's route", ours(unchanged_specs), unchanged, max_cpu=1.5)
-            compare("unchanged poll with an ETag", ours(config, credential | {"if-none-match": tag}), unchanged, max_cpu=1.5)
+            tagged = ours(config, credential | {"if-none-match": tag})
+            compare("unchanged poll of Statsig's route", ours(unchanged_specs), unchanged, max_cpu=1.5, max_hyper=1.35)
+            compare("unchanged poll with an ETag", tagged, unchanged, max_cpu=1.5, max_hyper=1.35)
             compare("download", ours(specs, GZIP), download, max_cpu=1.6, min_rate=0.8)
 
 

@@ -5,8 +5,11 @@ All settings are defaults except the rate limits of Meridian, because the whole 
 """
 
 import argparse
+import json
 import sys
 import tempfile
+import urllib.request
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -14,17 +17,18 @@ from functools import partial
 from pathlib import Path
 
 import peers
-from harness import REGIONS, Process
-from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, report, spawn, unserved
-from polls import project
+from harness import REGIONS, TOKEN, Process, fetch
+from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, report, spawn, unserved
+from polls import GZIP, project
 from results import Figures, Results, in_turns, main, ratios
 
 NAMES = [f"written-{number}" for number in range(64)]
-# A node writes a snapshot after 35,000 of these publishes at the earliest, so no turn holds two.
+# Only the first turn can hold two snapshots, because they get rarer as the state grows.
 WRITES_PER_TURN = 20_000
 MIN_SNAPSHOTS = 3
 GATES = 850
 FLAG_WRITES = 200
+DOWNLOADS = 100
 
 
 @dataclass
@@ -133,8 +137,38 @@ def flag(args: argparse.Namespace, results: Results) -> None:
         results.row(f"{what}, {name}: p50", seen[name, "p50"], "ms")
         results.row(f"{what}, {name}: processor time of the leader", seen[name, "cpu"], "ms")
         results.row(f"{what}, {name}: errors", sum(seen[name, "errors"]), at_most=0)
-        if name != "Meridian":
-            results.row(f"{what}: processor time beside {name}", ratios(seen["Meridian", "cpu"], seen[name, "cpu"]), "x")
+    for name, at_most in ("previous", 1), ("etcd", 2):
+        if name in contenders:
+            beside = ratios(seen["Meridian", "cpu"], seen[name, "cpu"])
+            results.row(f"{what}: processor time beside {name}", beside, "x", at_most=at_most)
+
+
+def download(args: argparse.Namespace, results: Results) -> None:
+    """The same change on a lone node, and the first download after it, for which the node renders and compresses the project."""
+
+    def change_and_download(node: Node) -> Figures:
+        specs = urllib.request.Request(f"http://{node.http}/v2/download_config_specs/{key('flags')}.json", headers=GZIP)
+        before = node.cpu_seconds()
+        for gate in range(DOWNLOADS):
+            change = {"merge": {f"gate/gate_{gate}": {"salt": uuid.uuid4().hex}}, "request_id": str(uuid.uuid4())}
+            fetch(node.admin, "/objects/flags/live", json.dumps(change), headers={"authorization": f"Bearer {TOKEN}"})
+            with urllib.request.urlopen(specs) as response:
+                body = response.read()
+        return {"cpu": 1e3 * (node.cpu_seconds() - before) / DOWNLOADS, "size": len(body) / 1e3}
+
+    with ExitStack() as stack:
+        binaries = {"Meridian": args.binary, "previous": args.previous}
+        nodes = {name: stack.enter_context(cluster(binary, HIGH_LIMITS, size=1)) for name, binary in binaries.items() if binary}
+        for node in nodes.values():
+            create(node, "flags", "statsig", project(GATES))
+        seen = in_turns(args.rounds, {name: partial(change_and_download, node) for name, node in nodes.items()})
+    what = "one flag and its first download"
+    for name in nodes:
+        results.row(f"{what}, {name}: processor time", seen[name, "cpu"], "ms")
+        results.row(f"{what}, {name}: size with gzip", seen[name, "size"], "KB")
+    if args.previous:
+        beside = ratios(seen["Meridian", "cpu"], seen["previous", "cpu"])
+        results.row(f"{what}: processor time beside previous", beside, "x", at_most=1)
 
 
 def mix(args: argparse.Namespace, results: Results) -> None:
@@ -157,4 +191,4 @@ if __name__ == "__main__":
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5, help="length of one measurement")
     parser.add_argument("--writes", type=int, default=180_000, help="of each cluster, for the processor time")
-    sys.exit(main(parser, {"rate": rate, "cost": cost, "flag": flag, "mix": mix}, enforce=False))
+    sys.exit(main(parser, {"rate": rate, "cost": cost, "flag": flag, "download": download, "mix": mix}, enforce=False))

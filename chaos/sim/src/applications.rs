@@ -1,6 +1,5 @@
 //! The applications of a region. They read, publish and watch at random times through the client library.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -89,7 +88,12 @@ impl Workload {
         client(self.options(node..node + 1))
     }
 
-    fn options(&self, nodes: Range<usize>) -> Options {
+    /// An operator's client that knows these nodes.
+    pub(crate) fn operator(&self, nodes: &[usize], deadline: Duration) -> Client {
+        client(Options { deadline, ..self.options(nodes.iter().copied()) })
+    }
+
+    fn options(&self, nodes: impl Iterator<Item = usize>) -> Options {
         let endpoints = nodes.map(|node| endpoint(&self.plan, node).parse().expect("it is an endpoint"));
         Options {
             token: Some(TOKEN.into()),
@@ -120,8 +124,8 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
     if region == 0 {
         prepare(&client).await;
     }
-    // A scene decides by itself which node leads.
-    if region == 0 && workload.plan.scene.is_none() {
+    // A scene and the test of liveness decide by themselves which node leads.
+    if region == 0 && workload.plan.scene.is_none() && !workload.plan.tests_liveness {
         tokio::spawn(flood::run(workload.clone(), client.clone()));
         tokio::spawn(operator::run(workload.clone(), client.clone()));
         if workload.plan.has_rollouts() {
@@ -131,7 +135,10 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
     for environment in 0..ENVIRONMENTS {
         let demands = [Demand::Any, Demand::MaxStalenessMs(MAX_STALENESS_MS), Demand::Linearizable];
         for (number, demand) in (0..).zip(demands) {
-            tokio::spawn(application(10 + environment * 10 + number).read(environment, demand));
+            // The test of liveness keeps only reads that a wrong lease would break, because reads take most of a run's time.
+            if !workload.plan.tests_liveness || (environment == 0 && !matches!(demand, Demand::Any)) {
+                tokio::spawn(application(10 + environment * 10 + number).read(environment, demand));
+            }
         }
         tokio::spawn(application(50 + environment).watch(environment));
     }
@@ -158,7 +165,7 @@ async fn prepare(client: &Client) {
     }
 }
 
-fn exists(error: &meridian_client::Error) -> bool {
+pub(crate) fn exists(error: &meridian_client::Error) -> bool {
     matches!(error, meridian_client::Error::Refused { .. })
 }
 

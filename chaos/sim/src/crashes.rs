@@ -32,8 +32,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let program = std::env::current_exe().context("cannot find this program")?;
     let scenes = Scene::value_variants();
     let seeds = args.first..args.first + args.seeds;
-    let runs = seeds
-        .flat_map(|seed| scenes.iter().map(move |scene| Run { seed, scene: Some(*scene), writes: false }));
+    let runs = seeds.flat_map(|seed| {
+        scenes.iter().map(move |scene| Run { seed, scene: Some(*scene), writes: false, liveness: false })
+    });
     let runs: Vec<Run> = runs.collect();
     let failed = AtomicUsize::new(0);
     soak::in_parallel(&runs, |run| {

@@ -8,6 +8,7 @@ use meridian_chaos::random::Random;
 use meridian_replication::simulation::{DiskFault, compact, set_disk_fault};
 use turmoil::Sim;
 
+use crate::filters::{Filter, Filters};
 use crate::nodes::{address, id};
 use crate::plan::Plan;
 use crate::{disk, machine};
@@ -27,6 +28,8 @@ pub(crate) enum Fault {
     Hold { one: usize, other: usize },
     /// All messages between two nodes take longer.
     Slow { one: usize, other: usize, latency_ms: u64 },
+    /// Some packets of one direction are lost or late.
+    Filter { from: usize, to: usize, filter: Filter },
     /// Repairs all links and disks.
     Heal,
     /// A node's wall clock is wrong from now on.
@@ -79,6 +82,7 @@ pub(crate) struct Faults {
     down: Vec<(Duration, usize)>,
     held: Vec<(usize, usize)>,
     slowed: Vec<(usize, usize)>,
+    pub(crate) filters: Filters,
 }
 
 impl Faults {
@@ -108,6 +112,9 @@ impl Faults {
             Fault::Slow { one, other, latency_ms } => {
                 sim.set_link_latency(address(*one), address(*other), Duration::from_millis(*latency_ms));
                 self.slowed.push((*one, *other));
+            }
+            Fault::Filter { from, to, filter } => {
+                self.filters.add(sim, address(*from), address(*to), *filter)
             }
             Fault::Disks { nodes, fault } => {
                 nodes.clone().for_each(|node| set_disk_fault(node as u64 + 1, Some(*fault)))
@@ -163,6 +170,7 @@ impl Faults {
     /// Repairs links and disks. Crashed nodes keep their restart time.
     fn heal(&mut self, sim: &Sim<'_>, plan: &Plan) {
         (1..=plan.nodes() as u64).for_each(|node_id| set_disk_fault(node_id, None));
+        self.filters.clear(sim);
         for (one, other) in self.held.drain(..) {
             sim.release(address(one), address(other));
         }

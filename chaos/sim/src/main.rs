@@ -9,6 +9,7 @@ mod applications;
 mod crashes;
 mod disk;
 mod faults;
+mod filters;
 mod history;
 mod invariants;
 mod machine;

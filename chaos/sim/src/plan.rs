@@ -23,6 +23,8 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     /// Takes the place of the random faults.
     pub(crate) scene: Option<Scene>,
+    /// Lasting faults follow the random ones, and spare a majority.
+    pub(crate) tests_liveness: bool,
     /// Holds the nodes' configurations and data.
     pub(crate) directory: PathBuf,
     /// Each node's region, as an index.
@@ -68,7 +70,26 @@ impl Plan {
         }
         faults.sort_by_key(|(at, _)| *at);
         let directory = directory.to_owned();
-        Self { seed, scene: None, directory, homes, founders, profile, latency_ms, faults, heal_at }
+        Self {
+            seed,
+            scene: None,
+            tests_liveness: false,
+            directory,
+            homes,
+            founders,
+            profile,
+            latency_ms,
+            faults,
+            heal_at,
+        }
+    }
+
+    /// A few random faults come first, so that the lasting ones meet a cluster with a past. All nodes vote from the start,
+    /// because the majority must stay the same.
+    pub(crate) fn for_liveness(seed: u64, directory: &Path) -> Self {
+        let plan = Self::draw(seed, directory);
+        let heal_at = WARM_UP + Duration::from_secs(seed % 4);
+        Self { tests_liveness: true, founders: plan.nodes(), heal_at, ..plan }
     }
 
     /// The last node stays a learner, because the number of voters must be odd.
@@ -77,6 +98,7 @@ impl Plan {
         Self {
             seed,
             scene: Some(scene),
+            tests_liveness: false,
             directory: directory.to_owned(),
             founders: homes.len() - 1,
             homes,
@@ -92,6 +114,7 @@ impl Plan {
         Self {
             seed,
             scene: None,
+            tests_liveness: false,
             directory: directory.to_owned(),
             homes: vec![0, 1, 2],
             founders: 3,

@@ -23,6 +23,7 @@ use crate::trace::Trace;
 use crate::{Args, crashes, disk, machine, nodes, writes};
 
 mod cluster;
+mod liveness;
 mod recovery;
 
 /// Hosts take turns in steps of this length.
@@ -51,6 +52,10 @@ pub(crate) struct Run {
     /// Let two operators write at random, and compare the cluster with a reference model
     #[arg(long, conflicts_with = "scene")]
     pub(crate) writes: bool,
+
+    /// Leave faults on all but a majority, which must still take changes
+    #[arg(long, conflicts_with_all = ["scene", "writes"])]
+    pub(crate) liveness: bool,
 }
 
 /// The arguments that repeat the run.
@@ -59,6 +64,9 @@ impl fmt::Display for Run {
         write!(f, "--seed {}", self.seed)?;
         if self.writes {
             write!(f, " --writes")?;
+        }
+        if self.liveness {
+            write!(f, " --liveness")?;
         }
         let scene = self.scene.and_then(|scene| scene.to_possible_value());
         scene.map_or(Ok(()), |scene| write!(f, " --scene {}", scene.get_name()))
@@ -91,9 +99,10 @@ pub(crate) fn has_panicked() -> bool {
 }
 
 fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
-    let Run { seed, scene, .. } = args.run;
+    let Run { seed, scene, liveness, .. } = args.run;
     let plan = Arc::new(match scene {
         Some(scene) => Plan::for_scene(seed, scene, directory),
+        None if liveness => Plan::for_liveness(seed, directory),
         None => Plan::draw(seed, directory),
     });
     let trace = Trace::new(args.trace.as_deref()).context("cannot write the trace")?;
@@ -175,6 +184,10 @@ fn run_phases(cluster: &mut Cluster<'_>, workload: &Workload) -> anyhow::Result<
         cluster.step()?;
     }
     cluster.end_faults();
+    if plan.tests_liveness {
+        println!("the longest wait for a change: {:?}", liveness::check(cluster, workload)?);
+        cluster.end_faults();
+    }
     workload.heal();
     workload.history.note(cluster.now(), "everything is healed");
     let deadline = cluster.now() + RECOVERY_TIMEOUT;

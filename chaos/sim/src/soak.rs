@@ -34,6 +34,10 @@ pub(crate) struct Args {
     /// Run the model test of writes instead of faults
     #[arg(long)]
     writes: bool,
+
+    /// Run the test of liveness, whose faults last
+    #[arg(long, conflicts_with = "writes")]
+    liveness: bool,
 }
 
 /// Whether all runs passed. Prints the command that repeats each failure.
@@ -46,14 +50,13 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let kept = REGRESSION_SEEDS
         .lines()
         .filter_map(|line| line.split_whitespace().next())
-        .filter(|word| *word != "#" && !args.writes);
+        .filter(|word| *word != "#" && !args.writes && !args.liveness);
     let kept = kept.map(str::parse).collect::<Result<Vec<u64>, _>>().context("seeds.txt has no number")?;
     let seeds: Vec<u64> = kept.into_iter().chain(first..first + args.seeds).collect();
     let (failed, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
     in_parallel(&seeds, |seed| {
-        if passed_output(&program, Run { seed: *seed, scene: None, writes: args.writes }, args.times)?
-            .is_none()
-        {
+        let run = Run { seed: *seed, scene: None, writes: args.writes, liveness: args.liveness };
+        if passed_output(&program, run, args.times)?.is_none() {
             failed.fetch_add(1, Ordering::Relaxed);
         }
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;

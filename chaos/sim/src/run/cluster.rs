@@ -75,6 +75,7 @@ impl<'a> Cluster<'a> {
         if self.plan.scene.is_some() {
             (0..self.plan.nodes()).for_each(|node| disk::set_role(node, simulation::role(nodes::id(node))));
         }
+        self.faults.filters.deliver(&self.sim);
         self.sim.step().map_err(|error| anyhow!("a host ended: {}", with_causes(&*error)))?;
         self.stop_crashed_nodes()?;
         disk::check_listed()?;

@@ -22,16 +22,13 @@ use crate::handle::Handle;
 use crate::member::NodeStatus;
 use crate::member::daemon::{ActivityHandler, SampledHandler, UptakeHandler};
 use crate::membership::change::ListedMember;
-use crate::network::failure_detector::{NoAnswer, Silence};
+use crate::network::failure_detector::{NoAnswer, Silence, ask_all};
 use crate::network::peer::Client;
 use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 mod drill;
 mod members;
-
-/// After a longer wait for one member the others are asked again, because a drain must not rely on a voter that has died since.
-const MAX_REPORT_AGE: Duration = Duration::from_secs(1);
 
 /// A slower call does not measure a clock, because this process may have stalled.
 const MAX_CLOCK_CALL: Duration = Duration::from_millis(500);
@@ -79,20 +76,12 @@ impl Handle {
 
     /// Like [`Self::cluster`], but gives a late member at most `patience`.
     pub async fn cluster_within(&self, patience: Duration) -> Vec<NodeReport> {
-        let began = Instant::now();
-        let members = self.members();
-        let mut reports = join_all(members.iter().map(|listed| self.report(listed, patience))).await;
-        if began.elapsed() > MAX_REPORT_AGE {
-            let patience = patience.saturating_sub(began.elapsed());
-            let answered = reports.iter_mut().zip(&members).filter(|(report, _)| report.status.is_ok());
-            join_all(answered.map(|(report, listed)| self.report(listed, patience).map(|new| *report = new)))
-                .await;
-        }
-        reports
+        let report = |listed, patience| self.report(listed, patience);
+        ask_all(&self.members(), patience, report, |report| report.status.is_ok()).await
     }
 
-    async fn report(&self, listed: &ListedMember, patience: Duration) -> NodeReport {
-        let ListedMember { node_id, member, voter } = listed.clone();
+    async fn report(&self, listed: ListedMember, patience: Duration) -> NodeReport {
+        let ListedMember { node_id, member, voter } = listed;
         let peers = &self.state.peers;
         let response = peers.detector.ask(node_id, patience, || async {
             let began = Instant::now();

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use futures::future::join_all;
 use meridian_proto::admin::RoundTrip;
 use openraft::{Instant as _, RaftMetrics};
 use parking_lot::Mutex;
@@ -40,6 +41,9 @@ const MAX_SAMPLES: usize = 8;
 /// A round trip outlives the usual silence by this time. So all nodes stop to reach a dead peer before one of them misses
 /// its round trip, which would look like a broken link.
 const SAMPLE_GRACE: Duration = Duration::from_secs(3);
+
+/// An older answer is no evidence, because a drain must not rely on a voter that has died since.
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(1);
 
 /// A bound on the silence of a peer. Both are two seconds with each profile.
 #[derive(Clone, Copy, Debug)]
@@ -222,6 +226,28 @@ impl FailureDetector {
     pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) {
         self.contacts.lock().retain(|node_id, _| is_member(*node_id));
     }
+}
+
+/// Asks peers side by side, each within the patience that is left. After a wait for one of them, it asks those again that
+/// have answered.
+pub(crate) async fn ask_all<P: Clone, T, F: Future<Output = T>>(
+    peers: &[P],
+    patience: Duration,
+    ask: impl Fn(P, Duration) -> F,
+    has_answered: fn(&T) -> bool,
+) -> Vec<T> {
+    let began = Instant::now();
+    let calls = Vec::from_iter(peers.iter().map(|peer| ask(peer.clone(), patience)));
+    let answers = join_all(calls).await;
+    if began.elapsed() <= MAX_ANSWER_AGE {
+        return answers;
+    }
+    let mut calls = Vec::new();
+    for (peer, answer) in peers.iter().zip(answers) {
+        let again = ask(peer.clone(), patience.saturating_sub(began.elapsed()));
+        calls.push(async move { if has_answered(&answer) { again.await } else { answer } });
+    }
+    join_all(calls).await
 }
 
 impl Contact {

@@ -203,3 +203,16 @@ async fn round_trip_is_the_minimum_of_recent_samples() {
     detector.retain(|node_id| node_id == 4);
     assert_eq!(detector.contacts.lock().len(), 1, "former members are forgotten");
 }
+
+#[tokio::test(start_paused = true)]
+async fn peer_that_dies_during_the_wait_for_another_has_not_answered() {
+    let began = Instant::now();
+    let ask = async |peer, _| match peer {
+        "dying" => began.elapsed() < MAX_ANSWER_AGE,
+        _ => {
+            sleep_until(began + 2 * MAX_ANSWER_AGE).await;
+            true
+        }
+    };
+    assert_eq!(ask_all(&["dying", "late"], Duration::MAX, ask, |answers| *answers).await, [false, true]);
+}

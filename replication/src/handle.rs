@@ -202,13 +202,22 @@ impl Handle {
 
     /// Raises the state version to the newest one that this node allows. Refuses unless all members and edges know it.
     pub async fn raise_state_version(&self, timeout: Duration) -> Result<(), ProposeError> {
-        self.raise_state_version_to(self.state.coordinator.max_state_version, timeout).await
+        self.check_leader()?;
+        let cluster = &self.state.coordinator;
+        state_version::require(cluster, cluster.max_state_version, Instant::now() + timeout).await
     }
 
-    /// Raises the state version to `version`, unless it is there already. Refuses unless all members and edges know it.
-    pub async fn raise_state_version_to(&self, version: u32, timeout: Duration) -> Result<(), ProposeError> {
+    /// Gives a new cluster the state version of its members, because it has no earlier release to go back to.
+    pub async fn prepare_first_project(&self, timeout: Duration) -> Result<(), ProposeError> {
+        let deadline = Instant::now() + timeout;
         self.check_leader()?;
-        state_version::require(&self.state.coordinator, version, Instant::now() + timeout).await
+        // A cluster that has stops has had a project before, or has finished an upgrade. It keeps its way back.
+        match self.view_below(meridian_proto::formats::STOPS_STATE_VERSION, timeout).await? {
+            Some(view) if view.directory.project_count() == 0 => {
+                state_version::take_common(&self.state.coordinator, deadline).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The state version of a later format that a publish brings into an environment. Further releases are not asked

@@ -82,6 +82,7 @@ impl Member {
             incarnation,
             wants_vote: false,
             forget_after_ms: None,
+            state_version: 0,
         }
     }
 }

@@ -46,6 +46,16 @@ pub struct Member {
     pub wants_vote: bool,
     /// The leader removes this learner after so long a silence. `None` means never.
     pub forget_after_ms: Option<u64>,
+    /// The newest state version that it allowed when it became a member, or 0 if that is unknown.
+    pub state_version: u32,
+}
+
+impl Member {
+    /// The entry that a known member asks for. It keeps the fields that count only when a node joins.
+    pub(crate) fn moved_to(&self, asked: &Self) -> Self {
+        let Self { wants_vote, forget_after_ms, state_version, .. } = *self;
+        Self { wants_vote, forget_after_ms, state_version, ..asked.clone() }
+    }
 }
 
 impl fmt::Display for Member {

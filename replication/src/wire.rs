@@ -101,6 +101,7 @@ impl Wire for (u64, Member) {
             incarnation: member.incarnation.to_vec().into(),
             wants_vote: member.wants_vote,
             forget_after_ms: member.forget_after_ms,
+            state_version: member.state_version,
         }
     }
 
@@ -116,6 +117,7 @@ impl Wire for (u64, Member) {
             incarnation,
             wants_vote: message.wants_vote,
             forget_after_ms: message.forget_after_ms,
+            state_version: message.state_version,
         };
         Ok((message.id, member))
     }

@@ -110,12 +110,18 @@ fn complete(
     }
     let mut members = BTreeMap::new();
     for (id, founder) in founders {
-        let incarnation = match answers.get(id) {
-            Some(Ok(answer)) if !answer.initialized => answer.incarnation.as_ref().try_into().ok()?,
-            None if *id == own_id => node.member.incarnation,
+        let member = match answers.get(id) {
+            Some(Ok(answer)) if !answer.initialized => Member {
+                state_version: answer.state_version,
+                ..Member::founding(founder, answer.incarnation.as_ref().try_into().ok()?)
+            },
+            None if *id == own_id => Member {
+                state_version: node.member.state_version,
+                ..Member::founding(founder, node.member.incarnation)
+            },
             _ => return None,
         };
-        members.insert(*id, Member::founding(founder, incarnation));
+        members.insert(*id, member);
     }
     Some(members)
 }

@@ -237,9 +237,7 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
                 known.region, member.region
             )));
         }
-        // These two count only when the node joins. Operators decide afterwards.
-        let (wants_vote, forget_after_ms) = (known.wants_vote, known.forget_after_ms);
-        let now = Member { wants_vote, forget_after_ms, ..member.clone() };
+        let now = known.moved_to(member);
         check_room(roster, node_id, &now)?;
         return Ok(if now == *known { Verdict::In } else { Verdict::Moved(now) });
     }

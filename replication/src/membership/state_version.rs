@@ -1,14 +1,14 @@
-//! Raises the state version when a command first needs it (ADR 0022).
+//! Raises the state version before the first project, and when a command first needs it (ADR 0022).
 
 use std::sync::Arc;
 
 use futures::future::join_all;
 use meridian_model::Mutation;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Coordinator;
 use super::change::ChangeError;
-use super::execute::{self, CLUSTER};
+use super::execute::{self, CLUSTER, ChangeLock};
 use crate::error::ProposeError;
 use crate::network::identify::identify_peer;
 
@@ -24,12 +24,7 @@ pub(crate) async fn require(
     if cluster.state_version() >= version {
         return Ok(());
     }
-    // The lock keeps an older node from joining between the question and the commit.
-    let lock = execute::begin(cluster, deadline).await.map_err(|error| match error {
-        ChangeError::NotLeader { leader } => ProposeError::NotLeader { leader },
-        ChangeError::Stopping => ProposeError::Stopping,
-        _ => ProposeError::Busy,
-    })?;
+    let lock = lock_members(cluster, deadline).await?;
     if cluster.state_version() >= version {
         return Ok(());
     }
@@ -40,6 +35,37 @@ pub(crate) async fn require(
     if !nodes.is_empty() {
         return Err(ProposeError::UpgradeNeeded { version, nodes });
     }
+    raise(cluster, version, deadline).await
+}
+
+/// Takes the newest version that all members and edges allow. A member that is silent or late counts with the version that
+/// it had when it became a member, so that the result does not depend on this moment.
+pub(crate) async fn take_common(cluster: &Arc<Coordinator>, deadline: Instant) -> Result<(), ProposeError> {
+    let lock = lock_members(cluster, deadline).await?;
+    // The other half is for the commit.
+    let patience = deadline.saturating_duration_since(Instant::now()) / 2;
+    let asked = lock.roster.members.iter().map(|(id, progress)| async move {
+        match timeout(patience, ask(cluster, *id, &progress.member.peer_address)).await {
+            Ok(Some(Known { node, edge })) => edge.map_or(node, |(edge, _)| node.min(edge)),
+            _ => progress.member.state_version,
+        }
+    });
+    match join_all(asked).await.into_iter().min() {
+        Some(version) if version > cluster.state_version() => raise(cluster, version, deadline).await,
+        _ => Ok(()),
+    }
+}
+
+/// The lock keeps an older node from joining between the question and the commit.
+async fn lock_members(cluster: &Arc<Coordinator>, deadline: Instant) -> Result<ChangeLock, ProposeError> {
+    execute::begin(cluster, deadline).await.map_err(|error| match error {
+        ChangeError::NotLeader { leader } => ProposeError::NotLeader { leader },
+        ChangeError::Stopping => ProposeError::Stopping,
+        _ => ProposeError::Busy,
+    })
+}
+
+async fn raise(cluster: &Coordinator, version: u32, deadline: Instant) -> Result<(), ProposeError> {
     let timeout = deadline.saturating_duration_since(Instant::now());
     let raised = cluster.raft.commit(CLUSTER, "", Mutation::RaiseStateVersion { version }, timeout).await;
     raised.map_err(|_| ProposeError::Busy)

@@ -30,6 +30,7 @@ fn member(zone: &str) -> Member {
         incarnation: [7; 16],
         wants_vote: false,
         forget_after_ms: Some(60_000),
+        state_version: 6,
     }
 }
 

@@ -437,6 +437,21 @@ async fn use_new_feature(cluster: &Cluster) -> Result<(), Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_cluster_takes_the_version_of_its_founders_although_one_is_silent() {
+    for max_state_version in [meridian_proto::formats::STATE, 3] {
+        let mut cluster = Cluster::new(3);
+        cluster.start(1).await;
+        cluster.start(2).await;
+        cluster.start_with(Options { max_state_version, ..cluster.options(3) }).await;
+        cluster.agree().await;
+        cluster.stop(3).await;
+        let leader = &cluster.up[&cluster.leader().await];
+        leader.prepare_first_project(DEADLINE).await.unwrap();
+        assert_eq!(leader.catalog().view().directory.state_version(), max_state_version);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_version_rises_only_when_all_members_allow_it() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let refused_for = async |cluster: &Cluster, why: &str| {

@@ -1,19 +1,17 @@
 //! Projects and their environments.
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Mutation, Name};
+use meridian_model::{EnvironmentRef, Mutation, Name, RequestId};
 use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateEnvironmentResponse, CreateProjectRequest, CreateProjectResponse,
     Environment, ListProjectsResponse, Project,
 };
-use meridian_proto::formats::STOPS_STATE_VERSION;
-use meridian_replication::ProposeError;
 use meridian_replication::failpoint::planted;
 use meridian_serve::grpc::lookup;
-use tokio::time::Instant;
 use tonic::Status;
 
 use super::caller::Caller;
+use crate::status;
 
 pub(super) async fn create_project(
     caller: &Caller,
@@ -21,29 +19,17 @@ pub(super) async fn create_project(
 ) -> Result<CreateProjectResponse, Status> {
     let change = caller.change(&request.request_id)?;
     let project = lookup::name("project", &request.project)?;
+    // The planted bug exists only in state version 1.
+    if !planted("expire-on-jump") {
+        let prepared = caller.handle().prepare_first_project(caller.time_left()).await;
+        // Only an unknown outcome names the request id, and a raise has none.
+        prepared.map_err(|error| status::propose(&error, RequestId([0; 16])))?;
+    }
     change.commit(Mutation::CreateProject { project: project.clone() }).await?;
     let view = caller.handle().catalog().view();
-    // A cluster that has stops has had a project before, or has finished an upgrade. It keeps its way back.
-    let is_new = view.directory.project_count() == 1 && view.directory.state_version() < STOPS_STATE_VERSION;
-    // The planted bug exists only in state version 1.
-    if is_new && !planted("expire-on-jump") {
-        raise_new_cluster(caller).await;
-    }
     let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
     let created = Project { name: project.to_string(), created_at_ms, environments: Vec::new() };
     Ok(CreateProjectResponse { project: Some(created) })
-}
-
-/// A new cluster has no earlier release to go back to, so it takes the newest state version. If a member or an edge
-/// prevents that, it takes the version with stops, because an incident needs them.
-async fn raise_new_cluster(caller: &Caller) {
-    // The rest of the time is for the way back.
-    let deadline = Instant::now() + caller.time_left() * 3 / 4;
-    let time_left = || deadline.saturating_duration_since(Instant::now());
-    if let Err(ProposeError::UpgradeNeeded { .. }) = caller.handle().raise_state_version(time_left()).await {
-        // The project exists either way, and `doctor` reports an old state version.
-        let _ = caller.handle().raise_state_version_to(STOPS_STATE_VERSION, time_left()).await;
-    }
 }
 
 pub(super) async fn create_environment(

@@ -13,6 +13,7 @@ fn newcomer(region: &str, node: u8) -> Member {
         incarnation: [node; 16],
         wants_vote: true,
         forget_after_ms: None,
+        state_version: 0,
     }
 }
 

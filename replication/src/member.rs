@@ -19,10 +19,11 @@ use self::reserve::LargestHistories;
 use self::supervisor::Supervision;
 use crate::error::signal::FatalSignal;
 use crate::error::{FatalError, ReadError, StartError};
+use crate::membership::history::Lookout;
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
-    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, shared_settings, slow_leader,
-    ticks, undrain,
+    Coordinator, bootstrap, failover, leadership, links, placement, progress, promotion, repair,
+    shared_settings, ticks, undrain,
 };
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
@@ -34,6 +35,7 @@ use crate::raft::{Engine, Raft, followers, quorum_age};
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
+use crate::recovery_mark::Mark;
 use crate::state::machine::StateMachine;
 use crate::state::publisher::Publisher;
 use crate::state::store::Store;
@@ -48,6 +50,7 @@ mod lateness;
 mod outage;
 mod peer_service;
 pub(crate) mod reserve;
+mod retirement;
 mod supervisor;
 
 /// Raft has one thread of its own. Its tasks pass each entry to one another, and waking a second thread each
@@ -62,7 +65,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The parts of a running member, for the handle and the peer service.
 pub(crate) struct MemberState {
     pub(crate) identity: LocalIdentity,
-    local: LocalNode,
+    pub(crate) local: LocalNode,
+    /// Set if the cluster was recovered from this node.
+    recovery: Option<proto::Recovery>,
     pub(crate) coordinator: Arc<Coordinator>,
     /// One export at a time, because each writes the whole state.
     pub(crate) exporting: Semaphore,
@@ -189,7 +194,13 @@ impl MemberState {
         reported.read_only = self.raft.read_only().unwrap_or_default();
         reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
         reported.sync_ms = millis(self.store.flushes.latency());
+        reported.rivals = self.local.lookout.rivals();
+        reported.reverted_voters = self.peers.reverted(self.raft.membership().voter_ids());
         reported.spare_room = self.store.spare_room();
+        reported.failing_probes_ms = self.coordinator.links.lock().failing_probes_ms().collect();
+        let verdict = *self.coordinator.verdict.lock();
+        reported.set_stall(verdict.lasting_stall.unwrap_or_default());
+        reported.is_backing_off = verdict.is_backing_off;
         self.raft.with_metrics(|metrics| NodeStatus {
             node_id: self.identity.node_id,
             term: metrics.current_term,
@@ -313,7 +324,8 @@ async fn run(
     tasks.spawn(catch_up::run(state.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
-    tasks.spawn(slow_leader::run(coordinator.clone()));
+    tasks.spawn(links::run(coordinator.clone()));
+    tasks.spawn(progress::run(coordinator.clone()));
     tasks.spawn(repair::run(coordinator.clone()));
     tasks.spawn(undrain::run(raft.clone(), catalog.clone(), peers.drills.clone()));
     if !started(Ok(Running { state: state.clone(), shutdown, runtime: tokio::runtime::Handle::current() })) {
@@ -344,14 +356,23 @@ async fn run(
     drop(state.data_dir.lock().take());
 }
 
-/// Founds or joins the cluster, and fails the node if the cluster rejects or removes it.
+/// Founds or joins the cluster, and fails the node if the cluster rejects, removes or retires it.
 async fn stay_member(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) {
     if founders.contains_key(&state.local.id)
         && let Err(fatal) = bootstrap::run(&state.local, founders, || state.mark_initialized()).await
     {
         return state.fatal.raise(fatal);
     }
-    state.fatal.raise(join::run(&state.local, &state.prover).await);
+    let fatal = tokio::select! {
+        biased;
+        retired = retirement::wait(&state) => retired,
+        fatal = join::run(&state.local, &state.prover) => fatal,
+    };
+    // A node that has applied its own removal holds nothing that the cluster lacks.
+    if state.coordinator.retired_at_ms(state.local.id).is_none() {
+        retirement::log_stops(&state.catalog.view().directory);
+    }
+    state.fatal.raise(fatal);
 }
 
 async fn prove_freshness(state: Arc<MemberState>) {
@@ -370,6 +391,9 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         .parse()
         .map_err(|_| StartError::Founders(format!("{:?} is not a region name", own.region)))?;
     let mut data_dir = block_in_place(|| DataDir::open(&data_dir, &cluster_id, node_id))?;
+    if let Some(recovery) = Mark::Retired.read(data_dir.path()) {
+        return Err(StartError::Rejected(FatalError::Retired { node_id, recovered_id: recovery.node_id }));
+    }
     let store = Arc::new(Store::new(&data_dir));
     let (applied, fault) = block_in_place(|| match disk::restore(&mut data_dir, &store) {
         Err(fault) if fault.is_disk_fault() => {
@@ -395,7 +419,12 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
         Some(supervisor::start(&raft, &peers, store.log()?, machine).await?)
     };
     let Join { wants_vote, forget_after_ms, .. } = join;
-    let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, identity.incarnation) };
+    let member = Member {
+        wants_vote,
+        forget_after_ms,
+        state_version: options.max_state_version,
+        ..Member::founding(&own, identity.incarnation)
+    };
     let coordinator = Arc::new(Coordinator::new(
         raft.clone(),
         peers.clone(),
@@ -410,10 +439,12 @@ async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), St
     let complete = AtomicBool::new(data_dir.was_complete());
     let state = MemberState {
         identity,
+        recovery: Mark::Recovered.read(data_dir.path()),
         local: LocalNode {
             id: node_id,
             member,
             cluster: coordinator.clone(),
+            lookout: Lookout::default(),
             waiting_for: Mutex::default(),
             receiving: Mutex::default(),
         },

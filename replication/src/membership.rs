@@ -18,16 +18,18 @@ pub(crate) mod change;
 pub(crate) mod enrollment;
 pub(crate) mod execute;
 pub(crate) mod failover;
+pub(crate) mod history;
 pub(crate) mod join;
 pub(crate) mod leadership;
+pub(crate) mod links;
 pub(crate) mod placement;
+pub(crate) mod progress;
 pub(crate) mod promotion;
 mod region_drain;
 pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
 pub(crate) mod shared_settings;
-pub(crate) mod slow_leader;
 pub(crate) mod state_version;
 #[cfg(test)]
 mod testing;
@@ -48,6 +50,8 @@ pub(crate) struct Coordinator {
     pub(crate) settings: SharedSettings,
     /// The voters that answered the last comparison of clocks, with the room on their disks if they told it.
     pub(crate) rooms: parking_lot::Mutex<BTreeMap<u64, Option<SpareRoom>>>,
+    pub(crate) links: parking_lot::Mutex<links::Links>,
+    pub(crate) verdict: parking_lot::Mutex<progress::Verdict>,
     /// Serializes membership changes, see [`execute`].
     changing: Arc<Mutex<()>>,
     join_slots: Semaphore,
@@ -73,6 +77,8 @@ impl Coordinator {
             max_state_version,
             settings,
             rooms: parking_lot::Mutex::default(),
+            links: parking_lot::Mutex::default(),
+            verdict: parking_lot::Mutex::default(),
             changing: Arc::default(),
             join_slots,
         }

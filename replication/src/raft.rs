@@ -102,6 +102,16 @@ impl Raft {
         self.engine()?.client_write(command).await
     }
 
+    /// A node that does not campaign still votes, and takes over from a leader that asks it to.
+    pub(crate) fn allow_campaigns(&self, is_allowed: bool) {
+        // Each call of `elect` wakes Raft's core.
+        if let Ok(engine) = self.engine()
+            && engine.runtime_config().is_elect_enabled() != is_allowed
+        {
+            engine.runtime_config().elect(is_allowed);
+        }
+    }
+
     /// Makes the node refuse new work. Raft keeps running, so that leadership can be transferred.
     pub(crate) fn begin_stop(&self) {
         self.stopping.store(true, Ordering::Release);

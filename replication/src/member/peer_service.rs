@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use meridian_link::HYPER_PING_TIMEOUT;
 use meridian_proto::raft as proto;
 use meridian_proto::raft::peer_service_server::{PeerService, PeerServiceServer};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
@@ -23,8 +24,7 @@ use crate::network::acceptor::{Acceptor, PeerInfo};
 use crate::network::certificate::cannot_vote;
 use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
-    read_index, snapshot,
+    BULK, CONNECTION_WINDOW_BYTES, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES, read_index, snapshot,
 };
 use crate::platform::TcpListener;
 use crate::raft::Engine;
@@ -47,8 +47,8 @@ pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener:
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_interval(Some(BULK.interval))
+        .http2_keepalive_timeout(Some(HYPER_PING_TIMEOUT))
         .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
         .add_service(InterceptedService::new(service, check));
@@ -180,6 +180,7 @@ impl PeerService for Service {
             oldest_edge: oldest_edge
                 .map(|(state_version, address)| proto::EdgeVersion { state_version, address }),
             settings: Some(self.state.coordinator.settings.clone()),
+            recovery: self.state.recovery.clone(),
         }))
     }
 

@@ -36,7 +36,7 @@ pub(crate) async fn run(raft: Raft, stream_closed: Arc<Notify>) {
 async fn campaign_after_lease(raft: &Raft) -> Option<()> {
     let heartbeat = raft.heartbeat_interval;
     let lease = raft.lease();
-    let raft = raft.engine().ok()?;
+    let raft = raft.engine().ok().filter(|engine| engine.runtime_config().is_elect_enabled())?;
     let closed_at = Instant::now();
     let mut pre_votes = 0;
     while pre_votes < PRE_VOTES {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
 
+use super::links::Eligibility;
 use super::roster::Roster;
 use super::{Coordinator, leadership};
 use crate::time::ticker;
@@ -38,10 +39,11 @@ pub(crate) struct Transfer {
 /// Lists the voters that could take over from `own_id`, best first.
 pub(crate) fn successors(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> impl Iterator<Item = NodeId> {
     let others = roster.available(fleet).filter(|(node, progress)| **node != own_id && progress.voter);
-    let mut others: Vec<_> =
-        others.map(|(node, progress)| (rank(&progress.member.region, fleet), *node)).collect();
+    let mut others: Vec<_> = others
+        .map(|(node, progress)| (progress.eligibility, rank(&progress.member.region, fleet), *node))
+        .collect();
     others.sort_unstable();
-    others.into_iter().map(|(_, node)| node)
+    others.into_iter().map(|(.., node)| node)
 }
 
 /// Returns the transfer that the leader `own_id` should make, if any.
@@ -49,16 +51,24 @@ pub(crate) fn decide(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> Option<T
     if roster.is_changing() {
         return None;
     }
-    let to = successors(own_id, roster, fleet).next()?;
     if fleet.drained_since_ms(own_id).is_some() {
-        return Some(Transfer { to, urgent: true });
+        return urgent(own_id, roster, fleet);
     }
+    let to = successors(own_id, roster, fleet)
+        .find(|to| roster.members[to].eligibility == Eligibility::Eligible)?;
     let rank_of = |node: NodeId| Some(rank(&roster.members.get(&node)?.member.region, fleet));
     (rank_of(to)? < rank_of(own_id)?).then_some(Transfer { to, urgent: false })
 }
 
+/// Also takes a voter that backs off, because this leader must leave.
+fn urgent(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Transfer> {
+    let to = successors(own_id, roster, fleet)
+        .find(|to| roster.members[to].eligibility != Eligibility::Blocked)?;
+    Some(Transfer { to, urgent: true })
+}
+
 /// Lower is better. Regions outside the placement share the last rank.
-fn rank(region: &str, fleet: &Fleet) -> usize {
+pub(super) fn rank(region: &str, fleet: &Fleet) -> usize {
     let regions = &fleet.placement().regions;
     regions.iter().position(|preferred| preferred.as_str() == region).unwrap_or(regions.len())
 }
@@ -127,7 +137,7 @@ fn wanted_transfer(cluster: &Coordinator) -> Option<Transfer> {
         // A voter with a wrong clock would hand leadership back.
         roster.members.retain(|node, _| !outliers.contains(node));
         if outliers.contains(&own_id) && !roster.is_changing() {
-            return successors(own_id, &roster, fleet).next().map(|to| Transfer { to, urgent: true });
+            return urgent(own_id, &roster, fleet);
         }
     }
     decide(own_id, &roster, fleet)
@@ -152,7 +162,8 @@ mod tests {
                      own_id,
                      expected: Option<Transfer>| {
             type Flaw = fn(&mut Progress);
-            let flaws: [Flaw; 3] = [
+            let flaws: [Flaw; 4] = [
+                |progress| progress.eligibility = Eligibility::Blocked,
                 |progress| progress.voter = false,
                 |progress| progress.answers = false,
                 |progress| progress.behind = Lag { entries: 9_999, bytes: 0 },
@@ -192,6 +203,15 @@ mod tests {
         check(&[], &[1], &[], 1, transfer(2, true));
         check(&["a", "b"], &[1, 2], &[3, 4], 1, None);
         check(&["a"], &[1, 2, 3, 4], &[], 1, None);
+    }
+
+    #[test]
+    fn voter_that_backs_off_takes_over_only_from_a_leader_that_must_leave() {
+        let mut roster = roster("abc", "");
+        roster.members.entry(1).and_modify(|progress| progress.eligibility = Eligibility::BackingOff);
+        assert_eq!(decide(2, &roster, &fleet(&["a"], &[])), None);
+        assert_eq!(decide(2, &roster, &fleet(&["a"], &[2])), transfer(3, true));
+        assert_eq!(decide(2, &roster, &fleet(&["a"], &[2, 3])), transfer(1, true));
     }
 
     #[test]

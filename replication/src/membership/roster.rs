@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use futures::future::join_all;
 use meridian_model::Fleet;
-use tokio::time::Instant;
 
 use super::Coordinator;
 use super::change::ListedMember;
-use crate::network::failure_detector::{NoAnswer, Silence};
+use super::links::Eligibility;
+use crate::failpoint::planted;
+use crate::network::failure_detector::{NoAnswer, Silence, ask_all};
 use crate::types::{LogId, Member};
 
 /// Less than a second of writes, so that a quorum that needs a promoted learner does not wait.
@@ -37,6 +37,7 @@ pub struct Progress {
     /// Whether it has just acknowledged a heartbeat.
     pub answers: bool,
     pub behind: Lag,
+    pub(crate) eligibility: Eligibility,
 }
 
 /// The part of the leader's log that a member lacks.
@@ -66,20 +67,15 @@ impl Coordinator {
 
     /// Counts a member as answering only if it answers a new call, because it may have died since its last heartbeat.
     pub(super) async fn confirm(&self, roster: &mut Roster, nodes: &BTreeSet<u64>, patience: Duration) {
-        let end = Instant::now() + patience;
-        let is_asked = |id: &u64| nodes.contains(id) && *id != self.raft.id;
         let late = self.roster_within(Silence::Tolerated).members;
-        for (id, progress) in roster.members.iter_mut().filter(|(id, _)| is_asked(id)) {
-            progress.answers = late.get(id).is_some_and(|progress| progress.answers);
-        }
-        // The second round finds a member that has died while the first one waited for another.
-        for _ in 0..2 {
-            let asked = roster.members.iter_mut().filter(|(id, progress)| is_asked(id) && progress.answers);
-            let probes = asked.map(|(id, progress)| async move {
-                progress.answers =
-                    self.probe(*id, end.saturating_duration_since(Instant::now())).await.is_ok();
-            });
-            join_all(probes).await;
+        let asked = Vec::from_iter(nodes.iter().copied().filter(|id| *id != self.raft.id));
+        let probe = |id, patience| {
+            let may_answer = late.get(&id).is_some_and(|progress| progress.answers);
+            async move { may_answer && self.probe(id, patience).await.is_ok() }
+        };
+        let answers = ask_all(&asked, patience, probe, |answers| *answers).await;
+        for (id, answers) in asked.into_iter().zip(answers) {
+            roster.members.entry(id).and_modify(|progress| progress.answers = answers);
         }
     }
 
@@ -97,6 +93,7 @@ impl Coordinator {
 
     /// With [`Silence::Tolerated`] a late member counts as answering, so the caller must probe it.
     pub(super) fn roster_within(&self, silence: Silence) -> Roster {
+        let links = self.links.lock();
         self.raft.with_metrics(|metrics| {
             let config = &metrics.membership_config;
             let voters: BTreeSet<u64> = config.voter_ids().collect();
@@ -113,7 +110,9 @@ impl Coordinator {
                     (answers, Lag { entries, bytes })
                 };
                 let voter = voters.contains(node_id);
-                (*node_id, Progress { member: member.clone(), voter, answers, behind })
+                let eligibility =
+                    if planted("lead-returns") { Eligibility::Eligible } else { links.eligibility(*node_id) };
+                (*node_id, Progress { member: member.clone(), voter, answers, behind, eligibility })
             });
             Roster {
                 members: members.collect(),

@@ -18,8 +18,18 @@ pub(crate) fn roster(voters: &str, learners: &str) -> Roster {
             incarnation: [node as u8; 16],
             wants_vote: false,
             forget_after_ms: None,
+            state_version: 0,
         };
-        (node, Progress { member, voter, answers: true, behind: Lag::default() })
+        (
+            node,
+            Progress {
+                member,
+                voter,
+                answers: true,
+                behind: Lag::default(),
+                eligibility: Default::default(),
+            },
+        )
     });
     Roster { members: members.collect(), ..Roster::default() }
 }

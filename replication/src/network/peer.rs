@@ -21,8 +21,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::MAX_MESSAGE_BYTES;
-use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
+use super::dial::{CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
 use super::failure_detector::FailureDetector;
 use super::identity::{IdentityInterceptor, LocalIdentity};
@@ -31,6 +30,7 @@ use super::reversion::ReversionLog;
 use super::route::Routes;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
+use super::{BULK, CONTROL, MAX_MESSAGE_BYTES};
 use crate::failpoint::planted;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::timing::Timing;
@@ -47,6 +47,9 @@ const OPEN_STREAM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asking a node to take over must not hang on a dead one. Slow timers lengthen it to a lease.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Fills a packet of 1,500 bytes, which a path with a wrong MTU loses.
+const PADDING: &[u8] = &[0; 1_500];
 
 /// All connections to other nodes, kept open between uses. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -120,11 +123,27 @@ impl Peers {
         node_id: u64,
         member: &Member,
     ) -> Result<proto::StatusResponse, Status> {
-        Ok(self.control(node_id, member).status(proto::StatusRequest {}).await?.into_inner())
+        Ok(self.control(node_id, member).status(proto::StatusRequest::default()).await?.into_inner())
+    }
+
+    /// Takes the snapshots' connection, because a lost packet must not hold up votes or entries.
+    pub(crate) async fn padded_status(
+        &self,
+        node_id: u64,
+        member: &Member,
+    ) -> Result<proto::StatusResponse, Status> {
+        let mut client = self.link(node_id, member).connections.lock().snapshot.clone();
+        Ok(client.status(proto::StatusRequest { padding: PADDING.into() }).await?.into_inner())
     }
 
     pub(super) fn append(&self, node_id: u64, member: &Member) -> Client {
         self.link(node_id, member).connections.lock().append.clone()
+    }
+
+    /// Those of these peers that have recently lacked entries which they had acknowledged.
+    pub(crate) fn reverted(&self, peers: impl Iterator<Item = u64>) -> Vec<u64> {
+        let links = self.links.lock();
+        peers.filter(|id| links.get(id).is_some_and(|link| link.reversions.is_recent())).collect()
     }
 
     /// Applies address changes and drops the links to former members. A connection closes with its last user.

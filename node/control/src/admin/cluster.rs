@@ -16,10 +16,12 @@ use crate::rollout;
 
 mod cluster_checks;
 mod facts;
+mod fork_checks;
 mod history_checks;
 mod links;
 mod member_checks;
 mod policy_checks;
+mod progress_checks;
 mod staleness_checks;
 mod vote_checks;
 
@@ -81,6 +83,8 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
         // Not among the problems, because these must not stop a rolling restart.
         diagnoses.extend(vote_checks::redundancy(&reports));
         diagnoses.extend(member_checks::diagnoses(&reports, freshness, meridian_serve::now_ms()));
+        diagnoses.extend(progress_checks::risks(&reports));
+        diagnoses.extend(fork_checks::lost_entries(&reports));
         diagnoses.extend(policies);
     }
     let of_cluster = ClusterStatusResponse {

@@ -7,8 +7,9 @@ use meridian_replication::{NodeReport, NodeStatus};
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 
 use super::facts::ClusterFacts;
+use super::fork_checks::{self, KEEP_IT, may_be_recovered};
 use super::vote_checks::votes;
-use super::{links, staleness_checks};
+use super::{links, progress_checks, staleness_checks};
 
 /// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
 /// at most 250 ms.
@@ -26,6 +27,7 @@ const SLOW_VOTE_SYNC_MS: u64 = 100;
 /// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     [
+        fork_checks::rivals(seen.reports),
         differences(seen),
         disks(seen),
         quorum(seen),
@@ -135,6 +137,7 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         let facts = Vec::from_iter(facts.into_iter().flatten()).join(", and ");
         let advice = match silent.is_empty() {
             true => "stop no other voter until it has caught up",
+            false if silent.iter().any(|id| may_be_recovered(seen.reports, *id)) => KEEP_IT,
             false => {
                 "start it again, or mend its network if it runs. If it is gone for good, follow `meridian help replace-a-lost-node`"
             }
@@ -182,6 +185,8 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             age.as_secs()
         );
         Subject::Leader.needs_human(seen, LOOK)
+    } else if let Some(stall) = progress_checks::stall(leader) {
+        stall
     } else if seen.drained.contains(&id) {
         Subject::Leader.needs_human(
             format!("node {id} is drained and leads all the same: no voter that is in service can take over"),
@@ -229,7 +234,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::diagnosis::Severity;
     use meridian_proto::admin::{RoundTrip, Vitals};
-    use meridian_proto::raft::Drill;
+    use meridian_proto::raft::{Drill, Stall};
     use meridian_replication::Member;
 
     use super::super::tests::{answered, facts};
@@ -326,6 +331,11 @@ mod tests {
                 "!node 3 leads, but node 1 does not reach it",
                 "!link between node 1 and node 3",
             ],
+        );
+        check(
+            |nodes| status(&mut nodes[0], |status| status.set_stall(Stall::NoCommit)),
+            &[],
+            &["!node 1 leads, but its entries are not committed in time"],
         );
         check(|_| {}, &[1], &["!node 1 is drained and leads all the same"]);
         check(

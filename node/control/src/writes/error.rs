@@ -277,7 +277,7 @@ pub(super) fn and_more(count: usize) -> String {
 
 /// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.
 pub(super) fn as_argument(id: &str) -> &str {
-    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-@".contains(&byte));
     if is_plain && Shown(id).to_string() == id { id } else { "ID" }
 }
 

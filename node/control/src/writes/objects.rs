@@ -43,7 +43,9 @@ pub(super) async fn prepare_objects(
     let only_switches = options.mirror.is_some() || changes.iter().all(|named| named.change.is_switch());
     let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
         || running.is_some_and(|running| running.policy.switches_now);
-    let is_now = options.pace == Pace::Now || only_switches && switches_now || attempt.stops_skip_stages(changes).await?;
+    let is_now = options.pace == Pace::Now
+        || only_switches && switches_now
+        || attempt.stops_skip_stages(changes).await?;
     let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
     if let Some(rollout) = running.filter(|_| options.mirror.is_none()) {
         undo::refuse_restore(attempt, rollout, changes).await?;

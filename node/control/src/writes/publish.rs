@@ -18,7 +18,7 @@ use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
 use super::validation::Valid;
-use super::{Author, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, schedule};
+use super::{Author, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, safe_values, schedule};
 
 pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Prepared, WriteError> {
     let pins = attempt.pins();
@@ -84,6 +84,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
             return Err(plan.err().unwrap_or(unaccepted));
         }
         warnings.extend(untested_changes(attempt, &document).await);
+        warnings.extend(Box::pin(safe_values::removal(attempt, &document)).await);
     }
     let plan = match plan {
         Err(refusal) if is_dry_run => return Err(refusal),

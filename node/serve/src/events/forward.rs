@@ -18,7 +18,7 @@ use super::Received;
 use super::metrics::{DropReason, Metrics, Recipient};
 pub use super::spool::NoRoom;
 use super::spool::{Chunk, Party, Spool};
-#[allow(deprecated)]
+#[allow(deprecated, reason = "it keeps a released path")]
 pub use crate::deprecated::spawn;
 use crate::observability::telemetry::with_causes;
 use crate::outbound;

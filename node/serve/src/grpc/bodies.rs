@@ -21,7 +21,7 @@ use tower::ServiceExt as _;
 use super::middleware::{Around, GrpcService, Middleware};
 use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
-#[allow(deprecated)]
+#[allow(deprecated, reason = "it keeps a released path")]
 pub use crate::deprecated::Admitted;
 use crate::grpc::operators_only::authenticate;
 use crate::grpc::response::PREFIX_BYTES;

@@ -6,7 +6,7 @@ use axum::http::{Extensions, HeaderMap};
 use tonic::Status;
 
 use crate::auth::{self, Operator, Reason};
-#[allow(deprecated)]
+#[allow(deprecated, reason = "it keeps a released path")]
 pub use crate::deprecated::OperatorsOnly;
 use crate::reads::access::Access;
 

@@ -12,6 +12,7 @@ import re
 import sys
 import time
 import uuid
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import partial
@@ -109,7 +110,7 @@ def change(node: Node, name: str) -> None:
 def open_streams(clients: Clients, server: Node, name: str) -> list[Client]:
     gzip = {"grpc-accept-encoding": "gzip"}
     request = bytes([0x0A, len(key(name))]) + key(name).encode() + bytes([0x18, 2])
-    foreign: dict[str, partial[Client]] = {
+    foreign: dict[str, Callable[[], Client]] = {
         "statsig": partial(GrpcStream, server, "/statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec", request, gzip),
         "flagd": partial(GrpcStream, server, "/flagd.sync.v1.FlagSyncService/SyncFlags", b"", bearer(name) | gzip),
         "unleash": partial(EventStream, server, "/api/client/streaming", {"authorization": key(name)}),

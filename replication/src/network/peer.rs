@@ -48,8 +48,8 @@ const OPEN_STREAM_TIMEOUT: Duration = Duration::from_secs(3);
 /// Asking a node to take over must not hang on a dead one. Slow timers lengthen it to a lease.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Fills a packet of 1,500 bytes, which a path with a wrong MTU loses.
-const PADDING: &[u8] = &[0; 1_500];
+/// Fills a packet of 1,500 bytes, which a path with a wrong MTU loses. It is twice that, because h2 may make two writes of it.
+const PADDING: &[u8] = &[0; 3_000];
 
 /// All connections to other nodes, kept open between uses. Cheap to clone.
 #[derive(Clone, Debug)]

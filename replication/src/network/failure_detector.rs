@@ -42,9 +42,6 @@ const MAX_SAMPLES: usize = 8;
 /// its round trip, which would look like a broken link.
 const SAMPLE_GRACE: Duration = Duration::from_secs(3);
 
-/// An older answer is no evidence, because a drain must not rely on a voter that has died since.
-const MAX_ANSWER_AGE: Duration = Duration::from_secs(1);
-
 /// A bound on the silence of a peer. Both are two seconds with each profile.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Silence {
@@ -228,8 +225,8 @@ impl FailureDetector {
     }
 }
 
-/// Asks peers side by side, each within the patience that is left. After a wait for one of them, it asks those again that
-/// have answered.
+/// Asks peers side by side, each within the patience that is left. It then asks those again that have answered, because
+/// one may have died during the wait for another.
 pub(crate) async fn ask_all<P: Clone, T, F: Future<Output = T>>(
     peers: &[P],
     patience: Duration,
@@ -239,9 +236,6 @@ pub(crate) async fn ask_all<P: Clone, T, F: Future<Output = T>>(
     let began = Instant::now();
     let calls = Vec::from_iter(peers.iter().map(|peer| ask(peer.clone(), patience)));
     let answers = join_all(calls).await;
-    if began.elapsed() <= MAX_ANSWER_AGE {
-        return answers;
-    }
     let mut calls = Vec::new();
     for (peer, answer) in peers.iter().zip(answers) {
         let again = ask(peer.clone(), patience.saturating_sub(began.elapsed()));

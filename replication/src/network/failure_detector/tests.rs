@@ -208,9 +208,9 @@ async fn round_trip_is_the_minimum_of_recent_samples() {
 async fn peer_that_dies_during_the_wait_for_another_has_not_answered() {
     let began = Instant::now();
     let ask = async |peer, _| match peer {
-        "dying" => began.elapsed() < MAX_ANSWER_AGE,
+        "dying" => began.elapsed() < PING_INTERVAL,
         _ => {
-            sleep_until(began + 2 * MAX_ANSWER_AGE).await;
+            sleep_until(began + 2 * PING_INTERVAL).await;
             true
         }
     };

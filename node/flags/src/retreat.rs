@@ -5,7 +5,7 @@
 mod users;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::Format;
 use meridian_model::pin::Pin;
@@ -13,8 +13,8 @@ use meridian_model::pin::Pin;
 use crate::formats::dialect;
 use crate::formats::json::Node;
 use crate::objects::{
-    Id, Index, Object, SafeValue, Stop, changed_ids, differs_in_value, is_inverted, is_running_experiment,
-    safe_value,
+    Connection, Id, Index, Object, SAFE_VALUE, SafeValue, Stop, changed_ids, differs_in_value, is_inverted,
+    is_running_experiment, safe_value,
 };
 use crate::rules;
 use crate::rules::grammar::compact;
@@ -45,6 +45,28 @@ pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
     let declared = safe_value::chosen(object.of_type, Node::of(index.source(object)));
     let is_known = !stop.is_guess && (matches!(declared, Some(Ok(_))) || !is_inverted(index, id));
     is_known.then_some(stop.value.json)
+}
+
+/// Whether a stop of this flag with this value could give users another flag, also through flags in between.
+pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
+    /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
+    const MAX_REFERENCES: usize = 100;
+    let mut seen = BTreeSet::from([id]);
+    let mut open = Vec::from_iter(index.references_to(id));
+    for _ in 0..MAX_REFERENCES {
+        let Some(reference) = open.pop() else { return false };
+        let may_open = match reference.connection {
+            Connection::Fails | Connection::Reads => true,
+            Connection::Passes => value != "false" || rules::keeps_out(index, &reference.from, &reference.to),
+            _ => continue,
+        };
+        if may_open {
+            return true;
+        } else if seen.insert(&reference.from) {
+            open.extend(index.references_to(&reference.from));
+        }
+    }
+    true
 }
 
 impl<'a> Compass<'a> {
@@ -87,6 +109,15 @@ impl<'a> Compass<'a> {
                 by_place
                     .entry(flag.span.start)
                     .or_insert_with(|| self.of_flag(old, new, id).unwrap_or(Direction::Other));
+            }
+        }
+        // No id names a namesake. Both lists have one order, because the texts differ only in booleans.
+        for (flag, now) in old.below(&before.id).zip(new.below(&after.id)) {
+            if before.span.contains(&flag.span.start) && flag.id == now.id && flag.enabled != now.enabled {
+                let safe =
+                    Node::of(old.source(flag)).member(SAFE_VALUE).is_some_and(|it| it.text() == "true");
+                let direction = if now.enabled == Some(safe) { Direction::Retreat } else { Direction::Other };
+                by_place.entry(flag.span.start).or_insert(direction);
             }
         }
         (by_place.len() == flipped).then(|| by_place.into_values().max().unwrap_or(Direction::Neutral))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_flags::objects::{Id, Index, Stop};
-use meridian_flags::retreat::{Compass, known_safe_value};
+use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
 use meridian_model::pin::Pin;
 use meridian_model::queue::ObjectChange;
 use meridian_model::{Digest, Mutation};
@@ -65,6 +65,9 @@ impl Attempt<'_> {
 
 fn gives_safe_value(settled: &Index, id: &Id, stop: &ObjectChange, pins: &[Pin]) -> bool {
     let Some(safe) = known_safe_value(settled, id) else { return false };
+    if may_launch_another(settled, id, &safe) {
+        return false;
+    }
     if let ObjectChange::Stop(Some(named)) = stop {
         return matches!(Stop::new(settled, id, Some(named)), Ok(Some(stop)) if stop.value.json == safe);
     }

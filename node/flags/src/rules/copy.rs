@@ -72,6 +72,16 @@ pub fn copy(from: &Index, to: &Index, ids: &[Id]) -> Result<Copied, Refused> {
     } else if let Some(id) = ids.iter().find(|id| from.get(id).is_none()) {
         return refuse(format!("the source has no object {}", Shown(id)));
     }
+    // A put of such a path would add a top-level member whose name has a dot.
+    for id in ids.iter().filter(|id| to.get(id).is_none()) {
+        if let Some(owner) = from.owner(id).filter(|owner| owner != id) {
+            return refuse(format!(
+                "the destination lacks {}: add it there by an edit of {}",
+                Shown(id),
+                Shown(&owner)
+            ));
+        }
+    }
     let mut seen = HashSet::new();
     let mut wanted: Vec<_> = ids.iter().filter(|id| seen.insert(*id)).collect();
     let named = wanted.len();

@@ -110,3 +110,11 @@ fn merge_ramps_a_flag_that_arrived_stopped_and_leaves_it_so() {
     assert_eq!(merged(split(5)).document(), stopped(5).document());
     assert_eq!(merged(json!(null)).get("flag/f").unwrap().enabled, Some(true));
 }
+
+#[test]
+fn copy_of_a_new_nested_flag_invents_no_top_level_member() {
+    let from = index(Format::Json, &json!({"f": {"c": true, "new": true}}));
+    let to = index(Format::Json, &json!({"f": {"c": false}}));
+    let refused = rules::copy(&from, &to, &["entry/f.new".into()]).unwrap_err();
+    assert!(refused.to_string().contains("by an edit of entry/f"), "{refused}");
+}

@@ -1,7 +1,7 @@
 //! Which changes are retreats.
 
 use meridian_flags::objects::{Change, Index};
-use meridian_flags::retreat::{Compass, known_safe_value};
+use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
 use meridian_flags::rules::Kind;
 use meridian_model::Format;
 use serde_json::{Value, json};
@@ -71,6 +71,8 @@ fn direction_follows_the_safe_value_and_the_buckets() {
         flagd(json!({"variants": {"a": "a", "b": "b"}, "defaultVariant": default, "targeting": targeting}))
     };
     let plain = |document: Value| index(Format::Json, &document);
+    let namesakes =
+        |is_on: bool| plain(json!({"l": [{"key": "c", "enabled": true}, {"key": "c", "enabled": is_on}]}));
     let item = |is_on: bool| plain(json!({"a": [{"name": "b", "id": "c", "enabled": is_on}]}));
     for (case, old, new, expected) in [
         ("toward true", share(10, json!("on")), share(50, json!("on")), true),
@@ -107,6 +109,8 @@ fn direction_follows_the_safe_value_and_the_buckets() {
         ),
         ("and a launch", plain(json!({"a": true, "b": false})), plain(json!({"a": false, "b": true})), false),
         ("item with two names", item(true), item(false), true),
+        ("namesake off", namesakes(true), namesakes(false), true),
+        ("namesake on", namesakes(false), namesakes(true), false),
         ("deletion", plain(json!({"a": true})), plain(json!({})), false),
     ] {
         assert_eq!(is_retreat(&old, &new), expected, "{case}");
@@ -124,5 +128,23 @@ fn safe_value_is_known_if_it_is_declared_or_plainly_false() {
         (statsig(json!({})), "gate/holdout", None),
     ] {
         assert_eq!(known_safe_value(&document, &id.into()).as_deref(), expected, "{id}");
+    }
+}
+
+#[test]
+fn stop_may_launch_a_flag_that_needs_the_stopped_one_off() {
+    for (needs_on, value, expected) in [(false, "false", true), (true, "false", false), (true, "true", true)]
+    {
+        let features = json!([
+            {"name": "old", "enabled": true, "strategies": []},
+            {"name": "new", "enabled": true, "strategies": [], "dependencies": [{"feature": "old", "enabled": needs_on}]},
+        ]);
+        let document = index(Format::Unleash, &json!({"version": 2, "features": features}));
+        assert_eq!(
+            may_launch_another(&document, &"feature/old".into(), value),
+            expected,
+            "{needs_on} {value}"
+        );
+        assert!(!may_launch_another(&document, &"feature/new".into(), value));
     }
 }

@@ -116,6 +116,7 @@ storage:
   # Defaults to the cluster's storage class. It must honour fsync.
   className: ""
 
+# A third of the memory limit holds derived data: that of about 300 evaluated projects of 432 KB. See docs/operations/sizing.md.
 resources:
   requests:
     cpu: 500m

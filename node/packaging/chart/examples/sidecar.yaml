@@ -37,6 +37,7 @@ spec:
               command: [/usr/bin/meridian, health, ready, --admin=127.0.0.1:7403]
             periodSeconds: 1
             failureThreshold: 600
+          # For a document of about 500 KB. The agent takes a third of the limit as its budget for derived data.
           resources:
             requests: { cpu: 10m, memory: 48Mi }
             limits: { memory: 256Mi }

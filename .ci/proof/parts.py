@@ -52,6 +52,7 @@ WEEKLY = {
     "bench-distance": "measure distance",
     "bench-history": "measure history",
     "bench-sizing": "measure sizing",
+    "bench-uptime": "measure uptime",
     "bench-instructions": "measure instructions",
 }
 

@@ -32,7 +32,7 @@ const BUGS: [Bug; 29] = [
         scene: Some(Scene::Deposed),
         ..bug("skip-log-alignment", 1, "a start leaves a log that contradicts the snapshot")
     },
-    Bug { liveness: true, ..bug("blocked-leader-stays", 1, "a leader ignores that probes fail") },
+    Bug { liveness: true, ..bug("blocked-leader-stays", 4, "a leader ignores that probes fail") },
     Bug {
         liveness: true,
         ..bug("lead-returns", 1, "the placement gives the lead back while its fault lasts")

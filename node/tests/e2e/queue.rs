@@ -23,7 +23,7 @@ fn queue(team: &Team) -> Vec<Value> {
 }
 
 #[test]
-fn queued_changes_become_one_release_after_the_rollout() {
+fn queue_makes_one_release_of_its_retreats_and_then_one_of_the_rest() {
     let team = rolling_out("queue-one");
     let refused = team.bob.run("flag disable ENV cart").fails(4, &["version 2", "--queue", "--now"]);
     assert!(!refused.contains("--replace"), "{refused}");
@@ -39,13 +39,17 @@ fn queued_changes_become_one_release_after_the_rollout() {
     team.ann.run("queue list").says(&["queue-one/live", "queue-one-bob", "entry/banner on", "winter"]);
     team.ann.run("rollout status ENV").says(&["queued by queue-one-bob"]);
     team.ann.run("status").says(&["queue-one/live has 2 queued changes"]);
+    team.ann.with_file("object set ENV FILE --queue", &json!({"entry/limit": 1})).ok();
     assert_eq!(team.cart_and_price(), (true, 11));
 
     team.finish_rollout();
     let (code, said) = waiting.finish();
     assert!(code == 0 && said.contains("version 3"), "{said}");
     assert_eq!(team.cart_and_price(), (false, 11));
-    assert_eq!(team.served()["banner"]["enabled"], true);
+    assert_eq!(team.served()["banner"]["enabled"], false);
+    team.finish_rollout();
+    until("the rest is released", || team.served()["banner"]["enabled"] == true);
+    assert_eq!(team.served()["limit"], 1);
     let newest = team.ann.json("flag history ENV cart")["releases"][0].take();
     assert_eq!((&newest["version"], &newest["origin"]), (&json!(3), &json!("queue")));
 }

@@ -11,7 +11,7 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Origin};
 use meridian_model::issuer::Principal;
-use meridian_model::queue::{Intent, QueuedChange, QueuedObject, ticket};
+use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
 use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
@@ -195,7 +195,7 @@ impl Writes {
                 Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
             }
         }
-        // Retreats get a rollout of their own, because a check may abort one that also has a launch.
+        // Retreats get a rollout of their own, because a check or an alert may abort one that also has a launch.
         let fit = if retreats.is_empty() { fit } else { retreats };
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
@@ -258,11 +258,7 @@ impl Writes {
                 Ok(Verdict::Dropped(format!("the leader refuses it now: {error}")))
             }
             checked => {
-                let prepared = checked?;
-                // A further rollout delays the colleagues, so other retreats get one only where checks run.
-                let is_at_stake = change.objects.iter().any(|object| object.change.intent() == Intent::Stop)
-                    || directory.policy_of(at).is_some_and(|(_, policy)| !policy.required_checks.is_empty());
-                let goes_first = is_at_stake && job.on(view).begins_retreat(prepared).await?;
+                let goes_first = job.on(view).begins_retreat(checked?).await?;
                 Ok(if goes_first { Verdict::GoesFirst } else { Verdict::Fits })
             }
         }

@@ -201,6 +201,10 @@ impl CommandError {
                         (Kind::VersionConflict, hint)
                     }
                     reason::ID_LIST_CONFLICT => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
+                    // The message has the way out.
+                    reason::OBJECT_CONFLICT if findings.iter().any(|it| it.rule == rule::STOP_UNFORCED) => {
+                        (Kind::VersionConflict, String::new())
+                    }
                     reason::OBJECT_CONFLICT => {
                         (Kind::VersionConflict, "get the objects again with `meridian object get PROJECT/ENV ID`, and redo the edit".to_owned())
                     }

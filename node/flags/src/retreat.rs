@@ -11,16 +11,19 @@ use meridian_model::Format;
 use meridian_model::pin::Pin;
 
 use crate::formats::dialect;
-use crate::formats::json::Node;
+use crate::formats::json::{Kind, Node};
 use crate::objects::{
-    Connection, Id, Index, Object, SAFE_VALUE, SafeValue, Stop, changed_ids, differs_in_value, is_inverted,
-    is_running_experiment, safe_value,
+    Connection, Id, Index, Object, SafeValue, Stop, changed_ids, differs_in_value, is_inverted,
+    is_running_experiment, nested, safe_value, switch,
 };
 use crate::rules;
 use crate::rules::grammar::compact;
 
 /// The text that a [`Compass`] compares, because an abort waits for it. Further rules are not classified.
 const MAX_COMPARED_BYTES: usize = 64 << 20;
+
+/// The levels of plain JSON that are classified, because each reads its text again.
+const MAX_DEPTH: usize = 16;
 
 /// Where a change moves users. That of several changes is their maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,28 +102,26 @@ impl<'a> Compass<'a> {
     /// Plain JSON has an unknown schema, so only the switches of its flags may differ.
     fn of_entry(&self, old: &Index, before: &Object, new: &Index, after: &Object) -> Option<Direction> {
         let flipped = flipped_booleans(&compact(old.source(before)), &compact(new.source(after)))?;
-        // A flag can have several ids, and a stop names one of them.
+        let stops = self.pins.iter().filter(|pin| pin.stop.is_some());
         let stopped =
-            self.pins.iter().map(|pin| &pin.id).filter(|id| old.owner(id).as_ref() == Some(&before.id));
-        let mut by_place = BTreeMap::new();
-        for id in stopped.chain(old.nested_in(&before.id).map(|flag| &flag.id)).chain([&before.id]) {
-            let flag = old.get(id)?;
-            if new.get(id).is_some_and(|now| now.enabled != flag.enabled) {
-                by_place
-                    .entry(flag.span.start)
-                    .or_insert_with(|| self.of_flag(old, new, id).unwrap_or(Direction::Other));
+            BTreeMap::from_iter(stops.filter_map(|pin| Some((old.get(&pin.id)?.span.start, &pin.id))));
+        let mut directions = Vec::new();
+        // It goes by place, because a flag can have several ids or none. The texts differ only in booleans.
+        let mut open = vec![(Node::of(old.source(before)), Node::of(new.source(after)), 0)];
+        while let Some((was, is, depth)) = open.pop() {
+            let is_on = switch::get(before.of_type, is);
+            if is_on != switch::get(before.of_type, was) {
+                directions.push(match stopped.get(&was.span_in(old.document()).start) {
+                    Some(id) => self.of_flag(old, new, id)?,
+                    None if is_on == Some(safe_value::of_entry(was)) => Direction::Retreat,
+                    None => Direction::Other,
+                });
+            }
+            if depth < MAX_DEPTH && was.text() != is.text() {
+                open.extend(parts(was).zip(parts(is)).map(|(was, is)| (was, is, depth + 1)));
             }
         }
-        // No id names a namesake. Both lists have one order, because the texts differ only in booleans.
-        for (flag, now) in old.below(&before.id).zip(new.below(&after.id)) {
-            if before.span.contains(&flag.span.start) && flag.id == now.id && flag.enabled != now.enabled {
-                let safe =
-                    Node::of(old.source(flag)).member(SAFE_VALUE).is_some_and(|it| it.text() == "true");
-                let direction = if now.enabled == Some(safe) { Direction::Retreat } else { Direction::Other };
-                by_place.entry(flag.span.start).or_insert(direction);
-            }
-        }
-        (by_place.len() == flipped).then(|| by_place.into_values().max().unwrap_or(Direction::Neutral))
+        (directions.len() == flipped).then(|| directions.into_iter().max().unwrap_or(Direction::Neutral))
     }
 
     /// `None` if it cannot tell.
@@ -193,6 +194,15 @@ fn likely_safe_value(index: &Index, flag: &Object) -> Option<String> {
 /// Such a gate has no safe value, because rules also use it to keep users out.
 fn is_group_of_users(object: &Object) -> bool {
     ["segment", "holdout"].contains(&&*object.kind)
+}
+
+/// The members and items of plain JSON that may be flags, or hold some.
+fn parts(value: Node<'_>) -> impl Iterator<Item = Node<'_>> {
+    let members =
+        value.members().into_iter().filter(|(key, it)| it.kind() != Kind::Bool || !nested::is_of_flag(key));
+    members
+        .map(|(_, member)| member)
+        .chain(value.items().into_iter().filter(|item| item.kind() != Kind::Bool))
 }
 
 /// `None` if the texts differ in more than the words `true` and `false`.

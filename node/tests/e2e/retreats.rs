@@ -109,11 +109,41 @@ fn policy_lets_only_a_stop_to_the_safe_value_skip_the_stages() {
         engineer.run(&format!("{line} --now --reason launch")).fails(6, &["--now takes a publisher"]);
     }
     engineer.run("flag stop ENV search --value true").ok();
-    engineer.run("flag stop ENV search").fails(4, &["is rolling out version 2"]);
+    engineer
+        .run("flag stop ENV search --value true")
+        .fails(4, &["safe value false", "is rolling out version 2"]);
     engineer.run("flag stop ENV cart").says(&["stopped in all regions"]);
     engineer.run("flag stop ENV cart --value false --now --reason incident").ok();
     at.run("rollout abort ENV --reason launch").ok();
     assert_eq!(at.served(), json!({"cart": false, "search": false, "limit": 1}));
+}
+
+#[test]
+fn repeated_stop_keeps_a_named_value_only_after_its_stages() {
+    let at = under("retreat-repeat", "--switches stops");
+    for has_passed in [false, true] {
+        at.run("flag stop ENV search --value true").ok();
+        if has_passed {
+            at.finish_rollout();
+        }
+        at.run("flag stop ENV search --now --reason incident").ok();
+        assert_eq!(at.served()["search"], has_passed);
+        if !has_passed {
+            at.finish_rollout();
+        }
+    }
+}
+
+#[test]
+fn engineer_learns_how_to_take_back_a_flag_that_the_rollout_adds() {
+    let at = under("retreat-added", "--switches stops");
+    let engineer = at.operator("retreat-newcomer --role publisher --project retreat-added --policy-only");
+    at.cluster.publish(&at.environment, "json", FLAGS.replace('{', r#"{"gift":true,"#), &[]).ok();
+    let told = ["only the running rollout has that flag", "meridian rollout abort"];
+    engineer.run("flag stop ENV gift").fails(4, &told);
+    engineer.run("flag stop ENV gift --now --reason incident").fails(6, &told);
+    engineer.run("rollout abort ENV --reason incident").ok();
+    assert_eq!(at.served()["gift"], Value::Null);
 }
 
 #[test]

@@ -89,9 +89,8 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
     assert!(publish(&staged, "statsig", &without).contains("unchanged"));
     staged.write("plain", json!({"cart": true}));
     let other_format = "publish ENV DIR/plain --format json --now --reason test --accept format";
-    staged.run(other_format).fails(4, &["--over gate/cart"]);
-    let again = staged.run(&format!("{other_format} --keep-pins"));
-    assert!(again.code == 4 && !again.stderr.contains("--keep-pins"), "{again:#?}");
+    let refusal = staged.run(other_format).fails(4, &["keep its format", "--over gate/cart"]);
+    assert!(!refusal.contains("--keep-pins"), "{refusal}");
     staged.run("flag enable ENV cart --now --reason over").says(&["gate/cart is deleted"]);
     assert_eq!(staged.served(), without);
 }

@@ -159,7 +159,7 @@ export async function compareView(page) {
               h(
                 "div",
                 { class: "row foot" },
-                checkbox(["Switch new flags on", h("small", {}, "Otherwise they arrive off. Other flags keep their switch.")], {
+                checkbox(["Switch new flags on", h("small", {}, "Otherwise they arrive off, or with their safe value. Other flags keep their switch.")], {
                   checked: activates,
                   onchange,
                 }),

@@ -179,8 +179,8 @@ pub(super) async fn delete_id_list(
 /// Tells a client that cannot name a pin how to pass it.
 async fn submit_released(caller: &Caller, write: Write) -> Result<Receipt, Status> {
     submit_if_ready(caller, &write).await?.map_err(|error| match &error {
-        WriteError::Pinned { at, pins } => {
-            status::pinned(format!("{error}; {}", way_past_pins(caller, at, pins)), pins)
+        WriteError::Pinned { at, pins, unheld: None } => {
+            status::pinned(format!("{error}; {}", way_past_pins(caller, at, pins)), pins, None)
         }
         _ => error.into(),
     })

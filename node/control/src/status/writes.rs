@@ -25,7 +25,7 @@ impl From<WriteError> for Status {
                 with_findings(Code::FailedPrecondition, reason, text, &findings)
             }
             WriteError::Object { error, document } => object(error, &document),
-            WriteError::Pinned { pins, .. } => pinned(text, &pins),
+            WriteError::Pinned { pins, unheld, .. } => pinned(text, &pins, unheld.as_deref()),
             WriteError::Conflict(conflict) => self::conflict(conflict, text),
             WriteError::Refused(refused) => refusal(&refused),
             WriteError::RolloutRunning { .. } => {
@@ -48,12 +48,15 @@ impl From<WriteError> for Status {
 }
 
 /// Pins have no reason of their own, because released clients take an unknown one for a decision of the log.
-pub(crate) fn pinned(text: String, pins: &[PinHit]) -> Status {
+pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Status {
     let is_take_back = pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack);
     let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
     let findings =
         pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, pin.to_string()).at(&pin.id));
-    with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings))
+    let unheld = unheld.map(|id| {
+        Finding::error(rule::STOP_UNFORCED, "the document cannot hold this stop".to_owned()).at(id)
+    });
+    with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings.chain(unheld)))
 }
 
 fn conflict(conflict: Conflict, text: String) -> Status {

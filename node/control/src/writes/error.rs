@@ -21,9 +21,9 @@ pub(crate) enum WriteError {
     /// `document` says for which of a rollout's two documents the change is refused. Empty without a rollout.
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
-    /// Never empty.
-    #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0]))]
-    Pinned { at: EnvironmentRef, pins: Vec<PinHit> },
+    /// `pins` is never empty. `unheld` is a stop among them that the document cannot hold.
+    #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0], .unheld.as_deref()))]
+    Pinned { at: EnvironmentRef, pins: Vec<PinHit>, unheld: Option<Id> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]
@@ -296,12 +296,21 @@ pub(super) fn stop_command(at: &EnvironmentRef, id: &str, value: Option<&str>) -
 }
 
 /// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.
-fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit) -> String {
-    let id = as_argument(&pin.id);
-    let text = format!(
-        "; this document cannot hold the stop, or the pin mode is strict: end the stop with `meridian flag resume {at} {id}`, or with --over {id}"
-    );
-    if pin.stop.is_some() { text } else { String::new() }
+fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit, unheld: Option<&str>) -> String {
+    let id = as_argument(unheld.unwrap_or(&pin.id));
+    let problem = match unheld {
+        Some(unheld) if unheld.starts_with("entry/") => {
+            format!(
+                "after this write, {id} would not name the boolean that is stopped: keep its format, type, names and labels"
+            )
+        }
+        Some(_) => {
+            format!("after this write, {id} could not give the stop's value: keep its format and type")
+        }
+        None if pin.stop.is_some() => "the pin mode is strict: write the flag as it is served".to_owned(),
+        None => return String::new(),
+    };
+    format!("; {problem}, or end the stop with `meridian flag resume {at} {id}`")
 }
 
 fn more_pins(count: usize) -> String {

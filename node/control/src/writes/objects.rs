@@ -7,7 +7,7 @@ pub(super) mod message;
 mod pins;
 pub(super) mod repeat;
 mod resumes;
-mod stops;
+pub(super) mod stops;
 mod undo;
 
 use meridian_flags::formats::Finding;
@@ -24,6 +24,7 @@ use super::checks::{check_limits, refuse_unaccepted};
 use super::faults::Written;
 use super::log::gap_before;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
+use super::retreats::StopPace;
 use super::size::bounds;
 use super::{Conflict, Effect, Mode, NamedChange, Pace, Receipt, WhenBusy, Write, WriteError, schedule};
 use crate::writes::draft::Draft;
@@ -45,7 +46,7 @@ pub(super) async fn prepare_objects(
         || running.is_some_and(|running| running.policy.switches_now);
     let is_now = options.pace == Pace::Now
         || only_switches && switches_now
-        || attempt.stops_skip_stages(changes).await?;
+        || attempt.pace_of_stops(changes).await? == StopPace::Now;
     let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
     if let Some(rollout) = running.filter(|_| options.mirror.is_none()) {
         undo::refuse_restore(attempt, rollout, changes).await?;

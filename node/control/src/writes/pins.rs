@@ -156,7 +156,7 @@ impl Pins<'_> {
         if pins.is_empty() || self.write.options.mode == Mode::Plan {
             return Ok(());
         }
-        Err(WriteError::Pinned { at: self.write.at.clone(), pins })
+        Err(WriteError::Pinned { at: self.write.at.clone(), pins, unheld: pin_check.ruling.unheld.clone() })
     }
 
     /// Refuses a policy-only token that would undo a colleague's kill switch.

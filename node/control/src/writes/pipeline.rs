@@ -25,6 +25,7 @@ use super::log::Log;
 use super::objects::prepare_objects;
 use super::objects::repeat::repeat_objects;
 use super::publish::{prepare_publish, repeat_publish};
+use super::retreats::StopPace;
 use super::rollback::{prepare_rollback, repeat_rollback};
 use super::validation::{Valid, validate};
 use super::{
@@ -59,17 +60,25 @@ enum Validated<'a> {
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
-        let by_policy = match write.options.pace == Pace::Now && sender.author.is_policy_only() {
-            true => Box::pin(self.without_needless_now(sender, write)).await?,
-            false => None,
+        let stops = match write.options.pace == Pace::Now && sender.author.is_policy_only() {
+            true => Box::pin(self.pace_of_stops(sender, write)).await?,
+            false => StopPace::Usual,
         };
+        // Runbooks and the flags page stop a flag with `--now`. That overrides nothing if the policy skips the stages anyway.
+        let by_policy = (stops == StopPace::Now).then(|| {
+            let options = Options { pace: Pace::Policy, ..write.options.clone() };
+            Box::new(Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options })
+        });
         let write = by_policy.as_deref().unwrap_or(write);
-        self.check_overrides(sender, write)?;
+        self.check_overrides(sender, write, stops)?;
         write.check()?;
         let job = Job::new(&self.0, sender, write);
         let mut receipt = match write.options.mirror {
             Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
-            None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
+            None => match job.run().await {
+                Ok(receipt) => receipt,
+                Err(error) => return Err(Box::pin(self.explain(sender, write, error)).await),
+            },
         };
         super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
         if receipt.written.is_some() {
@@ -78,26 +87,36 @@ impl Writes {
         Ok(receipt)
     }
 
-    /// Runbooks and the flags page stop a flag with `--now`. That overrides nothing if the policy skips the stages anyway.
-    async fn without_needless_now(
-        &self,
-        sender: &Sender,
-        write: &Write,
-    ) -> Result<Option<Box<Write>>, WriteError> {
-        let What::Objects { changes, .. } = &write.what else { return Ok(None) };
+    async fn pace_of_stops(&self, sender: &Sender, write: &Write) -> Result<StopPace, WriteError> {
+        let (What::Objects { changes, .. }, true) = (&write.what, write.check().is_ok()) else {
+            return Ok(StopPace::Usual);
+        };
         let job = Job::new(&self.0, sender, write);
-        let is_needless = write.check().is_ok() && job.on(&job.log.view()).stops_skip_stages(changes).await?;
-        Ok(is_needless.then(|| {
-            let options = Options { pace: Pace::Policy, ..write.options.clone() };
-            Box::new(Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options })
-        }))
+        job.on(&job.log.view()).pace_of_stops(changes).await
+    }
+
+    /// Says which rollout holds a write up, and why a stop does not pass it.
+    async fn explain(&self, sender: &Sender, write: &Write, error: WriteError) -> WriteError {
+        let mut error = super::running::explain(&self.0, &write.at, error);
+        if let WriteError::RolloutRunning { fact, .. } = &mut error
+            && let Ok(StopPace::Staged(why)) = self.pace_of_stops(sender, write).await
+        {
+            *fact = format!("{why}; {fact}");
+        }
+        error
     }
 
     /// A plan may have any option, because it uses them to find out what a change needs.
-    fn check_overrides(&self, sender: &Sender, Write { options, .. }: &Write) -> Result<(), WriteError> {
+    fn check_overrides(
+        &self,
+        sender: &Sender,
+        Write { options, .. }: &Write,
+        stops: StopPace,
+    ) -> Result<(), WriteError> {
         let flag = options.overriding_flag().filter(|_| options.mode != Mode::Plan);
         let (Author::Operator(operator), Some(flag)) = (&sender.author, flag) else { return Ok(()) };
-        operator.must_override(flag).map_err(|lack| {
+        let what = if let StopPace::Staged(why) = stops { format!("{why}; {flag}") } else { flag.to_owned() };
+        operator.must_override(&what).map_err(|lack| {
             self.0.access.auth.denials().note(lack.reason(), sender.addresses.seen, Some(operator));
             WriteError::NotAllowed(lack)
         })

@@ -1,16 +1,26 @@
 //! Asks [`meridian_flags::retreat`] about the documents of an environment (ADR 0050).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_flags::objects::{Id, Index, Stop};
+use meridian_flags::objects::{Change, Index, ObjectError, SAFE_VALUE};
 use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
-use meridian_model::pin::Pin;
+use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::ObjectChange;
-use meridian_model::{Digest, Mutation};
+use meridian_model::{EnvironmentRef, Mutation, Shown};
 
 use super::attempt::{Attempt, Prepared};
+use super::objects::stops::force;
 use super::{NamedChange, WriteError};
+
+/// What a policy with `--switches stops` does with a change of objects.
+#[derive(PartialEq, Eq)]
+pub(super) enum StopPace {
+    /// The policy lacks that choice, or the change does more than stop flags.
+    Usual,
+    Now,
+    /// With the reason.
+    Staged(String),
+}
 
 impl Attempt<'_> {
     /// Whether the running rollout is a retreat. One whose documents cannot be read is none.
@@ -31,25 +41,28 @@ impl Attempt<'_> {
         self.is_retreat(documents, pins).await
     }
 
-    /// Whether the policy lets these changes skip the stages, because each stops a flag with its settled safe value.
-    pub(super) async fn stops_skip_stages(&self, changes: &[NamedChange]) -> Result<bool, WriteError> {
+    /// The policy may let these changes skip the stages if each stops a flag with its settled safe value.
+    pub(super) async fn pace_of_stops(&self, changes: &[NamedChange]) -> Result<StopPace, WriteError> {
         let at = &self.write.at;
         let is_allowed = self.directory.policy_of(at).is_some_and(|(_, policy)| policy.stops_now)
             || self.directory.running_rollout(at).is_some_and(|running| running.policy.stops_now);
         if !is_allowed || !changes.iter().all(|named| matches!(named.change, ObjectChange::Stop(_))) {
-            return Ok(false);
+            return Ok(StopPace::Usual);
         }
         let served = self.documents.served_indexes(self.directory).await?;
-        let pins = self.stop_pins();
+        if served.is_empty() {
+            return Ok(StopPace::Usual);
+        }
+        let pins = self.pins().all();
         let changes = changes.to_vec();
-        let are_safe = move || {
-            let settled = served.first()?;
-            let known = Vec::from_iter(served.iter().rev().map(Arc::as_ref));
-            let resolved = super::resolve_changes(changes.clone(), &known, &BTreeMap::new()).ok()?;
-            let mut stops = resolved.iter().zip(&changes);
-            Some(stops.all(|((id, _), named)| gives_safe_value(settled, id, &named.change, &pins)))
+        let at = at.clone();
+        let pace = move || {
+            let served = Vec::from_iter(served.iter().map(Arc::as_ref));
+            let why =
+                |stop| why_staged(&at, stop, &served, &pins).unwrap_or_else(|error| Some(error.to_string()));
+            Ok(changes.iter().find_map(why).map_or(StopPace::Now, StopPace::Staged))
         };
-        self.documents.run(move || Ok(are_safe().unwrap_or(false))).await
+        self.documents.run(pace).await
     }
 
     pub(super) fn stop_pins(&self) -> Vec<Pin> {
@@ -63,15 +76,26 @@ impl Attempt<'_> {
     }
 }
 
-fn gives_safe_value(settled: &Index, id: &Id, stop: &ObjectChange, pins: &[Pin]) -> bool {
-    let Some(safe) = known_safe_value(settled, id) else { return false };
-    if may_launch_another(settled, id, &safe) {
-        return false;
-    }
-    if let ObjectChange::Stop(Some(named)) = stop {
-        return matches!(Stop::new(settled, id, Some(named)), Ok(Some(stop)) if stop.value.json == safe);
-    }
-    // A repeated stop keeps the value of the first one.
-    let mut earlier = pins.iter().filter(|pin| pin.id == *id).filter_map(|pin| pin.stop.as_ref());
-    earlier.all(|stop| stop.value == Digest::of(safe.as_bytes()))
+/// The settled document is the first of the `served` ones.
+fn why_staged(
+    at: &EnvironmentRef,
+    stop: &NamedChange,
+    served: &[&Index],
+    pins: &[Numbered],
+) -> Result<Option<String>, ObjectError> {
+    let settled = served[0];
+    let id = Change::Stop.resolve(&stop.name, &Vec::from_iter(served.iter().rev().copied()))?;
+    let named = if let ObjectChange::Stop(named) = &stop.change { named.as_deref() } else { None };
+    let why = match (known_safe_value(settled, &id), force(&id, named, served, pins)?) {
+        _ if settled.get(&id).is_none() => format!(
+            "only the running rollout has that flag, and `meridian rollout abort {at} --reason TEXT` takes it back"
+        ),
+        (None, _) => format!("its safe value is not known: a flag declares one in {SAFE_VALUE}"),
+        (Some(safe), _) if may_launch_another(settled, &id, &safe) => {
+            "it could launch another flag".to_owned()
+        }
+        (Some(safe), Change::Force(stop)) if stop.value.json == safe => return Ok(None),
+        (Some(safe), _) => format!("it would not give the safe value {}", Shown(&safe)),
+    };
+    Ok(Some(format!("the stop of {} cannot skip the stages, because {why}", Shown(&id))))
 }

@@ -69,21 +69,27 @@ pub(super) async fn send(
     keep_pins_does: &str,
 ) -> Result<WriteResponse, CommandError> {
     let keeps_pins = request.options.as_ref().is_some_and(|options| options.keep_pins);
-    let keep = if keeps_pins { String::new() } else { format!("--keep-pins {keep_pins_does}; ") };
-    match client.write(request).await {
-        Err(error) if is_pinned(&error) && operators::own(client).await.is_ok_and(|own| own.policy_only) => {
+    let written = client.write(request).await;
+    let is_unheld = written.as_ref().is_err_and(|error| has_finding(error, rule::STOP_UNFORCED));
+    let keep =
+        if keeps_pins || is_unheld { String::new() } else { format!("--keep-pins {keep_pins_does}; ") };
+    match written {
+        Err(error)
+            if has_finding(&error, rule::PIN_STOPS)
+                && operators::own(client).await.is_ok_and(|own| own.policy_only) =>
+        {
             Err(CommandError::from(error).hint(format!("{keep}{POLICY_ONLY_HINT}")))
         }
         written => written.map_err(|error| with_pin_hint(error, &keep)),
     }
 }
 
-fn is_pinned(error: &Error) -> bool {
-    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == rule::PIN_STOPS))
+fn has_finding(error: &Error, rule: &str) -> bool {
+    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == rule))
 }
 
 /// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
-/// `keep` is empty if the write has `--keep-pins` already.
+/// `keep` is empty if the write has `--keep-pins` already, or if that would not help.
 fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
     let stops = findings.iter().filter(|finding| finding.rule == rule::PIN_STOPS);

@@ -97,7 +97,13 @@ fn choices(name: &str, document: &Index) -> Vec<Id> {
     flags.sort_by_cached_key(|(_, name)| {
         Reverse(slips::letters(name).iter().zip(&wanted).take_while(|(own, wanted)| own == wanted).count())
     });
-    flags.into_iter().map(|(flag, _)| flag.id.clone()).collect()
+    flags.dedup_by_key(|(flag, _)| flag.id.clone());
+    let ids = flags.into_iter().enumerate().flat_map(|(position, (flag, _))| {
+        let needs_labels = position < nested::MAX_CHOICES && document.get(&flag.id).is_none();
+        let labelled = needs_labels.then(|| nested::labelled(document, &flag.id));
+        labelled.filter(|ids| !ids.is_empty()).unwrap_or_else(|| vec![flag.id.clone()])
+    });
+    ids.collect()
 }
 
 /// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or

@@ -151,16 +151,11 @@ impl Index {
 
     /// The flags inside an entry of plain JSON.
     pub fn nested_in<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Object> {
-        self.below(id).filter(move |flag| self.owner(&flag.id).as_deref() == Some(id))
-    }
-
-    /// The flags whose paths begin with this entry's name. Unlike [`Self::nested_in`], it includes namesakes.
-    pub(crate) fn below<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Object> {
         let all = if id.starts_with("entry/") { self.all_nested() } else { &[] };
         let prefix = format!("{id}.");
         let from_first = &all[all.partition_point(|nested| *nested.object.id < *prefix)..];
         let below = from_first.iter().take_while(move |nested| nested.object.id.starts_with(&prefix));
-        below.map(|nested| &nested.object)
+        below.map(|nested| &nested.object).filter(move |flag| self.owner(&flag.id).as_deref() == Some(id))
     }
 
     pub(super) fn nested(&self, id: &str) -> Option<&Nested> {

@@ -2,7 +2,7 @@
 //!
 //! Such a flag has the id `entry/features.checkout`. It is a part of the object `entry/features`, so no list shows it.
 //! The schema is unknown, so an id that fits several flags names none. A label, as in `features.checkout@ios`, selects
-//! the item of a list that has a member with this value.
+//! the item of a list that has a member with this text.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -26,8 +26,8 @@ const MAX_ID_BYTES: usize = 4 << 20;
 /// Each of these members names an item of a list.
 pub(super) const ITEM_NAMES: [&str; 3] = ["name", "key", "id"];
 
-/// A refusal tries this many labels for this many namesakes.
-const MAX_CHOICES: usize = 10;
+/// A search tries this many labels, for this many namesakes.
+pub(super) const MAX_CHOICES: usize = 10;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Nested {
@@ -57,6 +57,13 @@ impl Nested {
 
     fn labels<'a>(&'a self, index: &'a Index) -> impl Iterator<Item = Cow<'a, str>> {
         self.place.items.iter().flat_map(|item| labels(Node::of(index.slice(item))))
+    }
+
+    /// The ids with a label that name only this flag.
+    fn labelled_ids<'a>(&'a self, index: &'a Index) -> impl Iterator<Item = Id> {
+        let paths =
+            self.labels(index).take(MAX_CHOICES).map(|label| format!("{}@{label}", self.object.name()));
+        paths.map(|path| Type::Entry.id(&path)).filter(|id| get(index, id).is_some())
     }
 }
 
@@ -91,13 +98,23 @@ pub(super) fn parent_for(index: &Index, flag: &Nested, kind: Kind) -> Option<Ran
     values_at(index, flag.object.name(), None).is_empty().then(|| parent.span_in(index.document()))
 }
 
-/// Whether `new` has something other than one flag at this path, or has the flag of `old` only by another of its names.
+/// Whether `new` has something other than one flag at this path, or another id of the flag in `old` leads elsewhere.
 pub(crate) fn is_displaced(old: &Index, new: &Index, id: &str) -> bool {
-    let is_renamed = |flag: &Nested| {
-        let mut aliases = old.all_nested().iter().filter(|it| it.object.span == flag.object.span);
-        aliases.any(|it| get(old, &it.object.id).and(get(new, &it.object.id)).is_some())
+    let place = |id: &str| get(new, id).map(|flag| flag.object.span.start);
+    let has_moved = |flag: &Nested| {
+        let aliases = old.all_nested().iter().filter(|it| it.object.span == flag.object.span);
+        let aliases = aliases.map(|it| it.object.id.clone()).filter(|alias| get(old, alias).is_some());
+        aliases
+            .chain(flag.labelled_ids(old))
+            .filter_map(|alias| place(&alias))
+            .any(|it| Some(it) != place(id))
     };
-    get(new, id).is_none() && (why_no_flag(new, id).is_some() || get(old, id).is_some_and(is_renamed))
+    place(id).is_none() && why_no_flag(new, id).is_some() || get(old, id).is_some_and(has_moved)
+}
+
+/// An id for each flag with this path that a label tells from the others.
+pub(super) fn labelled(index: &Index, id: &str) -> Vec<Id> {
+    namesakes(index, id).iter().take(MAX_CHOICES).filter_map(|flag| flag.labelled_ids(index).next()).collect()
 }
 
 /// For a path that names no flag. `None` if plain JSON has nothing there.
@@ -108,12 +125,7 @@ pub fn why_no_flag(index: &Index, id: &str) -> Option<ObjectError> {
         path.rsplit_once('@').into_iter().flat_map(|(path, label)| values_at(index, path, Some(label))),
     );
     let value = *values.first()?;
-    let choices = namesakes(index, &Type::Entry.id(path)).iter().take(MAX_CHOICES).filter_map(|flag| {
-        let mut ids =
-            flag.labels(index).take(MAX_CHOICES).map(|label| Type::Entry.id(&format!("{path}@{label}")));
-        ids.find(|id| get(index, id).is_some())
-    });
-    let choices = Vec::from_iter(choices);
+    let choices = labelled(index, &Type::Entry.id(path));
     let problem = match path.rsplit_once('.') {
         _ if !choices.is_empty() => return Some(ObjectError::Ambiguous(choices)),
         _ if values.len() > 1 => "is the path of several values".to_owned(),
@@ -154,15 +166,20 @@ fn children(container: Node<'_>) -> Vec<(Cow<'_, str>, Node<'_>)> {
 
 pub(crate) fn names(item: Node<'_>) -> impl Iterator<Item = Cow<'_, str>> {
     let members = item.members();
-    ITEM_NAMES.into_iter().filter_map(move |key| json::find(&members, key)?.string())
+    ITEM_NAMES.into_iter().filter_map(move |key| word(json::find(&members, key)?))
 }
 
-pub(crate) fn labels(item: Node<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+/// A number is a label only if it names the item, because a share or a limit passes from one item to another.
+fn labels(item: Node<'_>) -> impl Iterator<Item = Cow<'_, str>> {
     let members = item.members().into_iter();
-    members.filter_map(|(_, value)| value.string().or_else(|| value.integer().map(|_| value.text().into())))
+    members.filter_map(|(key, value)| if ITEM_NAMES.contains(&&*key) { word(value) } else { value.string() })
 }
 
-fn is_of_flag(member: &str) -> bool {
+pub(crate) fn word(value: Node<'_>) -> Option<Cow<'_, str>> {
+    value.string().or_else(|| value.integer().map(|_| value.text().into()))
+}
+
+pub(crate) fn is_of_flag(member: &str) -> bool {
     member == SAFE_VALUE || Type::Entry.switch().is_some_and(|switch| switch.member == member)
 }
 

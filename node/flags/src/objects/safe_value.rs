@@ -19,6 +19,11 @@ pub(crate) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, 
     Some(by_name.map_or_else(|| named_value(flag, stored.text()), Ok))
 }
 
+/// The safe value of a flag in plain JSON.
+pub(crate) fn of_entry(flag: Node<'_>) -> bool {
+    matches!(chosen(Type::Entry, flag), Some(Ok(value)) if value.json == "true")
+}
+
 /// Warns of each safe value that its flag cannot give.
 pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
     // Spares most documents a second reading.

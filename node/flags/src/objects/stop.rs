@@ -250,7 +250,7 @@ impl<'a> Forcing<'a> {
     }
 }
 
-/// The object that gives this value, or else its safe one. `None` if it cannot.
+/// The object that gives this value, or else its format's safe one. `None` if it cannot.
 pub(super) fn force(
     of_type: Type,
     object: Node<'_>,
@@ -295,7 +295,7 @@ pub(crate) fn as_in(of_type: Type, old: Node<'_>, new: Node<'_>, layout: Layout<
     // A disabled gate gives its default, so a new default could switch it on.
     match [old, Node::of(&text)].map(|object| Position::of(of_type, object)) {
         [Some(Position::Stopped), Some(Position::Off)] if !is_on => {
-            stop_or_switch_off(of_type, Node::of(&text), layout)
+            force(of_type, Node::of(&text), None, layout).unwrap_or(text)
         }
         _ => text,
     }
@@ -352,7 +352,8 @@ pub fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
 
 /// The object with its safe value, or else switched off.
 pub(super) fn stop_or_switch_off(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> String {
-    force(of_type, object, None, layout).unwrap_or_else(|| switch::set(of_type, object, false, layout))
+    let declared = chosen(of_type, object).and_then(Result::ok);
+    force(of_type, object, declared, layout).unwrap_or_else(|| switch::set(of_type, object, false, layout))
 }
 
 /// The JSON of an object with a stop. An object without a switch stays as it is.

@@ -100,17 +100,16 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         ruling.published.push((pin.id.clone(), published));
     }
     stop_hits.retain_mut(|PinHit { pin, effect, .. }| {
-        let stop = in_force.get(&pin.id);
+        let stop = in_force.get(&pin.id).filter(|stop| !displaces(writer, &served, sent, &pin.id, stop));
         if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&next, &pin.id)) {
             return true;
+        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id)) {
+            ruling.without_flag.push(pin.clone());
+            return false;
         }
-        let is_gone =
-            || next.format() == Format::Json && !served.iter().any(|old| is_displaced(old, &next, &pin.id));
-        let waits = stop.is_some_and(|stop| stop.misses(&next, &pin.id))
-            && (writer.origin == Origin::Rollback || writer.takes_rollout_back() || is_gone());
-        ruling.without_flag.extend(waits.then(|| pin.clone()));
+        ruling.unheld = Some(pin.id.clone());
         *effect = Effect::Stops;
-        !waits
+        true
     });
     // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
     let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
@@ -157,6 +156,12 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     Ruling { hits, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
 }
 
+/// Whether a write puts something else at the path of a nested stop. A write that goes back may do that.
+fn displaces(writer: &Writer, served: &[&Index], sent: &Index, id: &str, stop: &Stop) -> bool {
+    let is_bound = stop.is_nested && writer.origin != Origin::Rollback && !writer.takes_rollout_back();
+    is_bound && (sent.format() != Format::Json || served.iter().any(|old| is_displaced(old, sent, id)))
+}
+
 /// The objects that `next` switches on although a mirror has them off. A write that repairs gets them switched off.
 fn keep_off_at_source(
     writer: &Writer,
@@ -194,16 +199,17 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             let own = Stop::new(sent, &pin.id, None).ok().flatten().filter(|_| served.is_empty())?;
             (own.value.digest() == pin.stop.as_ref()?.value).then(|| Arc::new(own))
         });
-        let holds = stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
+        let misses =
+            |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);
+        let misses = stop.as_deref().is_some_and(misses);
+        let holds = !misses && stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
         let effect = match mode {
             // No region has it: it came with a rollout whose abort could not compare the documents.
             _ if stop.is_none() && !served.is_empty() => Some(Effect::Adopted),
             _ if writer.overrides(pin) => Some(Effect::Overridden),
             // A source that had the flag off before the stop has decided nothing, and may still launch it.
             _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
-            _ if stop.as_ref().is_some_and(|stop| stop.misses(sent, &pin.id)) && mode != PinMode::Warn => {
-                Some(Effect::Kept)
-            }
+            _ if misses && mode != PinMode::Warn => Some(Effect::Kept),
             // The settled document lacks only a stop that came with this rollout.
             _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
             PinMode::Warn if holds || !writer.keeps => as_switch,
@@ -297,7 +303,9 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
         let is_rollback = by_id.get(&pin.id).or(around).is_some_and(|named| named.is_rollback);
         let is_lost = || {
             bound.iter().any(|Step { old, new }| match in_force(&[old], &pin) {
-                Some(stop) if stop.misses(new, &pin.id) => {
+                Some(stop)
+                    if stop.is_nested && (stop.misses(new, &pin.id) || stop.holds_in(new, &pin.id)) =>
+                {
                     !is_rollback && is_displaced(old, new, &pin.id) && !is_displaced(old, old, &pin.id)
                 }
                 stop => stop.is_some() && held(new, &pin).is_none(),
@@ -309,7 +317,10 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
             Some(named) if named.intent.lifts() || writer.overrides(&pin) => Effect::Overridden,
             Some(named) if named.intent == Intent::Stop && is_lost() => Effect::Overridden,
             None if writer.overrides(&pin) && (around.is_some() || is_lost()) => Effect::Overridden,
-            _ if is_lost() => Effect::Stops,
+            _ if is_lost() => {
+                ruling.unheld = Some(pin.id.clone());
+                Effect::Stops
+            }
             _ if owner.is_some() && bound.iter().any(|step| step.new.owner(&pin.id).is_none()) => {
                 ruling.without_flag.push(pin);
                 continue;

@@ -23,6 +23,8 @@ pub struct Ruling {
     pub published: Vec<(Id, Published)>,
     /// The stops that stay, although the document has no boolean at their paths.
     pub without_flag: Vec<Arc<Pin>>,
+    /// One of the stops that refuse the write because its document cannot hold them.
+    pub unheld: Option<Id>,
     /// The objects that the write would switch on, and that a mirror keeps off.
     pub off_at_source: Vec<Id>,
     /// A colleague's pin that the write undoes by naming its object, or by aborting the rollout of a stop. That needs the

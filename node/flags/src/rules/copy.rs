@@ -11,9 +11,9 @@ use meridian_model::bounds::max_derived_bytes;
 use super::grammar::{Grammar, is_numbered, set};
 use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored, without_record};
 use crate::formats::dialect;
-use crate::formats::json::Node;
+use crate::formats::json::{self, Node};
 use crate::objects::text::{Layout, canonical, splice};
-use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, switch};
+use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, safe_value, switch};
 
 /// All ids are those of the destination.
 #[derive(Clone, Debug, Default)]
@@ -143,54 +143,68 @@ fn with_safe_value(present: Node<'_>, copy: String) -> String {
 }
 
 /// A copied entry of plain JSON with each boolean that it has in `to`, because any of them may be a switch.
+/// A flag that `to` lacks gets its safe value.
 pub fn with_booleans_of(to: &Index, id: &str, json: Bytes) -> Bytes {
-    match to.get(id).filter(|object| object.of_type == Type::Entry) {
-        Some(object) => with_booleans(Node::of(to.source(object)), Node::checked(&json), 0).into(),
-        None => json,
+    if !matches!(Type::split(id), Some((Type::Entry, _))) {
+        return json;
     }
+    let present = Node::of(to.get(id).map_or("null", |object| to.source(object)));
+    with_booleans(present, Node::checked(&json), 0).into()
 }
 
 fn with_booleans(present: Node<'_>, copy: Node<'_>, depth: usize) -> String {
     /// Each level reads its text again.
     const MAX_DEPTH: usize = 16;
+    let has_switch = switch::get(Type::Entry, copy).is_some();
     let members: HashMap<_, _> = present.members().into_iter().collect();
-    let paired = copy.members().into_iter().filter_map(|(key, copy)| Some((*members.get(&*key)?, copy)));
-    let items = pair_items(&present.items(), &copy.items());
-    let paired = paired.chain(items).filter(|_| depth < MAX_DEPTH);
-    let paired = paired.map(|(present, copy)| (copy, with_booleans(present, copy, depth + 1)));
-    let text = with_safe_value(present, splice(copy.text(), paired));
-    match switch::get(Type::Entry, copy).and(switch::get(Type::Entry, present)) {
-        Some(is_on) => switch::set(Type::Entry, Node::of(&text), is_on, Layout::default()),
-        None => text,
+    // The booleans inside a new flag that is off are its settings.
+    let arrives_off = has_switch && present.text() == "null" && !safe_value::of_entry(copy);
+    let mut parts = pair_items(&present.items(), &copy.items());
+    parts.retain(|(present, copy)| present.is_some() || copy.kind() != json::Kind::Bool);
+    let inner = copy.members().into_iter().filter(|(key, _)| key != SAFE_VALUE);
+    parts.extend(inner.map(|(key, copy)| (members.get(&*key).copied(), copy)));
+    let parts = parts.into_iter().filter(|_| depth < MAX_DEPTH && !arrives_off);
+    let parts = parts
+        .map(|(present, copy)| (copy, with_booleans(present.unwrap_or(Node::of("null")), copy, depth + 1)));
+    let text = with_safe_value(present, splice(copy.text(), parts));
+    if !has_switch {
+        return text;
     }
+    let is_on = switch::get(Type::Entry, present).unwrap_or_else(|| safe_value::of_entry(Node::of(&text)));
+    switch::set(Type::Entry, Node::of(&text), is_on, Layout::default())
 }
 
-/// Gives each present item the copied namesake that has most of its values. The pairs have the order of the copies.
-fn pair_items<'a, 'b>(present: &[Node<'a>], copies: &[Node<'b>]) -> Vec<(Node<'a>, Node<'b>)> {
+/// Gives each present item the copied namesake that has most of its values. It returns each copy, in their order.
+fn pair_items<'a, 'b>(present: &[Node<'a>], copies: &[Node<'b>]) -> Vec<(Option<Node<'a>>, Node<'b>)> {
     /// Bounds the search, which takes quadratic time, to this many namesakes on each side of an item's position.
     const MAX_SEARCHED: usize = 16;
     let names = |item: Node<'_>| {
-        let names = Vec::from_iter(nested::names(item).map(String::from));
-        if names.is_empty() { vec![String::new()] } else { names }
+        // A number counts only without another name, because two environments count by themselves.
+        let (numbers, texts): (Vec<_>, Vec<_>) =
+            nested::names(item).map(String::from).partition(|name| name.parse::<i128>().is_ok());
+        if texts.is_empty() { vec![numbers.join(" ")] } else { texts }
     };
-    let labels = Vec::from_iter(copies.iter().map(|copy| nested::labels(*copy).collect::<HashSet<_>>()));
+    let values = |item: Node<'_>| -> HashSet<String> {
+        item.members().into_iter().filter_map(|(_, value)| nested::word(value)).map(String::from).collect()
+    };
+    let copied = Vec::from_iter(copies.iter().copied().map(values));
     let mut by_name = HashMap::<_, Vec<_>>::new();
     for (place, copy) in copies.iter().enumerate() {
         names(*copy).into_iter().for_each(|name| by_name.entry(name).or_default().push(place));
     }
     let mut claims = Vec::from_iter(present.iter().enumerate().filter_map(|(position, item)| {
-        let own = Vec::from_iter(nested::labels(*item));
+        let own = values(*item);
         let places = names(*item).into_iter().filter_map(|name| by_name.get(&name)).flat_map(|places| {
             let first = places.partition_point(|place| *place < position).saturating_sub(MAX_SEARCHED);
             places[first..].iter().copied().take(2 * MAX_SEARCHED)
         });
-        let shared = |place: usize| own.iter().filter(|label| labels[place].contains(&***label)).count();
+        let shared = |place: usize| own.intersection(&copied[place]).count();
         places.map(|place| (shared(place), Reverse(place.abs_diff(position)), place, position)).max()
     }));
     // Of two claims on one copy, the later and better one counts.
     claims.sort_unstable();
     let pairs = BTreeMap::from_iter(claims.into_iter().map(|(.., place, position)| (place, position)));
-    pairs.into_iter().map(|(place, position)| (present[position], copies[place])).collect()
+    copies.iter().enumerate().map(|(place, copy)| (pairs.get(&place).map(|it| present[*it]), *copy)).collect()
 }
 
 pub(super) fn segment_named(index: &Index, grammar: &Grammar, name: &str) -> Option<Id> {

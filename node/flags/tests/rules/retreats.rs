@@ -132,19 +132,26 @@ fn safe_value_is_known_if_it_is_declared_or_plainly_false() {
 }
 
 #[test]
-fn stop_may_launch_a_flag_that_needs_the_stopped_one_off() {
-    for (needs_on, value, expected) in [(false, "false", true), (true, "false", false), (true, "true", true)]
-    {
-        let features = json!([
-            {"name": "old", "enabled": true, "strategies": []},
-            {"name": "new", "enabled": true, "strategies": [], "dependencies": [{"feature": "old", "enabled": needs_on}]},
-        ]);
-        let document = index(Format::Unleash, &json!({"version": 2, "features": features}));
-        assert_eq!(
-            may_launch_another(&document, &"feature/old".into(), value),
-            expected,
-            "{needs_on} {value}"
-        );
-        assert!(!may_launch_another(&document, &"feature/new".into(), value));
+fn stop_may_launch_another_flag_in_each_chain_in_which_it_does() {
+    for case in 0..16 {
+        // Each flag needs the one before it on, or off.
+        let [value, needs @ ..] = [1, 2, 4, 8].map(|bit| case & bit != 0);
+        let mut features = vec![json!({"name": "f0", "enabled": true, "strategies": []})];
+        let mut is_on = value;
+        let mut launches = false;
+        for (parent, needs_on) in needs.into_iter().enumerate() {
+            let dependencies = json!([{"feature": format!("f{parent}"), "enabled": needs_on}]);
+            let name = format!("f{}", parent + 1);
+            features
+                .push(json!({"name": name, "enabled": true, "strategies": [], "dependencies": dependencies}));
+            is_on = is_on == needs_on;
+            launches |= is_on;
+            let document = index(Format::Unleash, &json!({"version": 2, "features": features}));
+            let may_launch =
+                |name| may_launch_another(&document, &format!("feature/{name}").into(), &value.to_string());
+            // A stop that gives true counts as a launch of each flag that depends on it.
+            assert_eq!(may_launch("f0"), launches || value, "{value} {features:?}");
+            assert!(!may_launch(&name));
+        }
     }
 }

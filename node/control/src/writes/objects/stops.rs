@@ -9,6 +9,7 @@ use meridian_flags::objects::{
     why_no_flag,
 };
 use meridian_flags::pins::held;
+use meridian_flags::retreat::known_safe_value;
 use meridian_model::Shown;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
@@ -26,7 +27,7 @@ use crate::writes::error::as_argument;
 pub(super) const MAX_WARNINGS: usize = 100;
 
 /// The change that forces one value in each of the `documents`. The settled one is the first, because its value is tested.
-pub(super) fn force(
+pub(in crate::writes) fn force(
     id: &Id,
     named: Option<&str>,
     documents: &[&Index],
@@ -40,7 +41,11 @@ pub(super) fn force(
     let held_by = |document: &&Index| {
         pins.iter().filter(|(_, pin)| pin.id == *id).find_map(|(_, pin)| held(document, pin))
     };
-    if let (None, Some(pinned)) = (named, documents.iter().rev().find_map(held_by)) {
+    // A value that is still in its stages may be a launch, so it yields to a safe value that needs no guess.
+    let safe = documents.first().and_then(|settled| known_safe_value(settled, id));
+    let newest = documents.last().and_then(held_by);
+    let newest = newest.filter(|stop| safe.is_none_or(|safe| safe == stop.value.json));
+    if let (None, Some(pinned)) = (named, newest.or_else(|| documents.first().and_then(held_by))) {
         return Ok(Change::Force(pinned));
     }
     let mut change = Ok(Change::Stop);

@@ -30,8 +30,10 @@ const FEATURE: &str = r#""enabled":<true|true|false><|,"project":"<web|api>"><|,
 const UNLEASH: &str = r#"{"version":2,"segments":[{"id":1,"constraints":[]}],
     "features":[{"name":"<a|a|a|b>",FEATURE}<|,{"name":"c",FEATURE}>]}"#;
 
-const SWITCH: &str = r#"<true|true|false|{"enabled":<true|false>,"b":<true|false>}>"#;
-const ITEM: &str = r#"{<"name":"a"|"name":"a"|"key":"k","name":"<a|title>"|"id":"b">,"os":"<ios|web>","<enabled|retry>":<true|false>}"#;
+const SWITCH: &str =
+    r#"<true|true|false|{"enabled":<true|false>,"b":<true|false><|||,"meridianSafeValue":true>}>"#;
+const ITEM: &str = r#"{<"name":"a"|"name":"a"|"key":"k","name":"<a|title>"|"id":<"b"|7>|"share":5>,"os":"<ios|web>"<|,"tier":"<x|y>">,
+    "<enabled|retry>":<true|false>}"#;
 const PLAIN: &str = r#"{<|"t":<SWITCH|SWITCH|1>,>"m":<{"a":SWITCH,"c":1}|{"c":<1|SWITCH>,"a":<SWITCH|{"share":5}>}|{"a.b":true<|,"a":SWITCH>}|1>
     <|,"l":[ITEM]|,"l":[ITEM,ITEM]|,"l":[ITEM, ITEM]>}"#;
 
@@ -46,7 +48,7 @@ pub(super) fn document(format: Format, random: &mut Rng) -> String {
 }
 
 /// Takes one choice of each `<a|b>`.
-fn choose(template: &mut std::str::Chars<'_>, random: &mut Rng) -> String {
+pub(super) fn choose(template: &mut std::str::Chars<'_>, random: &mut Rng) -> String {
     let mut choices = Vec::new();
     let mut text = String::new();
     loop {

@@ -18,8 +18,8 @@ use super::environment::Environment;
 use crate::formats::json::Node;
 use crate::objects::text::{Layout, quoted};
 use crate::objects::{
-    Change, Content, Id, Index, ObjectError, Rewording, STOP_RECORD, SafeValue, changed_ids, why_no_flag,
-    without_record,
+    self, Change, Content, Id, Index, ObjectError, Rewording, STOP_RECORD, SafeValue, Stop, changed_ids,
+    why_no_flag, without_record,
 };
 use crate::{formats, rules};
 
@@ -86,6 +86,23 @@ fn law_of_a_stop_notices_planted_bugs() {
     for bug in ["edits-see-the-stop", "rollback-takes-the-forced-switch"] {
         BUG.set(bug);
         assert!(generated(5_000).is_err(), "{bug}");
+    }
+}
+
+#[test]
+fn edit_that_stops_and_copy_of_a_new_flag_give_the_value_of_a_stop() {
+    let mut random = Rng::with_seed(1);
+    for format in Format::ALL.into_iter().cycle().take(200) {
+        let old = Index::new(format, document(format, &mut random).into()).unwrap();
+        for flag in old.objects() {
+            let Ok(Some(stop)) = Stop::new(&old, &flag.id, None) else { continue };
+            let json = Bytes::from(old.text(flag));
+            let edit = Rewording { content: Content::Text(json.clone()), active: Some(false) };
+            for change in [Change::Reword(edit), Change::Put(objects::stopped(&flag.id, json))] {
+                let new = old.edited(objects::edit(&old, &[(flag.id.clone(), change)]).unwrap()).unwrap();
+                assert_eq!(SafeValue::of(&new, &flag.id).as_ref(), Some(&stop.value), "{}", line(&new));
+            }
+        }
     }
 }
 
@@ -169,7 +186,7 @@ fn line(document: &Index) -> String {
     Layout::default().write(text(document))
 }
 
-fn text(document: &Index) -> &str {
+pub(super) fn text(document: &Index) -> &str {
     str::from_utf8(document.document()).unwrap()
 }
 
@@ -234,7 +251,7 @@ impl Pair {
         let before = self.alone.served().clone();
         write(&mut self.alone)?;
         write(&mut self.stopped)?;
-        // The three exceptions of I26.
+        // The first three exceptions of I26.
         let alone = self.alone.served();
         let has_switch = |id: &Id| alone.get(id).is_none_or(|flag| flag.enabled.is_some());
         let is_echo = |id: &Id| {

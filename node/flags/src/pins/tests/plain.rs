@@ -1,8 +1,15 @@
-//! Paths and the order of members in plain JSON.
+//! Paths, copies, retreats and the order of members in plain JSON.
 
+use fastrand::Rng;
+use serde_json::Value;
+
+use super::documents::{choose, document};
 use super::environment::Environment;
+use super::law::text;
 use super::*;
-use crate::objects::Change;
+use crate::objects::{Change, Id, SAFE_VALUE, edit};
+use crate::retreat::Compass;
+use crate::rules;
 
 const TWINS: &str =
     r#"{"l":[{"name":"a","os":"ios","enabled":true},{"name":"a","os":"web","enabled":true}]}"#;
@@ -11,6 +18,7 @@ const TWINS: &str =
 fn stop_that_cannot_be_held_is_refused_with_its_reason() {
     for (document, path, expected) in [
         (TWINS, "l.a", "use one of entry/l.a@ios, entry/l.a@web"),
+        (TWINS, "b", "name one of entry/l.a@ios, entry/l.a@web"),
         (TWINS, "l.a.os@web", r#"no switch. In an emergency, write {"entry/l": WHOLE_LIST}"#),
         (r#"{"m":{"a.b":true,"a":{"b":true}}}"#, "m.a.b", "is the path of several values"),
         (r#"{"m":{"a":{"enabled":true}}}"#, "m.a.enabled", "belongs to the flag m.a,"),
@@ -32,6 +40,7 @@ fn publish_may_lack_a_stopped_path_but_not_displace_it() {
         (&titled("a"), "l.k", &titled("b"), true),
         (&titled("a"), "l.a", &titled("b"), false),
         (&titled("a"), "l.a", TWINS, false),
+        (r#"{"l":[{"id":7,"enabled":true}]}"#, "l.7", "{}", true),
         (TWINS, "l.a@ios", &titled("a"), true),
     ] {
         let next = Arc::new(index(next));
@@ -44,6 +53,96 @@ fn publish_may_lack_a_stopped_path_but_not_displace_it() {
         environment.publish(&Arc::new(index(first))).unwrap();
         assert_eq!(environment.served().document(), stopped.document(), "{path}");
     }
+}
+
+#[test]
+fn stop_stays_with_its_item_while_names_and_labels_move() {
+    // Only the test reads the member `is`.
+    let items = [
+        r#"{"is":[#],"name":"a","share":<10|50>,"enabled":<true|false>}"#,
+        r#"{"is":[#],"name":"a","os":"os#","tier":"<x|y>","enabled":<true|false>}"#,
+        r#"{"is":[#],"name":"<a|b>","id":#,"enabled":<true|false>}"#,
+    ];
+    let mut random = Rng::with_seed(1);
+    let mut accepted = 0;
+    for item in items.iter().cycle().take(300) {
+        let [one, other] = ["1", "2"].map(|number| item.replace('#', number));
+        let template = format!("[<{one},{other}|{other},{one}>]");
+        let lists = [(); 2].map(|()| choose(&mut template.chars(), &mut random));
+        let [first, next] = lists.each_ref().map(|list| Arc::new(index(&format!(r#"{{"l":{list}}}"#))));
+        for path in ["a", "1", "a@10", "a@x", "a@os1"] {
+            let id = Id::from(format!("entry/l.{path}"));
+            let item = |document: &Index| Some(json(document.source(document.get(&id)?))["is"].take());
+            let mut environment = Environment::new(&first);
+            let written = environment.stop(&id, None).and_then(|()| match random.bool() {
+                true => environment.publish(&next),
+                false => environment.change(&"entry/l".into(), Change::Put(lists[1].clone().into()), false),
+            });
+            accepted += usize::from(written.is_some());
+            assert_eq!(item(environment.served()), item(&first), "{id} in {lists:?}");
+        }
+    }
+    assert!(accepted > 100, "{accepted}");
+}
+
+#[test]
+fn each_switch_toward_its_safe_value_is_a_retreat_and_no_other() {
+    let mut random = Rng::with_seed(1);
+    for _ in 0..300 {
+        let old = json(&document(Format::Json, &mut random));
+        for Switch { pointer, is_on, safe } in switches(&old, "") {
+            let mut new = old.clone();
+            *new.pointer_mut(&pointer).unwrap() = (!is_on).into();
+            let is_retreat = Compass::new(&[]).is_retreat(&index(&old.to_string()), &index(&new.to_string()));
+            assert_eq!(is_retreat, is_on != safe, "{pointer} in {old}");
+        }
+    }
+}
+
+#[test]
+fn copy_switches_nothing_on_and_invents_no_member() {
+    let mut random = Rng::with_seed(1);
+    for _ in 0..300 {
+        let from = index(&document(Format::Json, &mut random));
+        let to = index(&document(Format::Json, &mut random).replace("true", "false"));
+        for flag in from.objects().iter().flat_map(|entry| from.nested_in(&entry.id).chain([entry])) {
+            let copied = rules::copy(&from, &to, std::slice::from_ref(&flag.id)).unwrap_or_default();
+            for (id, copy) in copied.changes {
+                let put = Change::Put(rules::with_booleans_of(&to, &id, copy));
+                let new = to.edited(edit(&to, &[(id, put)]).unwrap()).unwrap();
+                let story = format!("{} from {} to {} gives {}", flag.id, text(&from), text(&to), text(&new));
+                assert!(new.objects().iter().all(|entry| !entry.id.contains('.')), "{story}");
+                let new = json(text(&new));
+                for switch in switches(&new, "").iter().filter(|it| it.is_on && !it.safe) {
+                    let (parent, _) = switch.pointer.rsplit_once('/').unwrap();
+                    assert_eq!(new.pointer(parent).unwrap()["enabled"], false, "{story}");
+                }
+            }
+        }
+    }
+}
+
+struct Switch {
+    pointer: String,
+    is_on: bool,
+    safe: bool,
+}
+
+/// Each member that is true or false, whether a path names it or not.
+fn switches(value: &Value, above: &str) -> Vec<Switch> {
+    let items = value.as_array().into_iter().flatten().enumerate();
+    let mut found = Vec::from_iter(items.flat_map(|(at, item)| switches(item, &format!("{above}/{at}"))));
+    for (key, member) in value.as_object().into_iter().flatten().filter(|(key, _)| *key != SAFE_VALUE) {
+        let pointer = format!("{above}/{key}");
+        found.extend(switches(member, &pointer));
+        let safe = key == "enabled" && value[SAFE_VALUE] == true;
+        found.extend(member.as_bool().map(|is_on| Switch { pointer, is_on, safe }));
+    }
+    found
+}
+
+fn json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
 }
 
 #[test]

@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use crate::run::Run;
 use crate::trace::Divergence;
 
-/// Regression seeds.
 const REGRESSION_SEEDS: &str = include_str!("../seeds.txt");
+const LIVENESS_REGRESSION_SEEDS: &str = include_str!("../liveness-seeds.txt");
 
 /// Seeds between two progress lines.
 const PROGRESS_EVERY: usize = 100;
@@ -47,11 +47,13 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
         Some(first) => first,
         None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1_000,
     };
-    let kept = REGRESSION_SEEDS
+    let regressions = if args.liveness { LIVENESS_REGRESSION_SEEDS } else { REGRESSION_SEEDS };
+    let kept = regressions
         .lines()
         .filter_map(|line| line.split_whitespace().next())
-        .filter(|word| *word != "#" && !args.writes && !args.liveness);
-    let kept = kept.map(str::parse).collect::<Result<Vec<u64>, _>>().context("seeds.txt has no number")?;
+        .filter(|word| *word != "#" && !args.writes);
+    let kept =
+        kept.map(str::parse).collect::<Result<Vec<u64>, _>>().context("a regression seed is no number")?;
     let seeds: Vec<u64> = kept.into_iter().chain(first..first + args.seeds).collect();
     let (failed, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
     in_parallel(&seeds, |seed| {

@@ -16,8 +16,8 @@ use crate::time::{millis, ticker};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A voter whose sync takes this long adds nothing to a successor's majority.
-const SLOW_SYNC_MS: u64 = 2_000;
+/// A sync that takes this long uses up much of the deadline of a publish.
+pub const SLOW_SYNC_MS: u64 = 2_000;
 
 /// Whether a voter should get the lead. The order is that of preference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,17 +58,21 @@ impl Links {
     }
 
     /// Whether the reports show that `node` would commit, and keep its lease, without this node.
+    ///
+    /// Only `node` itself must have reported, because this node may be cut off from the rest of that majority.
     pub(super) fn would_do_better(&self, node: u64, lease: Duration) -> bool {
-        let can_write = |voter| {
-            self.reports.get(&voter).is_some_and(|it| it.read_only.is_empty() && it.sync_ms < SLOW_SYNC_MS)
+        let can_write = |it: &StatusResponse| it.read_only.is_empty() && it.sync_ms < SLOW_SYNC_MS;
+        let would_follow = |other| {
+            other != self.own_id
+                && self.reports.get(&other).is_none_or(can_write)
+                && self.is_sound(node, other, lease)
         };
-        can_write(node)
-            && self.has_majority(node, |other| can_write(other) && self.is_sound(node, other, lease))
+        self.reports.get(&node).is_some_and(can_write) && self.has_majority(node, would_follow)
     }
 
     /// Whether this node has sound links to a majority.
     pub(super) fn could_lead(&self, lease: Duration) -> bool {
-        self.has_majority(self.own_id, |other| self.is_sound(self.own_id, other, lease))
+        self.has_majority(self.own_id, |other| self.is_sound(other, self.own_id, lease))
     }
 
     fn has_majority(&self, node: u64, counts: impl Fn(u64) -> bool) -> bool {
@@ -77,10 +81,10 @@ impl Links {
     }
 
     /// A lease must last for two round trips.
-    fn is_sound(&self, leader: u64, follower: u64, lease: Duration) -> bool {
-        let vitals = self.reports.get(&follower).and_then(|report| report.vitals.as_ref());
-        let round_trip = vitals.and_then(|vitals| vitals.round_trips.iter().find(|trip| trip.node == leader));
-        self.passes(leader, follower)
+    fn is_sound(&self, reporter: u64, other: u64, lease: Duration) -> bool {
+        let vitals = self.reports.get(&reporter).and_then(|report| report.vitals.as_ref());
+        let round_trip = vitals.and_then(|vitals| vitals.round_trips.iter().find(|trip| trip.node == other));
+        self.passes(reporter, other)
             && round_trip.is_some_and(|trip| Duration::from_micros(trip.micros) <= lease / 2)
     }
 
@@ -163,6 +167,13 @@ mod tests {
         links.failing_since.insert(3, Instant::now());
         assert_eq!(links.eligibility(1), Eligibility::Blocked);
         assert!(!links.could_lead(LEASE) && links.would_do_better(2, LEASE));
+    }
+
+    #[test]
+    fn voter_does_better_with_a_follower_that_only_it_reaches() {
+        let mut links = links(|_| {});
+        links.reports.remove(&3);
+        assert!(links.would_do_better(2, LEASE) && !links.would_do_better(3, LEASE));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::{NodeReport, NodeStatus};
+use meridian_replication::{NodeReport, NodeStatus, SLOW_SYNC_MS};
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 
 use super::facts::ClusterFacts;
@@ -17,9 +17,6 @@ const MAX_CLOCK_SKEW_MS: u64 = 1_000;
 
 /// From this skew on, credentials and certificates expire at noticeably wrong times.
 const HARMFUL_CLOCK_SKEW_MS: u64 = 60_000;
-
-/// A sync that takes this long uses up much of the deadline of a publish.
-const SLOW_SYNC_MS: u64 = 2_000;
 
 /// A sync that takes this long can prevent an election, because a vote is synced before it is granted.
 const SLOW_VOTE_SYNC_MS: u64 = 100;

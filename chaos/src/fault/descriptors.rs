@@ -1,11 +1,14 @@
 //! Exhausts a node's file descriptors: it cannot accept connections, and keeps serving the open ones.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use tokio::io;
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
@@ -17,18 +20,20 @@ const SPARE_DESCRIPTORS: u64 = 8;
 
 const IDLE_CONNECTIONS: usize = 24;
 
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
 const PROOF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Descriptors {
     node: usize,
     limit: u64,
     before: Option<Rlimit>,
-    idle: Vec<TcpStream>,
+    idle: JoinSet<()>,
 }
 
 impl Descriptors {
     pub(super) fn new(node: usize) -> Self {
-        Self { node, limit: 0, before: None, idle: Vec::new() }
+        Self { node, limit: 0, before: None, idle: JoinSet::new() }
     }
 
     /// Returns the previous limit.
@@ -43,6 +48,16 @@ impl Descriptors {
     }
 }
 
+/// The node closes a connection that sends no request, so a long fault needs new ones.
+async fn stay_connected(address: SocketAddr) {
+    loop {
+        if let Ok(mut connection) = TcpStream::connect(address).await {
+            let _ = io::copy(&mut connection, &mut io::sink()).await;
+        }
+        sleep(RECONNECT_PAUSE).await;
+    }
+}
+
 impl Fault for Descriptors {
     async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         self.limit = self.open(cluster)? + SPARE_DESCRIPTORS;
@@ -51,7 +66,7 @@ impl Fault for Descriptors {
         self.before = Some(self.set(cluster, limit)?);
         let address = cluster.address(self.node, GRPC_PORT);
         for _ in 0..IDLE_CONNECTIONS {
-            self.idle.push(TcpStream::connect(address).await.context("cannot connect to a node")?);
+            self.idle.spawn(stay_connected(address));
         }
         Ok(())
     }
@@ -67,7 +82,7 @@ impl Fault for Descriptors {
     }
 
     async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        self.idle.clear();
+        self.idle.shutdown().await;
         if let Some(before) = self.before.take() {
             self.set(cluster, before)?;
         }

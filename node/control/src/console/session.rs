@@ -226,9 +226,34 @@ impl Session {
 
     /// Whether no rollout runs in the environment.
     pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
+        Ok(self.running_rollouts(project, environment).await?.environments.is_empty())
+    }
+
+    /// Whether a step has failed only because no rollout runs.
+    pub(crate) async fn had_no_rollout(
+        &self,
+        step: &ChangeRolloutRequest,
+        failure: &Status,
+    ) -> Result<bool, Status> {
+        match failure.code() {
+            Code::FailedPrecondition => self.is_idle(&step.project, &step.environment).await,
+            // An attempt that has timed out leaves the outcome unknown, although the leader refuses the next one.
+            Code::DeadlineExceeded => {
+                let running = self.running_rollouts(&step.project, &step.environment).await;
+                Ok(running.is_ok_and(|it| it.environments.is_empty() && !it.may_be_stale))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn running_rollouts(
+        &self,
+        project: &str,
+        environment: &str,
+    ) -> Result<ListRolloutsResponse, Status> {
         let (project, environment) = (project.to_owned(), environment.to_owned());
         let asked = ListRolloutsRequest { project, environment, running: true, ..Default::default() };
-        Ok(self.call(AdminV1::list_rollouts, asked).await?.environments.is_empty())
+        self.call(AdminV1::list_rollouts, asked).await
     }
 
     async fn leader(&self) -> Result<Client, Status> {

@@ -21,7 +21,7 @@ use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::gateway::{self, Call, Query, Source, in_environment};
 use crate::admin::rollout::{additions_to, undone_by_abort};
@@ -91,11 +91,7 @@ async fn change(call: Call) -> Result<Response, Status> {
             gateway::respond(move || body).await
         }
         // Alerts also fire between rollouts, and their sender would report a failed notification.
-        Err(status)
-            if is_webhook
-                && status.code() == Code::FailedPrecondition
-                && session.is_idle(&asked.project, &asked.environment).await? =>
-        {
+        Err(status) if is_webhook && session.had_no_rollout(&asked, &status).await? => {
             gateway::respond(|| json!({ "ignored": "no rollout is running" })).await
         }
         Err(status) => Err(status),

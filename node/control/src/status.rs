@@ -36,6 +36,11 @@ pub(crate) fn propose(error: &ProposeError, id: RequestId) -> Status {
     }
 }
 
+/// For a step without a request id, such as a raise of the state version. Only an unknown outcome would name the id.
+pub(crate) fn of_step(error: ProposeError) -> Status {
+    propose(&error, RequestId([0; 16]))
+}
+
 /// The request had no effect.
 pub(crate) fn not_leader(leader: Option<&Leader>) -> Status {
     redirect(ProposeError::NotLeader { leader: leader.cloned() }.to_string(), leader)

@@ -178,8 +178,7 @@ impl Caller {
 
     /// See [`check_working_leader`].
     pub(super) fn check_leader(&self) -> Result<(), Status> {
-        // Only an unknown outcome names the request id.
-        check_working_leader(self.handle()).map_err(|error| status::propose(&error, RequestId([0; 16])))
+        check_working_leader(self.handle()).map_err(status::of_step)
     }
 
     /// Checks that the token is still valid. Long calls repeat this check.

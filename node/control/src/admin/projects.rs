@@ -1,7 +1,7 @@
 //! Projects and their environments.
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Mutation, Name, RequestId};
+use meridian_model::{EnvironmentRef, Mutation, Name};
 use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateEnvironmentResponse, CreateProjectRequest, CreateProjectResponse,
     Environment, ListProjectsResponse, Project,
@@ -21,9 +21,7 @@ pub(super) async fn create_project(
     let project = lookup::name("project", &request.project)?;
     // The planted bug exists only in state version 1.
     if !planted("expire-on-jump") {
-        let prepared = caller.handle().prepare_first_project(caller.time_left()).await;
-        // Only an unknown outcome names the request id, and a raise has none.
-        prepared.map_err(|error| status::propose(&error, RequestId([0; 16])))?;
+        caller.handle().prepare_first_project(caller.time_left()).await.map_err(status::of_step)?;
     }
     change.commit(Mutation::CreateProject { project: project.clone() }).await?;
     let view = caller.handle().catalog().view();

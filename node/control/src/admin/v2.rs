@@ -91,9 +91,7 @@ async fn finish_upgrade(caller: &Caller, _: FinishUpgradeRequest) -> Result<Fini
     let state_version = || caller.handle().catalog().view().directory.state_version();
     let mut response = FinishUpgradeResponse::default();
     response.state_version_before = state_version();
-    let raised = caller.handle().raise_state_version(caller.time_left()).await;
-    // Only an unknown outcome names the request id, and a raise has none.
-    raised.map_err(|error| status::propose(&error, meridian_model::RequestId([0; 16])))?;
+    caller.handle().raise_state_version(caller.time_left()).await.map_err(status::of_step)?;
     response.state_version = state_version();
     Ok(response)
 }

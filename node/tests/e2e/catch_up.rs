@@ -8,10 +8,11 @@ use std::thread;
 use meridian_proto::flagd::FetchAllFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use meridian_testing::Timers;
+use rustix::process::Signal;
 use serde_json::json;
 use tonic::{Code, Status};
 
-use crate::support::{ManualCluster, Node, bearer, channel, file, http_post_with, until};
+use crate::support::{ManualCluster, Node, bearer, channel, file, http_post_with, signal, until};
 
 /// Heartbeats and votes stay below this on their connection, and documents exceed it.
 const FREE_BYTES: usize = 64 << 10;
@@ -163,12 +164,15 @@ fn lose_leader_after(step: impl FnOnce(&ManualCluster)) -> Fixture {
     let mut fixture = fixture(Timers::ELECTIONS);
     let Fixture { cluster, link, key, .. } = &mut fixture;
     cluster.meridian(&["env", "create", "shop/test"]).ok();
-    link.allow(0);
-    step(cluster);
-    let step_index = cluster.nodes[0].metric("meridian_raft_applied_index").unwrap();
     // It is too large to share an append with the step.
     let large = file(json!({"filler": filler(3_000_000)}).to_string());
+    link.allow(0);
+    // A running node gives up after 30 s without progress, and a slow machine needs longer for these publishes.
+    signal(cluster.nodes[2].pid(), Signal::STOP);
+    step(cluster);
+    let step_index = cluster.nodes[0].metric("meridian_raft_applied_index").unwrap();
     cluster.meridian(&["publish", "shop/test", large.path().to_str().unwrap(), "--format", "json"]).ok();
+    signal(cluster.nodes[2].pid(), Signal::CONT);
     until("node 3 knows what it lacks", || hidden_index(&cluster.nodes[2], key).is_some());
     until("node 3 has the step", || {
         link.allow(FREE_BYTES);

@@ -84,7 +84,8 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
         let is_healthy = status.as_ref().is_ok_and(Status::is_healthy);
         // A starting node fails in several ways, but a wrong token stays wrong.
         let is_final = status.as_ref().is_err_and(|error| !error.is_retryable());
-        if wait.is_none() || is_healthy || is_final || Instant::now() + POLL_INTERVAL >= deadline {
+        let is_settled = is_healthy && !(check && status.as_ref().is_ok_and(awaits_first_votes));
+        if wait.is_none() || is_settled || is_final || Instant::now() + POLL_INTERVAL >= deadline {
             break (status, is_healthy);
         }
         if explain_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -107,6 +108,12 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
     code.map_or(Ok(()), |code| Err(Exit::Code(code)))
 }
 
+/// The leader is about to give two learners a vote, which ends the risk of a single voter.
+fn awaits_first_votes(status: &Status) -> bool {
+    let voters = status.nodes.iter().filter(|node| node.role == "voter").count();
+    voters == 1 && status.nodes.iter().filter(|node| node.wants_vote).count() >= 2
+}
+
 /// The first reason for which the cluster is not healthy.
 fn obstacle(status: &Result<Status, Error>) -> String {
     let status = match status {
@@ -117,6 +124,7 @@ fn obstacle(status: &Result<Status, Error>) -> String {
     match (status.problems.first(), unhealthy) {
         (Some(problem), _) => problem.clone(),
         (None, Some(node)) => format!("node {}: {}", node.id, node.problem),
+        (None, None) if status.is_healthy() => "learners wait for their votes".to_owned(),
         (None, None) => "no node leads".to_owned(),
     }
 }
@@ -330,6 +338,17 @@ mod tests {
             let status = Status::from(response);
             assert_eq!(status.risks.len(), expected, "{severity:?}");
             assert!(status.is_healthy());
+        }
+    }
+
+    #[test]
+    fn only_a_lone_voter_with_two_candidates_awaits_votes() {
+        for (voters, candidates, expected) in [(1, 2, true), (1, 1, false), (3, 2, false)] {
+            let voter = Message { role: "voter".into(), ..Default::default() };
+            let candidate = Message { role: "learner".into(), wants_vote: true, ..Default::default() };
+            let nodes = [vec![voter; voters], vec![candidate; candidates]].concat();
+            let status = Status::from(ClusterStatusResponse { nodes, ..Default::default() });
+            assert_eq!(awaits_first_votes(&status), expected, "{voters} and {candidates}");
         }
     }
 

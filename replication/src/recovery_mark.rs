@@ -35,3 +35,8 @@ impl Mark {
         })
     }
 }
+
+/// The recovered node that has retired this directory, if one has.
+pub fn retired_by(data_dir: &Path) -> Option<u64> {
+    Mark::Retired.read(data_dir).map(|recovery| recovery.node_id)
+}

@@ -7,6 +7,8 @@ use meridian_replication::offline::recovery::Continuation;
 /// The year 2286 as a Unix time in milliseconds. A larger number is a typing error that cannot be undone.
 const MAX_VERSION: u64 = 9_999_999_999_999;
 
+pub(super) const UNLESS_REHEARSAL: &str = "  In a rehearsal, these steps would harm the live cluster: follow `meridian help backup-and-damage` instead.";
+
 /// The steps after the start of the only voter and of the other nodes.
 pub(super) const LAST_STEPS: &str = "  \
   3. Let in each node that logs \"waiting to be let in\": meridian member add HOST:PORT

@@ -3,6 +3,7 @@
 //! A running cluster diagnoses itself, and `meridian doctor` without `--config` only fetches the result.
 
 use meridian_proto::admin::Diagnosis;
+use meridian_replication::offline::recovery::retired_by;
 
 use crate::config::{self, Config, Loaded, Sources};
 use crate::observability::diagnosis::{Subject, sort_by_severity};
@@ -32,6 +33,7 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     // Includes the warnings about joining, which a running member leaves out.
     vitals.configuration_warnings = warnings;
     let mut diagnoses = vec![listeners(&config), permissions::diagnose(&config)];
+    diagnoses.extend(retirement(&config));
     let told = NodeFacts {
         who: "this machine".to_owned(),
         votes: false,
@@ -41,6 +43,14 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     diagnoses.extend(diagnose(&[told], meridian_serve::now_ms()));
     sort_by_severity(&mut diagnoses);
     diagnoses
+}
+
+fn retirement(config: &Config) -> Option<Diagnosis> {
+    let recovered_id = retired_by(&config.data_dir)?;
+    Some(Subject::Leader.needs_human(
+        format!("this node is retired, because the cluster was recovered from node {recovered_id}"),
+        "keep data_dir, and list the changes that only it has with `meridian recover changes`",
+    ))
 }
 
 /// Binds and releases each listen address.

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use meridian_ctl::shell_word;
 use meridian_replication::offline::recovery::{self, Restore};
 
-use super::continuation::{self, Floor, LAST_STEPS};
+use super::continuation::{self, Floor, LAST_STEPS, UNLESS_REHEARSAL};
 use crate::backup::{Progress, blocking, spool_directory, verified};
 use crate::config::Config;
 
@@ -67,8 +67,9 @@ async fn restored(source: Source, config: &Config, as_json: bool) -> anyhow::Res
         "restored cluster {cluster_id} at revision {revision} on node {node_id}, its only voter
 {}{roots}
 Next steps (`meridian help restore-a-backup`):
+{UNLESS_REHEARSAL}
   1. Start this node.
-  2. On each other node, empty the data directory and start the node. Do not restore there.
+  2. On each other node, move the data directory aside and start the node. Do not restore there.
 {LAST_STEPS}",
         continuation::text(continuation)
     ))

@@ -91,6 +91,8 @@ fn working_majority_retires_for_a_recovered_voter_and_keeps_its_changes() {
     cluster.nodes[2].kill();
     let old = &cluster.nodes[0];
     assert_eq!(old.refuses_start(&["this node is retired"]), 2);
+    let doctor = meridian(&["doctor", "--config", old.config.to_str().unwrap()]);
+    assert!(doctor.code == 10 && doctor.stdout.contains("this node is retired"), "{doctor:#?}");
     let changes = meridian(&["recover", "changes", "--data-dir", old.data_dir.to_str().unwrap()]);
     assert!(!changes.says(&["create-environment", "charges twice"]).contains("shop/live"));
 

@@ -23,6 +23,8 @@ pub use force_single_voter::Recovered;
 pub use inspect::{Head, Inspection, LogPoint, MemberLocation, Stopped, Unconfirmed};
 pub use restore::{Restore, restore};
 
+pub use crate::recovery_mark::retired_by;
+
 use crate::storage;
 
 /// The text names the cause and the way out.

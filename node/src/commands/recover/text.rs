@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use meridian_replication::offline::recovery::{Continuation, Inspection, LogPoint, Verdict};
 
-use crate::commands::continuation::{self, LAST_STEPS};
+use crate::commands::continuation::{self, LAST_STEPS, UNLESS_REHEARSAL};
 
 pub(super) fn inspection(found: &Inspection) -> String {
     let mut text = format!("cluster    {}\nnode       {}\n", found.cluster_id, found.node_id);
@@ -56,6 +56,7 @@ pub(super) fn recovered(verdict: &Verdict, continuation: Continuation) -> String
         "recovered: node {} is the only voter of cluster {}
 {}
 Next steps (`meridian help quorum-lost`):
+{UNLESS_REHEARSAL}
   1. Start this node at its old address. Keep all other old nodes off, and stop those that still run.
   2. Give each other machine a new id with `meridian init DIR --add`, and start it with an empty data directory.
 {LAST_STEPS}",

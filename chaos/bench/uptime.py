@@ -37,8 +37,6 @@ SETTLING_S = 15
 MEMORY = "MB of memory"
 # The log is cut in chunks, so its size depends on the moment.
 LOG_MB = 48
-# An agent's memory is flat but for one step of about 3 MB, at no fixed release. A tenth alone would not cover it.
-AGENT_STEP_MB = 2
 # What an old process may have above a tenth more than a young one. Other figures may have 1 MB more.
 ALLOWANCES = {MEMORY: 8, "descriptors": 4, "tasks": 4, "meridian_log_bytes": LOG_MB, "meridian_data_bytes": LOG_MB}
 
@@ -93,9 +91,8 @@ def agents(args: argparse.Namespace, results: Results) -> None:
         # Medians, because the allocator returns memory in bursts.
         young_mb = median(samples[young // 2 : young])
         old_mb = median(samples[-young // 2 :])
-        limit_mb = min(40, 1.1 * young_mb + AGENT_STEP_MB)
         results.row(f"agent, {coding}: memory after {young} releases", young_mb, "MB")
-        results.row(f"agent, {coding}: memory after {args.releases} releases", old_mb, "MB", at_most=limit_mb)
+        results.row(f"agent, {coding}: memory after {args.releases} releases", old_mb, "MB", at_most=min(40, 1.1 * young_mb))
         results.row(f"agent, {coding}: most memory", max(samples), "MB")
     results.details["agents"] = memory_mb
 

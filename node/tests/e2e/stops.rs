@@ -91,6 +91,8 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
     let other_format = "publish ENV DIR/plain --format json --now --reason test --accept format";
     let refusal = staged.run(other_format).fails(4, &["keep its format", "--over gate/cart"]);
     assert!(!refusal.contains("--keep-pins"), "{refusal}");
+    let again = staged.run(&format!("{other_format} --keep-pins"));
+    assert!(again.code == 4 && !again.stderr.contains("--keep-pins"), "{again:#?}");
     staged.run("flag enable ENV cart --now --reason over").says(&["gate/cart is deleted"]);
     assert_eq!(staged.served(), without);
 }

@@ -159,10 +159,13 @@ export async function compareView(page) {
               h(
                 "div",
                 { class: "row foot" },
-                checkbox(["Switch new flags on", h("small", {}, "Otherwise they arrive off, or with their safe value. Other flags keep their switch.")], {
-                  checked: activates,
-                  onchange,
-                }),
+                checkbox(
+                  [
+                    "Switch new flags on",
+                    h("small", {}, "Otherwise they arrive off, or with their safe value. Other flags keep their switch."),
+                  ],
+                  { checked: activates, onchange },
+                ),
                 add,
               ),
             ],

@@ -68,7 +68,9 @@ async function card(page, { id, object: own, change }, other) {
       !object &&
         own.enabled &&
         own.role === "flag" &&
-        checkbox(["Switch it on there", h("small", {}, "Otherwise it arrives off, or with its safe value.")], { onchange: () => (activates = !activates) }),
+        checkbox(["Switch it on there", h("small", {}, "Otherwise it arrives off, or with its safe value.")], {
+          onchange: () => (activates = !activates),
+        }),
       problem,
       button(`Copy to ${other.name}`, onclick, { "data-key": `copy ${other.name}` }),
     ];

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
-use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Verdict, judge};
+use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Verdict, judge, retired_by};
 
 use super::continuation::Floor;
 
@@ -65,13 +65,13 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
         return changes::list(&Stopped::open(data_dir)?, as_json);
     }
     if let Some(RecoverCommand::Inspect { data_dir }) = command.read {
-        let stopped = Stopped::open(&data_dir)?;
+        let stopped = open(&data_dir)?;
         return Ok(match as_json {
             true => serde_json::to_string(stopped.inspection()).expect("numbers and texts have a JSON form"),
             false => text::inspection(stopped.inspection()),
         });
     }
-    let stopped = Stopped::open(&command.data_dir.unwrap_or_default())?;
+    let stopped = open(&command.data_dir.unwrap_or_default())?;
     let survivors = command.survivor.iter().map(|path| read(path)).collect::<Result<Vec<_>, _>>()?;
     let verdict = judge(stopped.inspection(), &survivors)?;
     let warning = text::warning(stopped.inspection(), &verdict);
@@ -84,6 +84,19 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
         .to_string(),
         false => text::recovered(&verdict, continuation),
     })
+}
+
+/// Warns on stderr, because older builds refuse an inspection with a further field.
+fn open(data_dir: &Path) -> anyhow::Result<Stopped> {
+    let stopped = Stopped::open(data_dir)?;
+    if let Some(recovered_id) = retired_by(data_dir) {
+        let _ = writeln!(
+            io::stderr(),
+            "warning: this node is retired, because the cluster was recovered from node {recovered_id}. It lacks all later \
+             changes and stops, so recover from it only if that cluster is lost"
+        );
+    }
+    Ok(stopped)
 }
 
 fn read(path: &Path) -> anyhow::Result<Inspection> {

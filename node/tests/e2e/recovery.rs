@@ -95,6 +95,8 @@ fn working_majority_retires_for_a_recovered_voter_and_keeps_its_changes() {
     assert!(doctor.code == 10 && doctor.stdout.contains("this node is retired"), "{doctor:#?}");
     let changes = meridian(&["recover", "changes", "--data-dir", old.data_dir.to_str().unwrap()]);
     assert!(!changes.says(&["create-environment", "charges twice"]).contains("shop/live"));
+    meridian(&["recover", "--data-dir", old.data_dir.to_str().unwrap()])
+        .fails(1, &["this node is retired", "nothing was changed"]);
 
     // The recovery was a mistake.
     for node in &mut cluster.nodes[..2] {

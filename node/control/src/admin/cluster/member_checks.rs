@@ -33,7 +33,11 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
     let findings = reports.iter().filter_map(|report| {
         let id = report.node_id;
         let removal = match has_majority {
-            true => format!(". If it is gone for good, begin with `meridian member remove {id}`, and follow `meridian help replace-a-lost-node`"),
+            // A recovered node that is still cut off looks like any other silent node.
+            true => format!(
+                ". If an operator has run `meridian recover` on it, keep it, and follow `meridian help MeridianTwoHistories`. \
+                 If it is gone for good, begin with `meridian member remove {id}`, and follow `meridian help replace-a-lost-node`"
+            ),
             false => String::new(),
         };
         Some(match &report.status {

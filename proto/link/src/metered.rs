@@ -8,6 +8,9 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// The simulated network delivers each write at one moment, so a thin link would look silent during a long write.
+const SIMULATED_PACKET_BYTES: usize = 1_460;
+
 /// The bytes that one connection has received. Clones share the count.
 #[derive(Clone, Debug, Default)]
 pub struct Meter(Arc<AtomicU64>);
@@ -51,6 +54,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if cfg!(feature = "simulation")
+            && let Some(first) = slices.iter().find(|slice| !slice.is_empty())
+        {
+            return self.poll_write(cx, &first[..first.len().min(SIMULATED_PACKET_BYTES)]);
+        }
         Pin::new(&mut self.socket).poll_write_vectored(cx, slices)
     }
 

@@ -36,52 +36,122 @@ locals {
     if !contains(["node_id", "region", "zone", "role", "advertise", "founders"], key)
   }
 
-  # apply.sh writes both files, and a new cluster has neither.
-  members_file = "${var.directory}/members.json"
-  renewal_file = "${var.directory}/renewal.json"
-  members      = fileexists(local.members_file) ? jsondecode(file(local.members_file)) : []
-  last_renewal = fileexists(local.renewal_file) ? jsondecode(file(local.renewal_file)) : { number = 0, next = "9999-01-01T00:00:00Z" }
-
-  voters  = [for member in local.members : member.address if member.role == "voter"]
-  leaving = setsubtract(local.voters, [for machine in local.machines : machine.address])
-
-  # The number rises when the certificates are due. apply.sh stores it, so that the next plan finds no change.
-  renewal = local.last_renewal.number + (timecmp(plantimestamp(), local.last_renewal.next) > 0 ? 1 : 0)
-}
-
-# It has no step for destroy, because a cluster must not end with a mistaken plan.
-resource "terraform_data" "cluster" {
-  triggers_replace = {
-    machines            = local.machines
-    configuration       = local.configuration
-    public_names        = var.public_names
-    package_sha256      = filesha256(var.package)
-    known_hosts_sha256  = sha256(var.known_hosts)
-    certificate_renewal = local.renewal
+  wanted = {
+    machines           = local.machines
+    configuration      = local.configuration
+    public_names       = var.public_names
+    package_sha256     = filesha256(var.package)
+    known_hosts_sha256 = sha256(var.known_hosts)
+    environment_sha256 = var.environment_file == null ? null : filesha256(var.environment_file)
+    secrets_generation = var.secrets_generation
+    # Each apply issues certificates for a year, so they have half a year left when this changes.
+    certificate_renewal = "${formatdate("YYYY", plantimestamp())}-${formatdate("M", plantimestamp()) > 6 ? "07" : "01"}"
   }
 
+  script = ["bash", abspath("${path.module}/apply.sh")]
+  environment = {
+    WANTED           = jsonencode(local.wanted)
+    INTENT_ID        = terraform_data.intent.id
+    PLANNED_AT       = plantimestamp()
+    DIRECTORY        = abspath(var.directory)
+    PACKAGE          = abspath(var.package)
+    ENVIRONMENT_FILE = var.environment_file == null ? "" : abspath(var.environment_file)
+    FORMER_ADDRESSES = jsonencode(var.former_addresses)
+    CLOSED_PORTS     = join(" ", var.closed_ports)
+    KNOWN_HOSTS      = var.known_hosts
+    LOGIN_USER       = var.ssh.user
+    LOGIN_PORT       = var.ssh.port == null ? "" : var.ssh.port
+    LOGIN_KEY        = var.ssh.private_key_file == "" ? "" : abspath(pathexpand(var.ssh.private_key_file))
+    BASTION          = var.ssh.bastion
+    TIMEOUT_S        = var.timeout_s
+  }
+
+  secret_files = ["ca.pem", "ca-key.pem", "operator-token"]
+  # The id is unknown while an apply has yet to make the secrets. Terraform then reads them afterwards, and otherwise in the plan.
+  secrets_directory = "${var.directory}${substr(terraform_data.applied.id, 0, 0)}"
+  # Without white space, because a secret store may change the line ends.
+  secret_hashes = { for name in local.secret_files :
+    name => try(sha256(replace(file("${local.secrets_directory}/${name}"), "/\\s/", "")), "missing")
+  }
+  how_to_get_secrets = "Copy the cluster's ${join(", ", local.secret_files)} from your secret store into that directory. If they are lost or have leaked, raise secrets_generation, as \"Replace the secrets\" in docs/operations/hosts.md says."
+}
+
+# The resources form a chain. The first one that runs apply.sh does all the work, and the script returns at once for the others.
+# None has a step for destroy, because a cluster must not end with a mistaken plan.
+
+# Enters the state before any work begins. A later apply finds the former machines here, and notices a change that is taken back.
+resource "terraform_data" "intent" {
+  triggers_replace = local.wanted
+  input            = { cluster_id = var.cluster_id, addresses = local.machines[*].address, known_hosts = var.known_hosts }
+}
+
+# Only this run may found a cluster, and nothing repeats it after its first success.
+resource "terraform_data" "founding" {
   provisioner "local-exec" {
-    interpreter = ["bash", abspath("${path.module}/apply.sh")]
-    command     = "apply"
-    environment = {
-      WANTED      = jsonencode(self.triggers_replace)
-      DIRECTORY   = abspath(var.directory)
-      PACKAGE     = abspath(var.package)
-      KNOWN_HOSTS = var.known_hosts
-      LOGIN_USER  = var.ssh.user
-      LOGIN_PORT  = var.ssh.port == null ? "" : var.ssh.port
-      LOGIN_KEY   = var.ssh.private_key_file == "" ? "" : abspath(pathexpand(var.ssh.private_key_file))
-      TIMEOUT_S   = var.timeout_s
+    interpreter = local.script
+    command     = "found"
+    environment = merge(local.environment, { FOUNDING_ID = self.id })
+  }
+}
+
+resource "terraform_data" "change" {
+  triggers_replace = terraform_data.intent.id
+
+  provisioner "local-exec" {
+    interpreter = local.script
+    command     = "change"
+    environment = merge(local.environment, { FOUNDING_ID = terraform_data.founding.id })
+  }
+}
+
+# Each finished change updates it, and a new generation of secrets gives it a new id.
+resource "terraform_data" "applied" {
+  triggers_replace = var.secrets_generation
+  input            = terraform_data.change.id
+}
+
+# The hashes of the secrets that the machines have accepted.
+resource "terraform_data" "secrets" {
+  triggers_replace = terraform_data.applied.id
+  input            = local.secret_hashes
+
+  lifecycle {
+    ignore_changes = [input]
+
+    precondition {
+      condition     = !contains(values(local.secret_hashes), "missing")
+      error_message = "The cluster ${var.cluster_id} exists, and the directory ${var.directory} lacks its secrets. ${local.how_to_get_secrets}"
     }
+    postcondition {
+      condition     = self.input == local.secret_hashes
+      error_message = "The directory ${var.directory} has other secrets than the cluster ${var.cluster_id}. ${local.how_to_get_secrets}"
+    }
+  }
+}
+
+# Runs after each change, because a killed Terraform may have stored an unfinished change as done. An operator replaces it to force a run.
+resource "terraform_data" "cluster" {
+  input = terraform_data.secrets.id
+
+  provisioner "local-exec" {
+    interpreter = local.script
+    command     = "change"
+    environment = merge(local.environment, { FOUNDING_ID = terraform_data.founding.id })
   }
 
   lifecycle {
-    # Terraform passes this on to the resources that supply the addresses, so it destroys a machine only after its node has left.
+    # Terraform passes this on to the chain and to the resources that supply the addresses. So it keeps a former machine, and the
+    # record that names it, until apply.sh has succeeded.
     create_before_destroy = true
+    replace_triggered_by  = [terraform_data.applied]
 
-    precondition {
-      condition     = length(local.leaving) == 0 || 2 * length(local.leaving) < length(local.voters)
-      error_message = "This plan removes ${length(local.leaving)} of the ${length(local.voters)} voters (${join(", ", local.leaving)}), and no majority remains: replace fewer than half of them in one apply. If these machines are lost, follow docs/operations/quorum-lost.md. After a recovery, delete ${local.members_file}, which is then outdated."
+    # Only a state of 0.4.0 has this attribute, which shows the plan that a cluster exists.
+    ignore_changes = [triggers_replace]
+    postcondition {
+      condition = alltrue([for name in local.secret_files :
+        fileexists("${var.directory}/${name}") if self.triggers_replace != null && var.secrets_generation == 1
+      ])
+      error_message = "The cluster ${var.cluster_id} exists, and the directory ${var.directory} lacks its secrets. ${local.how_to_get_secrets}"
     }
   }
 }

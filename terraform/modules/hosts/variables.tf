@@ -44,11 +44,12 @@ variable "known_hosts" {
 }
 
 variable "ssh" {
-  description = "How to log in: `user`, which is root or may use sudo without a password, `port` and `private_key_file`. Your SSH agent and configuration supply what you leave out."
+  description = "How to log in: `user`, which is root or may use sudo without a password, `port`, `private_key_file`, and a `bastion` as `[USER@]HOST[:PORT]`. Your SSH agent and configuration supply what you leave out."
   type = object({
     user             = optional(string, "")
     port             = optional(number)
     private_key_file = optional(string, "")
+    bastion          = optional(string, "")
   })
   default  = {}
   nullable = false
@@ -57,13 +58,40 @@ variable "ssh" {
     condition     = var.ssh.private_key_file == "" || try(fileexists(pathexpand(var.ssh.private_key_file)), false)
     error_message = "ssh.private_key_file does not name a file: give the path of the key, and not its text."
   }
+  validation {
+    condition     = can(regex("^((\\w[\\w.-]*@)?\\w[\\w.-]*(:[0-9]+)?)?$", var.ssh.bastion))
+    error_message = "ssh.bastion is not valid: write [USER@]HOST[:PORT], such as admin@bastion.example.com."
+  }
 }
 
 variable "directory" {
-  description = "Where the module keeps the authority's key, the operator token and the list of members, on the machine that runs Terraform. Back it up."
+  description = "Where the secrets `ca.pem`, `ca-key.pem` and `operator-token` are, on the machine that runs Terraform. The first apply makes them, and every later plan needs them. You need not keep its other files."
   type        = string
   default     = "cluster"
   nullable    = false
+}
+
+variable "secrets_generation" {
+  description = "Raise it by one to give the cluster the secrets in `directory`. That apply makes those that are missing."
+  type        = number
+  default     = 1
+  nullable    = false
+
+  validation {
+    condition     = can(regex("^[1-9][0-9]{0,8}$", var.secrets_generation))
+    error_message = "secrets_generation is not valid: write a whole number from 1 on."
+  }
+}
+
+variable "former_addresses" {
+  description = "Machines that have the cluster and are no longer in `regions`. The module finds them in the state, so set this only for an apply that asks for it."
+  type        = list(string)
+  default     = null
+
+  validation {
+    condition     = alltrue([for address in coalesce(var.former_addresses, []) : can(regex("^[a-z0-9][a-z0-9.-]*$", address))])
+    error_message = "former_addresses has an invalid address: write an IPv4 address or a DNS name in lowercase, without a user or a port."
+  }
 }
 
 variable "public_names" {
@@ -83,6 +111,36 @@ variable "settings" {
   type        = any
   default     = {}
   nullable    = false
+
+  validation {
+    condition = try(!startswith(var.settings.backup.url, "file:") || (
+      can(regex("^file://(/\\w[\\w.-]*)+/?$", var.settings.backup.url)) && !can(regex("^file:///(home|root|tmp|var/tmp)(/|$)", var.settings.backup.url))
+    ), true)
+    error_message = "settings.backup.url names a directory that the service cannot use: write a path of letters, digits, '.', '_' and '-' outside /home, /root, /tmp and /var/tmp, such as file:///var/backups/meridian."
+  }
+}
+
+variable "environment_file" {
+  description = "Path of a file with lines `NAME=VALUE` for each node's service, such as the `AWS_*` credentials for backups. Only its hash enters the state."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.environment_file == null || try(fileexists(var.environment_file), false)
+    error_message = "environment_file does not name a file: give the path of the file, and not its text."
+  }
+}
+
+variable "closed_ports" {
+  description = "Those of 7400, 7402 and 7403 that your settings close to the machine that runs Terraform. A roll stops if a node ceases to answer on another one."
+  type        = set(number)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(setsubtract(var.closed_ports, [7400, 7402, 7403])) == 0
+    error_message = "closed_ports has a port that the module does not ask: write some of 7400, 7402 and 7403."
+  }
 }
 
 variable "allow_regional_loss" {
@@ -92,7 +150,7 @@ variable "allow_regional_loss" {
 }
 
 variable "timeout_s" {
-  description = "How long one step may take, such as an upload or the catching up of a node."
+  description = "How long one step may take, such as a boot, an upload or the catching up of a node."
   type        = number
   default     = 300
   nullable    = false

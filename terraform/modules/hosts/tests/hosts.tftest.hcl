@@ -1,31 +1,40 @@
-# Only plans. `check.sh MERIDIAN hosts` applies the module to machines.
+# Only plans. `check.sh MERIDIAN seeds hosts` applies the module to machines.
 
 variables {
   cluster_id  = "acme"
   package     = "main.tf"
   known_hosts = "10.1.0.5 ssh-ed25519 AAAA"
-  directory   = "tests/five-voters"
   regions     = { a = { voters = ["10.1.0.5"] }, b = { voters = ["10.3.0.5"] }, c = { voters = ["10.5.0.5"] } }
 }
 
-run "three_of_five_voters_may_remain" {
+run "a_new_cluster_needs_no_secrets" {
   command = plan
   assert {
     condition     = output.endpoints == "a=https://10.1.0.5:7400,b=https://10.3.0.5:7400,c=https://10.5.0.5:7400"
     error_message = "an agent gets each node with its region"
   }
   assert {
-    condition     = terraform_data.cluster.triggers_replace.certificate_renewal == 4
-    error_message = "certificates that are due change the plan"
+    condition     = timecmp(timeadd("${local.wanted.certificate_renewal}-01T00:00:00Z", "${184 * 24}h"), plantimestamp()) > 0
+    error_message = "each half of a year changes the plan, which renews the certificates"
   }
 }
 
-run "two_voters_and_a_learner_are_no_majority" {
+run "no_input_reaches_a_shell_or_a_unit_as_code" {
   command = plan
   variables {
-    regions = { a = { voters = ["10.1.0.5"] }, b = { voters = ["10.3.0.5"] }, c = { voters = ["10.6.0.5"] } }
+    ssh              = { bastion = "two words" }
+    former_addresses = ["-v"]
+    settings         = { backup = { url = "file:///var/two words" } }
   }
-  expect_failures = [terraform_data.cluster]
+  expect_failures = [var.ssh, var.former_addresses, var.settings]
+}
+
+run "backups_need_a_directory_that_the_service_sees" {
+  command = plan
+  variables {
+    settings = { backup = { url = "file:///home/admin/backups" } }
+  }
+  expect_failures = [var.settings]
 }
 
 run "settings_are_merged_key_by_key" {

@@ -15,7 +15,8 @@
 #   upgrade    the modules of the first and the newest release against moto, their upgrade, and destroy of a kept cluster
 #   procedures the runbook's Terraform commands against moto, with each region's API failing in turn
 #   votes      real nodes lose each region in turn, and the runbook's commands move the votes
-#   hosts      the module hosts on machines with sshd and systemd, from the previous release on, while a real SDK reads
+#   seeds      the law of the module hosts, in SEEDS (2) generated lives from CI_SEED on, the odd ones with OpenTofu; and planted bugs
+#   hosts      the module hosts on machines with sshd and systemd behind a bastion, from 0.4.0 on, while a real SDK reads
 #   opentofu   the same with OpenTofu
 #   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
@@ -140,20 +141,43 @@ check_local() {
 
 check_hosts() {
     local image=$work/$part.image venv=$target/chaos-venv sdks previous
-    require dpkg-deb ip nft openssl ssh ssh-agent systemd-nspawn
+    require curl dpkg-deb ip nft openssl ssh ssh-agent systemd-nspawn
     "${isolated[@]}" ip link set lo up || skip "$part: namespaces need root"
     wait_for_turn
     mapfile -t sdks <../chaos/scenarios/sdks/requirements.txt
     reason=$(install_packages pip "$venv" "${sdks[@]}") || skip "$part: $reason"
+    reason=$(install_packages pip "$target/moto-venv" 'moto[server,s3]>=5,<6') || skip "$part: $reason"
     reason=$(CARGO_TARGET_DIR=$target ../node/packaging/bootstrap.sh "$image") || skip "$part: $reason"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$image/usr/sbin/policy-rc.d"
     or_skip chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends openssh-server'
     previous=${MERIDIAN_EARLIER:-$(../chaos/previous.sh)}
-    "${isolated[@]}" tests/hosts/run.sh "$work/$part" "${1:-$(command -v terraform)}" "$image" "$binary" "$previous" "$venv/bin/python"
+    "${isolated[@]}" tests/hosts/run.sh "$work/$part" "${1:-$(command -v terraform)}" "$image" "$binary" "$previous" \
+        "$venv/bin/python" "$target/moto-venv/bin/moto_server"
+}
+
+needs_opentofu() { reason=$(install_packages micromamba "$target/opentofu" opentofu=1.11) || skip "$part: $reason"; }
+
+# life SEED [BUG]
+life() {
+    local tools=("$(command -v terraform)" "$target/opentofu/bin/tofu")
+    "${isolated[@]}" python3 -Bu tests/hosts/seeds/seeds.py "$work/seeds" "$binary" "${tools[$1 % 2]}" "$@" >"$work/seed.log" 2>&1 ||
+        { grep '^==' "$work/seed.log"; tail -n 80 "$work/seed.log"; fail "seed $*: repeat it with CI_SEED=$1 SEEDS=1"; }
+    echo "seed $* with ${tools[$1 % 2]##*/}: as expected"
+}
+
+check_seeds() {
+    local first=${CI_SEED:-$RANDOM} seed bug
+    require dpkg-deb ip nsenter
+    "${isolated[@]}" ip link set lo up || skip "seeds: namespaces need root"
+    needs_opentofu
+    wait_for_turn
+    mkdir "$work/seeds"
+    for ((seed = first; seed < first + ${SEEDS:-2}; seed++)); do life "$seed"; done
+    for bug in empty-machines-count-as-new members-change-before-lists; do life "$first" "$bug"; done
 }
 
 check_opentofu() {
-    reason=$(install_packages micromamba "$target/opentofu" opentofu=1.11) || skip "opentofu: $reason"
+    needs_opentofu
     check_hosts "$target/opentofu/bin/tofu"
 }
 
@@ -176,7 +200,7 @@ check_mutants() {
 for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done
 provider=${AWS_PROVIDER_DIR:-}
 # Finding the provider can download it, so parts that do not need it do not look for it.
-for part; do [[ $part = @(form|policy|local|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
+for part; do [[ $part = @(form|policy|local|seeds|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
 # With an override, Terraform does not hash the provider's 700 MB for every command.
 export TF_CLI_CONFIG_FILE=$work/terraformrc
 printf 'provider_installation {\n  dev_overrides { "hashicorp/aws" = "%s" }\n}\n' "${provider:-$work}" >"$TF_CLI_CONFIG_FILE"

@@ -36,6 +36,7 @@ WEEKLY = {
     "terraform-upgrade": "terraform-upgrade target/dist/meridian",
     "terraform-runbook": "terraform-runbook",
     "terraform-hosts": "terraform-hosts",
+    "terraform-seeds": "terraform-seeds",
     "cargo-install": "cargo-install",
     "macos-check": "macos-check",
     "bench-agent": "bench-agent",

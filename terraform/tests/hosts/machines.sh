@@ -47,7 +47,7 @@ boot() {
             --network-namespace-path "/run/netns/machine-$1" --resolv-conf=off --link-journal=no
     ) </dev/null >"$work/machine-$1/boot.log" 2>&1 &
     containers[$1]=$!
-    eventually ssh-keyscan -T 1 "10.$1.0.5" || { cat "$work/machine-$1/boot.log"; return 1; }
+    eventually ip netns exec "machine-$1" ssh-keyscan -T 1 "10.$1.0.5" || { cat "$work/machine-$1/boot.log"; return 1; }
 }
 
 # Cuts the power, and discards the disk.

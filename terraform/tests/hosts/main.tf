@@ -13,13 +13,35 @@ variable "settings" {
   default = {}
 }
 
+variable "peers" {
+  description = "The allow list of the peer port. The default is the declared machines."
+  type        = list(string)
+  default     = null
+}
+
+locals {
+  addresses = flatten([for region in var.regions : [region.voters, region.learners]])
+  peers     = coalesce(var.peers, local.addresses)
+  ssh       = { user = "root", port = 2222, private_key_file = "the operator's %h $key" }
+
+  # As docs/operations/security.md advises.
+  hardening = {
+    tls = { client_ca_file = "ca.pem", client_certificates = "required" }
+    network = {
+      peer  = { allow = local.peers }
+      grpc  = { allow = concat(local.peers, ["10.0.0.1", "10.100.0.5"]) }
+      admin = { allow = ["10.100.0.5"] }
+    }
+  }
+}
+
 resource "terraform_data" "machine" {
-  for_each = toset(flatten([for region in var.regions : [region.voters, region.learners]]))
+  for_each = toset(local.addresses)
   input    = each.key
 
   provisioner "local-exec" {
     when    = destroy
-    command = "jq 'any(.address == \"${self.input}\")' */members.json >>was-member"
+    command = "grep -cF //${self.input}: */endpoints >>was-member || true"
   }
 }
 
@@ -28,10 +50,10 @@ module "cluster" {
   cluster_id   = "acme"
   package      = var.package
   known_hosts  = file("known_hosts")
-  ssh          = { user = "root", port = 2222, private_key_file = "the operator's %h $key" }
+  ssh          = local.ssh
   directory    = "it's a $(cluster) %d:1"
   public_names = ["flags.example.com"]
-  settings     = merge({ drain = { window_ms = 1000 } }, var.settings)
+  settings     = merge({ drain = { window_ms = 1000 } }, local.hardening, var.settings)
   timeout_s    = 60
   regions = { for name, region in var.regions : name => {
     for role, addresses in region : role => [for address in addresses : terraform_data.machine[address].output]

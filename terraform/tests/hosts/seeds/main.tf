@@ -1,0 +1,42 @@
+# The module behind a stand-in for a cloud or a rack. seeds.py writes declared.json, and the inputs that 0.4.0 lacks.
+
+locals {
+  declared = jsondecode(file("declared.json"))
+  machines = local.declared.machines
+
+  # A cloud gives each new machine a new address, which the plan does not know. In a rack, an earlier image is the earlier machine.
+  hashes = { for name in keys(local.machines) :
+    name => md5(local.declared.is_rack ? "${name} ${local.declared.image}" : terraform_data.server[name].id)
+  }
+  addresses = { for name, hash in local.hashes :
+    name => join(".", concat([10], [for at in [0, 2, 4] : 1 + parseint(substr(hash, at, 2), 16) % 250]))
+  }
+  restricted = { peer = { allow = values(local.addresses) }, grpc = { allow = concat(values(local.addresses), ["10.0.0.0/24"]) } }
+}
+
+resource "terraform_data" "server" {
+  for_each         = local.machines
+  triggers_replace = local.declared.image
+}
+
+module "cluster" {
+  source       = "../terraform/modules/hosts"
+  cluster_id   = "acme"
+  package      = "../${local.declared.package}.deb"
+  known_hosts  = "@cert-authority * ssh-ed25519 AAAA"
+  public_names = [local.declared.public_name]
+  timeout_s    = 30
+  regions = { for region in distinct(values(local.machines)[*].region) : region => { for role in ["voter", "learner"] :
+    "${role}s" => [for name, machine in local.machines : local.addresses[name] if machine.region == region && machine.role == role]
+  } }
+  settings = {
+    drain   = { window_ms = 100 }
+    raft    = { profile = "global" }
+    limits  = { streams = local.declared.streams }
+    network = merge({ for port, lists in local.restricted : port => lists if local.declared.is_restricted }, local.declared.network)
+  }
+}
+
+output "addresses" {
+  value = local.addresses
+}

@@ -1,0 +1,100 @@
+"""Draws the life of a cluster from a seed, and names the planted bugs."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from random import Random
+
+STEPS = 6
+CHANGES = ["image", "names", "learner", "certificate", "voters", "setting", "restriction", "package", "secrets"]
+MISTAKES = ["broken package", "operator locked out", "peers locked out", "tunnel locked out"]
+FAULTS = ["lost machine", "lost machine", "lost disk", "stopped nodes", "edited file", "drained region"]
+DIRECTORIES = ["kept", "only secrets", "only secrets", "missing", "old", "foreign"]
+
+
+@dataclass(frozen=True)
+class Step:
+    # What happens to the machines before the apply.
+    fault: str | None
+    changes: list[str]
+    mistake: str | None
+    directory: str
+    # Sent to Terraform when the apply has printed `patience` steps that change a machine or the members.
+    signal: str | None
+    patience: int
+    # After a failed apply, the operator applies the last good configuration, and not the same one.
+    reverts: bool
+
+
+@dataclass(frozen=True)
+class Story:
+    is_rack: bool
+    is_restricted: bool
+    # The runner reaches the machines only by SSH.
+    has_bastion: bool
+    # The module of 0.4.0 founds the cluster, and its last apply has "passed" or "failed".
+    legacy: str | None
+    steps: list[Step]
+
+
+def draw(seed: int) -> Story:
+    random = Random(seed)
+
+    def sometimes(chance: float, choices: list[str]) -> str | None:
+        return random.choice(choices) if random.random() < chance else None
+
+    def step() -> Step:
+        changes = random.sample(CHANGES, random.choice([1, 1, 2]))
+        # New secrets do not reach undeclared machines, so they get an apply of their own.
+        has_secrets = "secrets" in changes
+        return Step(
+            fault=sometimes(0.45, FAULTS),
+            changes=["secrets"] if has_secrets else changes,
+            mistake=None if has_secrets else sometimes(0.2, MISTAKES),
+            directory=random.choice(DIRECTORIES),
+            signal=sometimes(0.45, ["SIGINT", "SIGKILL"]),
+            patience=random.randint(1, 12 if {"image", "names"} & set(changes) else 6),
+            reverts=not has_secrets and random.random() < 0.6,
+        )
+
+    return Story(
+        is_rack=random.random() < 0.3,
+        is_restricted=random.random() < 0.5,
+        has_bastion=random.random() < 0.4,
+        legacy=sometimes(0.35, ["passed", "failed"]),
+        steps=[step() for _ in range(STEPS)],
+    )
+
+
+@dataclass(frozen=True)
+class Bug:
+    file: str
+    right: str
+    wrong: str
+    # Whether a story's first step passes through the bug.
+    is_reached: Callable[[Story, Step], bool]
+    # What the test has to say.
+    breach: str
+
+
+def is_plain_move(story: Story, step: Step) -> bool:
+    return not story.is_rack and "image" in step.changes and not (step.mistake or step.signal or story.legacy)
+
+
+BUGS = {
+    "empty-machines-count-as-new": Bug(
+        "apply.sh",
+        '"${visited[@]}")" ]; then\n        check_founding',
+        '"${declared[@]}")" ]; then\n        ids=() && for at in "${declared[@]}"; do ids[$at]=; done',
+        lambda story, step: is_plain_move(story, step) and story.is_restricted,
+        "destroyed a member",
+    ),
+    "members-change-before-lists": Bug(
+        "apply.sh",
+        "    refresh_nodes\n",
+        "",
+        lambda story, step: (
+            story.is_restricted and step.fault == "lost machine" and step.changes == ["setting"] and not step.mistake
+        ),
+        "a good configuration fails",
+    ),
+}

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Replaces the nodes of a cluster one after the other, by another version, configuration or machine. Each is drained, replaced,
 # back in service and caught up before the next one is touched, and the leader comes last. If one does not come back, it ends
-# there: all others go on as they were.
+# there: all others go on as they were. A node that the operator has drained stays drained.
 #
 #   roll.sh [--timeout 10m] [--voters | NODE...] -- COMMAND...
 #
@@ -47,21 +47,31 @@ order=$(seen --argjson voters "$voters" '[.nodes[] | select(($voters | not) or .
     | sort_by(.service != null, .is_leader, .id)[].id' --args "${chosen[@]}")
 read -ra left <<<"${order//$'\n'/ }"
 
+# Asks only this node, because the others cannot tell whether it admits the operator. A drained one answers NOT_SERVING.
+answers() { [[ $(meridian health --endpoints "$1" --deadline 3s 2>&1 && echo SERVING) = *SERVING* ]]; }
+
+has_drained=false
 stopped() {
     local status=$?
     [ ${#left[@]} = 0 ] && return
+    # The next roll would take this drain for the operator's.
+    ! $has_drained || meridian undrain "${left[0]}" --no-wait || echo "end its drain with \`meridian undrain ${left[0]}\`" >&2
     echo "stopped at node ${left[0]}: $doing failed. Nothing was done to those after it. Mend what is wrong, and go on with" >&2
     echo "    ${ROLL_AGAIN:-$again ${left[*]} -- ${*@Q}}" >&2
     exit "$status"
 }
 trap 'stopped "$@"' EXIT
+trap 'exit 130' INT TERM
 
 while [ ${#left[@]} -gt 0 ]; do
-    node=${left[0]}
+    node=${left[0]} route='' doing="asking for its status"
     if of "$node" '.service != null' >/dev/null; then
         doing="waiting until all nodes are well"
         meridian status --wait healthy --timeout "$timeout" >/dev/null
         doing="draining it"
+        service=$(of "$node" .service) route=$(of "$node" .grpc_address)
+        answers "$route" || route=''
+        [ "$service" != serving ] || has_drained=true
         meridian drain "$node" --timeout "$timeout"
     else
         doing="making sure that no other node is down"
@@ -72,17 +82,18 @@ while [ ${#left[@]} -gt 0 ]; do
     # Where a node does not answer, nothing is known but what the members know.
     about=$(seen --argjson id "$node" '.cluster_id as $cluster | .nodes[] | select(.id == $id)
         | @sh "CLUSTER=\($cluster) NODE=\(.id) REGION=\(.region) ADDRESS=\(.grpc_address | sub(":[0-9]+$"; ""))"')
-    if ! (eval "export $about" && exec "$@"); then
-        # Perhaps it was not even begun, and the node can go on serving.
-        meridian undrain "$node" --no-wait || true
-        exit 1
-    fi
+    (eval "export $about" && exec "$@") || exit 1
 
     doing="its return"
-    meridian undrain "$node" --timeout "$timeout"
+    if $has_drained; then meridian undrain "$node" --timeout "$timeout"; fi
+    has_drained=false
     # Ready is not all: while it lacks entries, a majority may need the next one.
-    export -f of seen
+    export -f of seen answers
     timeout "$timeout" bash -c 'until of "$1" ".healthy and .lag < 1000" >/dev/null; do sleep 1; done' caught-up "$node"
     meridian status --wait healthy --timeout "$timeout" >/dev/null
+    if [ -n "$route" ]; then
+        doing="reaching it at $route as before"
+        timeout "$timeout" bash -c 'until answers "$1"; do sleep 1; done' reached "$route"
+    fi
     left=("${left[@]:1}")
 done

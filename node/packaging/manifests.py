@@ -163,6 +163,7 @@ def check_refusals():
         ({"regions": [{"name": "a", "nodes": [1], "edges": 1}]}, "edges.clusterId"),
         ({"regions": [{"name": "a", "edges": 1}], "edges": {"clusterId": "acme"}}, "edges.upstreams"),
         ({"regions": [{"name": "a"}], "mirrors": [MIRROR]}, "MERIDIAN_ENDPOINTS"),
+        ({"environment": {"MERIDIAN_BACKUP__URL": "file:///var/backups/meridian"}}, "extraVolumeMounts"),
         ({"mirrors": [MIRROR, MIRROR]}, "mirror shop is listed twice"),
         ({"offline": {"node": 1, "args": ["restore"]}}, "stopped=true"),
         ({"offline": {"node": 9, "args": ["restore"]}, "stopped": True}, "offline.node is 9"),
@@ -192,6 +193,7 @@ if __name__ == "__main__":
     check_access(everything)
     check_spanning(spanning)
     check_refusals()
+    render({"environment": {"MERIDIAN_BACKUP__URL": "file:///mnt"}, "extraVolumeMounts": [{"name": "a", "mountPath": "/mnt/"}]})
     kubernetes_validate.validate(SIDECAR, KUBERNETES[-1], strict=True)
     assert "each other's keys" in notes({"regions": [{"name": "a", "nodes": [7, 9]}]}) and "Warning" not in notes(EVERYTHING)
     print(f"{len(default + everything + plaintext + spanning)} manifests of the chart are valid")

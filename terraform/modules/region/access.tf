@@ -65,8 +65,8 @@ locals {
         Resource  = [aws_kms_key.this.arn]
         Condition = { StringEquals = { "kms:ViaService" = "ec2.${var.region}.amazonaws.com" } }
       },
-      { Sid = "ListBackups", Effect = "Allow", Action = ["s3:ListBucket"], Resource = [aws_s3_bucket.backups.arn] },
-      { Sid = "Backups", Effect = "Allow", Action = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"], Resource = ["${aws_s3_bucket.backups.arn}/${var.cluster_id}/*"] },
+      { Sid = "ListBackups", Effect = "Allow", Action = ["s3:ListBucket"], Resource = concat([aws_s3_bucket.backups.arn], local.named_backups[*].bucket) },
+      { Sid = "Backups", Effect = "Allow", Action = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"], Resource = concat(["${aws_s3_bucket.backups.arn}/${var.cluster_id}/*"], local.named_backups[*].objects) },
       { Sid = "EncryptBackups", Effect = "Allow", Action = ["kms:GenerateDataKey", "kms:Decrypt"], Resource = [aws_kms_key.this.arn] },
     ]
     }, { for kind, group in local.readers : kind => [

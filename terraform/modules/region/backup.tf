@@ -66,3 +66,18 @@ resource "aws_s3_bucket_lifecycle_configuration" "backups" {
   }
   depends_on = [aws_s3_bucket_versioning.backups]
 }
+
+locals {
+  backup_url = try(var.settings.backup.url, "s3://")
+  # The voters may also write to the place in S3 that `settings` names.
+  named_backups = [for url in regexall("^s3://(([^/]+).*?)/?$", local.backup_url) :
+    { bucket = "arn:aws:s3:::${url[1]}", objects = "arn:aws:s3:::${url[0]}/*" }
+  ]
+}
+
+check "backups_can_be_written" {
+  assert {
+    condition     = can(regex("^(s3://|file:///(tmp|var/lib/meridian)(/|$))", local.backup_url))
+    error_message = "Every backup to ${local.backup_url} fails, unless your image adds that directory to ReadWritePaths of meridian.service: leave settings.backup.url out, and backups go to the region's bucket."
+  }
+}

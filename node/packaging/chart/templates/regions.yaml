@@ -1,3 +1,15 @@
+{{- $backups := get (.Values.environment | default dict) "MERIDIAN_BACKUP__URL" | toString }}
+{{- if hasPrefix "file:///" $backups }}
+  {{- $isWritable := false }}
+  {{- range concat (.Values.extraVolumeMounts | default list) (list (dict "mountPath" "/var/lib/meridian") (dict "mountPath" "/tmp")) }}
+    {{- if and (not .readOnly) (hasPrefix (printf "file://%s/" (clean .mountPath)) (printf "%s/" $backups)) }}
+      {{- $isWritable = true }}
+    {{- end }}
+  {{- end }}
+  {{- if not $isWritable }}
+    {{- fail (printf "every backup to %s would fail, because the image is read-only: mount a claim there with extraVolumes and extraVolumeMounts" $backups) }}
+  {{- end }}
+{{- end }}
 {{- range $set := include "meridian.sets" . | fromJsonArray }}
 {{- $name := $set.name }}
 ---

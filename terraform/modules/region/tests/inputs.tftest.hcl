@@ -133,3 +133,22 @@ run "no_pager_and_a_shared_authority_give_warnings" {
   }
   expect_failures = [check.alarms_reach_an_engineer, check.learners_cannot_sign_for_voters]
 }
+
+run "voters_may_write_to_a_named_bucket" {
+  command = plan
+  variables {
+    settings = { backup = { url = "s3://vault/flags/acme/" } }
+  }
+  assert {
+    condition     = local.named_backups == [{ bucket = "arn:aws:s3:::vault", objects = "arn:aws:s3:::vault/flags/acme/*" }]
+    error_message = "the right covers the named prefix, and no more"
+  }
+}
+
+run "a_directory_for_backups_gives_a_warning" {
+  command = plan
+  variables {
+    settings = { backup = { url = "file:///var/backups/meridian" } }
+  }
+  expect_failures = [check.backups_can_be_written]
+}

@@ -4,6 +4,7 @@
 //! the golden tests of both.
 
 mod change;
+mod client_count;
 mod comparison;
 mod diagnoses;
 mod events;
@@ -21,6 +22,7 @@ mod trial;
 mod unconfirmed;
 
 pub use change::*;
+pub use client_count::*;
 pub use comparison::*;
 pub use diagnoses::*;
 pub use events::*;

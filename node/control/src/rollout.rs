@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `survey` | asks all nodes, and sums their counts for operators |
+//! | `doubts` | the missing and the rejecting clients of a survey |
 //! | `groups` | sums a survey by region and SDK key |
 //! | `rule` | judges the counts of one such group |
 //! | `judge` | decides on a rollout from its groups, without I/O or a clock |
@@ -11,6 +12,8 @@
 //! | `metrics` | counts how rollouts end |
 //!
 //! The log checks each step again, so a late or failed controller moves nothing.
+
+use std::time::Duration;
 
 use meridian_model::EnvironmentRef;
 use meridian_model::rollout::{RolloutState, duration_text};
@@ -22,6 +25,9 @@ use meridian_serve::observability::diagnosis::Subject;
 use meridian_serve::uptake;
 
 mod controller;
+#[cfg(test)]
+mod count_law;
+mod doubts;
 mod groups;
 mod judge;
 mod losses;
@@ -40,13 +46,13 @@ pub use survey::Survey;
 /// The threshold of the alert `MeridianRolloutHeld`.
 const LONG_HOLD_MS: u64 = 15 * 60_000;
 
-/// The rollouts that have been held for long.
-pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosis)> {
-    if handle.catalog().view().directory.running_rollouts().next().is_none() {
+/// The rollouts that have been held for long, and the versions that clients reject outside a rollout.
+pub(crate) async fn diagnoses(handle: &Handle, patience: Duration) -> Vec<(EnvironmentRef, Diagnosis)> {
+    let request = UptakeRequest::default();
+    let Ok(survey) = tokio::time::timeout(patience, Survey::ask(handle, &request)).await else {
         return Vec::new();
-    }
-    let holds = Survey::ask(handle, &UptakeRequest::default()).await.holds;
-    let long = holds.into_iter().filter(|hold| hold.held_ms >= LONG_HOLD_MS).filter_map(|hold| {
+    };
+    let long = survey.holds.iter().filter(|hold| hold.held_ms >= LONG_HOLD_MS).filter_map(|hold| {
         let (at, time) = (uptake::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
         let seen =
             format!("the rollout of {at} version {} has been held for {time}: {}", hold.version, hold.reason);
@@ -56,7 +62,7 @@ pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosi
         );
         Some((at, Subject::Rollouts.warning(seen, advice)))
     });
-    long.collect()
+    long.chain(survey.rejections()).collect()
 }
 
 /// The paused rollouts. Each refuses the publishes of its environment until an operator acts.

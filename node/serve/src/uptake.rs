@@ -5,8 +5,13 @@
 //! | `clients` | streams and pollers, by environment and SDK key |
 //! | `ledger` | the counts of one key |
 //! | `record` | one client, and the reports of a stream |
+//! | `reports` | the way of a report to the member that has its stream |
 //! | `poller` | the polls of one session or address |
-//! | `refused` | clients that limits refuse, and that therefore lack a version |
+//! | `client_id` | how a client names its process |
+//! | `agent` | an agent that follows this node, and its clients |
+//! | `roster` | the clients of one key that were lost or refused |
+//! | `progress` | which clients of one key have a version |
+//! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
 //! | `legacy` | the counts for an older leader |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
@@ -23,9 +28,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use meridian_client::FreshnessProver;
-use meridian_model::{EnvironmentRef, KeyKind, Name, Version};
+use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name};
 use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
-use meridian_proto::relay::{NodeUptake, ReportUptakeRequest, UptakeQuestion, VersionUptake};
+use meridian_proto::relay::{NodeUptake, Rejection, ReportUptakeRequest, UptakeQuestion, VersionUptake};
 use meridian_replication::{Catalog, Handle, Replica};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -34,7 +39,9 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Freshness;
 use crate::traffic::{Client, MAX_KEYS_OF_EDGE, MAX_KEYS_OF_MEMBER, Traffic};
 
+mod agent;
 mod baselines;
+mod client_id;
 mod clients;
 mod edges;
 mod history;
@@ -43,22 +50,37 @@ mod legacy;
 mod local;
 mod names;
 mod poller;
+mod progress;
 mod record;
-mod refused;
+mod reports;
+mod roll_call;
+mod roster;
 
+pub use agent::{Permit, TrackedAgent};
 pub use baselines::Baselines;
-pub use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
+pub use client_id::ClientId;
+pub(crate) use client_id::SESSION_IDS;
+pub use clients::{Clients, Counted, Exposed, TrackedStream};
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
-pub(crate) use local::MAX_LOCAL_CLIENTS;
 pub use poller::{Holds, Poll};
 pub use record::{Delivery, Report, SUDDEN_MS};
-pub(crate) use refused::Refused;
+pub use roll_call::{Missing, roll_call};
+pub(crate) use roster::stable_hash;
+pub use roster::{MISSING_MS, REFUSED_MS, Refused};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The counts of keys in one answer: those of about 5,000 keys. A rollout whose keys do not fit is held.
 const MAX_TRIAL_BYTES: usize = 256 << 10;
+
+/// The rosters in one answer: about 25,000 lost streams, or 50,000 new ones. An edge sends a quarter of that.
+const MAX_ROSTER_BYTES: usize = 1 << 20;
+const MAX_EDGE_ROSTER_BYTES: usize = 256 << 10;
+
+/// The environments with rejections in one answer, and those of one project.
+const MAX_REJECTIONS: usize = 100;
+const MAX_REJECTIONS_PER_PROJECT: usize = 10;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,7 +91,6 @@ const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 pub struct Uptake {
     catalog: Arc<Catalog>,
     pub clients: Arc<Clients>,
-    refused: refused::RefusedClients,
     /// It travels with the counts, because they reach operators from members and edges.
     traffic: Arc<Traffic>,
     pub names: names::Names,
@@ -77,29 +98,45 @@ pub struct Uptake {
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub holds: Mutex<Vec<RolloutHold>>,
     kept: Mutex<Baselines>,
+    outbox: reports::Outbox,
     /// Tells this run of the node from others. Never 0.
     boot: u64,
 }
 
 impl Uptake {
     pub fn new(catalog: Arc<Catalog>, traffic: Arc<Traffic>) -> Arc<Self> {
-        let (clients, refused, names, edges, holds, kept) = Default::default();
+        let (clients, names, edges, holds, kept) = Default::default();
         let boot = fastrand::u64(1..);
-        Arc::new(Self { catalog, clients, refused, traffic, names, edges, holds, kept, boot })
+        Arc::new(Self {
+            catalog,
+            clients,
+            traffic,
+            names,
+            edges,
+            holds,
+            kept,
+            outbox: Default::default(),
+            boot,
+        })
     }
 
     /// Remembers a refused client, if the clients of its key count.
     pub(crate) fn refused(&self, Client { environment, key, from }: Client<'_>, what: Refused) {
         let kind = self.catalog.view().directory.key_by_id(key).map(|key| key.kind);
         if let (Some(KeyKind::Service | KeyKind::Canary), Some(from)) = (kind, from) {
-            self.refused.refused(&environment.project, key, from.ip(), what, self.clients.uptime_ms());
+            let is_canary = kind == Some(KeyKind::Canary);
+            self.clients.refused(
+                Counted { at: environment, id: u64::from_be_bytes(key.0), is_canary },
+                from.ip(),
+                what,
+            );
         }
     }
 
     /// Records that a client gets the served version, in case it was refused before.
     #[inline]
     pub(crate) fn admitted(&self, client: Client<'_>) {
-        if self.refused.may_have(client.key) {
+        if self.clients.may_have_refused(u64::from_be_bytes(client.key.0)) {
             self.admitted_beside_refusals(client);
         }
     }
@@ -109,7 +146,7 @@ impl Uptake {
         let view = self.catalog.view();
         let served = view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind));
         if let (Some(served), Some(from)) = (served, from) {
-            self.refused.admitted(&environment.project, key, from.ip(), served.release.version);
+            self.clients.admitted(u64::from_be_bytes(key.0), from.ip(), served.release.version);
         }
     }
 
@@ -122,7 +159,6 @@ impl Uptake {
             loop {
                 ticks.tick().await;
                 self.clients.sweep(running);
-                self.refused.sweep(self.clients.uptime_ms());
                 self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
             }
         };
@@ -158,7 +194,7 @@ impl Uptake {
                     is_stale: !freshness.is_current(staleness),
                     staleness_ms: staleness.map(crate::millis),
                     traffic: Some(self.traffic.report(MAX_KEYS_OF_EDGE)),
-                    ..self.own(id, &questions)
+                    ..self.own(id, &questions, Some(MAX_EDGE_ROSTER_BYTES))
                 }];
                 let mut bytes = 0;
                 edges.extend(self.edges.lock().ask(&questions));
@@ -176,7 +212,8 @@ impl Uptake {
             }
         };
         stopping.run_until_cancelled(reporting).await;
-        let edges = vec![NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[]) }];
+        let edges =
+            vec![NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[], None) }];
         upstream.report_uptake(ReportUptakeRequest { edges, names: Vec::new() }, REPORT_TIMEOUT).await;
         Ok(())
     }
@@ -199,6 +236,9 @@ impl Uptake {
     }
 
     fn respond(&self, id: u64, request: UptakeRequest) -> UptakeResponse {
+        if !request.reports.is_empty() {
+            return self.take_reports(&request.reports);
+        }
         let mut kept = self.kept.lock();
         request.kept.into_iter().for_each(|counts| kept.merge(counts));
         let recalled = request.questions.iter().filter(|_| request.recall);
@@ -208,19 +248,25 @@ impl Uptake {
         let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
         let traffic = request.with_traffic.then(|| self.traffic.report(MAX_KEYS_OF_MEMBER));
         let mut edges = self.edges.lock().ask(&request.questions);
+        let roster_bytes = request.with_rosters.then_some(MAX_ROSTER_BYTES);
+        if !request.with_rosters {
+            edges.iter_mut().flat_map(|edge| &mut edge.versions).for_each(|counts| counts.roster = None);
+        }
         if !request.with_traffic {
             edges.iter_mut().for_each(|edge| edge.traffic = None);
         }
         UptakeResponse {
-            node: Some(NodeUptake { traffic, ..self.own(id, &request.questions) }),
+            node: Some(NodeUptake { traffic, ..self.own(id, &request.questions, roster_bytes) }),
             names: names.collect(),
             edges,
             holds: self.holds.lock().clone(),
             kept: recalled,
+            counted_reports: Vec::new(),
         }
     }
 
-    fn own(&self, id: u64, questions: &[UptakeQuestion]) -> NodeUptake {
+    /// `roster_bytes` is the room for rosters, if they are wanted.
+    fn own(&self, id: u64, questions: &[UptakeQuestion], roster_bytes: Option<usize>) -> NodeUptake {
         let view = self.catalog.view();
         let staged = |at: &EnvironmentRef| view.directory.environment(at)?.staged;
         let has_rollout = |at: &EnvironmentRef| staged(at).is_some();
@@ -247,26 +293,52 @@ impl Uptake {
             });
             let question =
                 UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
-            Some(VersionUptake { question: Some(question), serves, trial, ..self.progress(&at, *version) })
+            let mut counts = match roster_bytes {
+                Some(_) => self.clients.roster(&at, *version),
+                None => self.clients.progress(&at, *version),
+            };
+            // An operator has sent the clients of a revoked key away for good.
+            if let Some(roster) = &mut counts.roster {
+                roster
+                    .keys
+                    .retain(|listed| view.directory.key_by_id(KeyId(listed.key.to_be_bytes())).is_some());
+            }
+            Some(VersionUptake { question: Some(question), serves, trial, ..counts })
         });
+        let mut versions = Vec::from_iter(versions);
+        if let Some(mut bytes_left) = roster_bytes {
+            // The smallest come first, so that a large fleet cuts only its own lists.
+            versions.sort_by_cached_key(VersionUptake::encoded_len);
+            versions.iter_mut().for_each(|counts| progress::fit_roster(counts, &mut bytes_left));
+        }
+        let rejections = self.rejections();
+        let projects =
+            rejections.chunk_by(|a, b| a.environment.split('/').next() == b.environment.split('/').next());
+        let rejections = projects.flat_map(|project| project.iter().take(MAX_REJECTIONS_PER_PROJECT));
         NodeUptake {
             id,
             region: self.catalog.region().to_string(),
             streams: self.clients.open_streams(),
-            versions: versions.collect(),
+            versions,
+            rejections: rejections.take(MAX_REJECTIONS).cloned().collect(),
             boot: self.boot,
             uptime_ms: self.clients.uptime_ms(),
             ..NodeUptake::default()
         }
     }
 
-    /// How far a version has come, also among the clients that a limit refuses.
-    fn progress(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
-        let mut sum = self.clients.progress(at, version);
+    /// The clients of this node and its edges that reject a served version outside a rollout.
+    pub fn rejecting_clients(&self) -> u64 {
+        let own: u64 = self.rejections().iter().map(|it| u64::from(it.clients)).sum();
+        own + self.edges.lock().rejecting_clients()
+    }
+
+    /// Leaves out the environments with a rollout, because its guards judge them.
+    fn rejections(&self) -> Vec<Rejection> {
         let view = self.catalog.view();
-        let refused = self.refused.recent(&view.directory, at, self.clients.uptime_ms());
-        refused::add_progress(&mut sum, version, &refused, || self.clients.addresses(at));
-        sum
+        self.clients.rejections(|at| {
+            view.directory.environment(at).filter(|it| it.staged.is_none()).map(|it| it.head)
+        })
     }
 }
 

@@ -31,15 +31,24 @@ impl<'a> Environment<'a> {
         self.cluster.meridian(&[&line, options].concat())
     }
 
-    /// An agent reports its clients a moment after they have come.
-    fn wait_counted(&self, clients: u64) {
-        until("the cluster counts the clients", || self.clients() == clients);
+    /// An agent reports its clients a moment after they have come, and counts as a client itself until then.
+    fn wait_for_stream(&self) {
+        until("the cluster counts the stream", || self.count()["reported_clients"] == 1);
+        until("an edge has the stream", || {
+            let status = self.cluster.meridian(&["status", "--output", "json"]).json();
+            status["edges"].as_array().into_iter().flatten().any(|edge| edge["streams"] == 1)
+        });
     }
 
-    fn clients(&self) -> u64 {
+    fn has_pollers(&self, pollers: u64) -> bool {
+        let count = self.count();
+        count["updated_clients"] == pollers && count["reported_clients"] == 0
+    }
+
+    fn count(&self) -> serde_json::Value {
         let line =
             ["rollout", "wait", &self.name, "--version", "1", "--until", "regions", "--output", "json"];
-        self.cluster.meridian(&line).json()["clients"].as_u64().unwrap()
+        self.cluster.meridian(&line).json()
     }
 
     /// Waits until the status has all these parts.
@@ -62,7 +71,7 @@ fn crash_loop_reverts(shop: &Environment<'_>, edge: &Node) {
     let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", &shop.key)];
     let mut service = Process::start_with(&variables, ["watch", &shop.name]);
     service.line().unwrap();
-    shop.wait_counted(1);
+    shop.wait_for_stream();
     shop.publish(&["kept"], &[]).ok();
     shop.shows(&["baking: 1 of 1 clients have version 2"]);
     service.kill();
@@ -81,7 +90,7 @@ fn correction_waits_for_the_lost_clients(shop: &Environment<'_>, edge: &Node) {
     let start = || Process::start_with(&variables, ["watch", &shop.name]);
     let mut service = start();
     service.line().unwrap();
-    shop.wait_counted(1);
+    shop.wait_for_stream();
     set_policy(shop.cluster, "canary", "4s");
     // The client counts as established once it has lived through a stage.
     shop.publish(&["kept", "old_banner", "sound"], &["--wait"]).ok();
@@ -102,7 +111,7 @@ fn rejection_reverts(shop: &Environment<'_>, edge: &Node) {
     let (config, _) = runtime.block_on(async {
         patient_client(edge.listen.grpc, Some(&shop.key)).subscribe("shop", "rejects").init().await
     });
-    shop.wait_counted(1);
+    shop.wait_for_stream();
     shop.publish(&["kept"], &[]).ok();
     until("version 2 arrives", || config.status().version == 2);
     config.reject("needs a banner");
@@ -122,7 +131,7 @@ fn poller_counts(shop: &Environment<'_>, edge: &Node) {
     };
     poll("one", "kept");
     poll("two", "kept");
-    shop.wait_counted(2);
+    until("both count", || shop.has_pollers(2));
     shop.publish(&["kept", "old_banner", "added"], &[]).ok();
     poll("one", "added");
     shop.shows(&["1 of 2", "baking: 1 of 1 clients have version 2"]);
@@ -141,14 +150,14 @@ fn poll(shop: &Environment<'_>, edge: &Node, query: &str, headers: &[&str]) -> S
 
 fn session_without_version_is_present(shop: &Environment<'_>, edge: &Node) {
     let session = || poll(shop, edge, "", &["meridian-client-id: 7"]);
-    until("the session counts", || session().contains("kept") && shop.clients() == 1);
+    until("the session counts", || session().contains("kept") && shop.has_pollers(1));
     shop.publish(&["kept", "old_banner", "added"], &[]).ok();
     until("the session has the version", || session().contains("added"));
     shop.shows(&["baking: 1 of 1 clients have version 2"]);
 }
 
 fn restarting_address_holds(shop: &Environment<'_>, edge: &Node) {
-    until("the address counts", || poll(shop, edge, "?since=1", &[]).is_empty() && shop.clients() == 1);
+    until("the address counts", || poll(shop, edge, "?since=1", &[]).is_empty() && shop.has_pollers(1));
     shop.publish(&["kept", "old_banner", "added"], &[]).ok();
     until("the address has the version", || poll(shop, edge, "?since=1", &[]).contains("added"));
     until("the restarts hold the rollout", || {

@@ -72,15 +72,15 @@ export class Environment extends EventTarget {
   rollout = () => ask(this.route("console/rollout"));
 
   /**
-   * Names the nodes and edges that may lack a stop.
+   * Names the nodes and edges that may lack a stop, and counts the clients that have it.
    * @param {number} version
-   * @returns {Promise<string | null>} Null if all of them have it.
+   * @returns {Promise<{ unconfirmed: string | null, clients: string | null }>} Each is null if there are none.
    */
-  async unconfirmed(version) {
+  async arrival(version) {
     const until = Date.now() + ARRIVAL_PATIENCE_MS;
     for (;;) {
-      const { unconfirmed } = await ask(`${this.route("console/arrival")}?${encoded({ version })}`);
-      if (!unconfirmed || Date.now() >= until) return unconfirmed;
+      const { unconfirmed, clients, is_counting } = await ask(`${this.route("console/arrival")}?${encoded({ version })}`);
+      if (!(unconfirmed || is_counting) || Date.now() >= until) return { unconfirmed, clients };
       await new Promise((resolve) => setTimeout(resolve, ARRIVAL_POLL_INTERVAL_MS));
     }
   }

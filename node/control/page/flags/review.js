@@ -471,8 +471,9 @@ class Review {
     const published = `Version ${release.version} is published to ${environment.name}.`;
     this.conclude(`${published} ${stopped ? `${stopped}.` : timing(outcome)}`);
     if (stopped) {
-      environment.unconfirmed(release.version).then(
-        (gap) => toast(`${published} ${stopped}${gap ? `, but ${gap}` : " in all regions"}.`),
+      environment.arrival(release.version).then(
+        ({ unconfirmed: gap, clients }) =>
+          toast(`${published} ${stopped}${gap ? `, but ${gap}` : " in all regions"}${clients ? `; ${clients}` : ""}.`),
         () => toast(`${published} ${stopped}, but this node cannot tell which regions have the stop.`),
       );
     }

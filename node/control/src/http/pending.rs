@@ -68,7 +68,7 @@ async fn rollout(call: Call) -> Result<Response, Status> {
     gateway::respond(move || json).await
 }
 
-/// Names the nodes and edges that are not known to serve a version.
+/// Names the nodes and edges that are not known to serve a version, and counts the clients that have it.
 async fn arrival(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, .. } = call;
     let version = query.parse("version")?.unwrap_or(0);
@@ -78,8 +78,14 @@ async fn arrival(call: Call) -> Result<Response, Status> {
     let described = session.call(AdminV2::describe_rollouts, asked).await?;
     let progress = described.base.and_then(|listed| listed.progress);
     let progress = progress.ok_or_else(|| Status::invalid_argument("the parameter version is missing"))?;
-    let unconfirmed = views::Unconfirmed::from(&progress).sentence("the stop");
-    gateway::respond(move || json!({ "unconfirmed": unconfirmed })).await
+    let mut count = views::ClientCount::new(&progress, described.progress.as_ref());
+    let unconfirmed = std::mem::take(&mut count.unconfirmed).sentence("the stop");
+    let json = json!({
+        "unconfirmed": unconfirmed,
+        "clients": count.sentence("the stop"),
+        "is_counting": described.progress.is_some_and(|it| it.awaited_clients > 0),
+    });
+    gateway::respond(move || json).await
 }
 
 async fn queued(call: Call) -> Result<Response, Status> {

@@ -153,7 +153,11 @@ impl World {
         match event {
             Event::Open(number) => {
                 let connection = &connections[number];
-                let id = ClientId { id: connection.id, is_reconnect: connection.is_reconnect, age_ms: 0 };
+                let id = ClientId {
+                    id: connection.id,
+                    is_reconnect: connection.is_reconnect,
+                    ..ClientId::default()
+                };
                 let version = self.delivery(connection).version;
                 let stream =
                     self.nodes[connection.node].0.open(self.counted(connection.key), None, id, version);

@@ -11,11 +11,13 @@ use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::rollout_progress::Laggard;
 use meridian_proto::admin_v2::Edge;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
+use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{
-    LaggingClient, NameUse, NodeTraffic, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
+    Absence, LaggingClient, NameUse, NodeTraffic, NodeUptake, Rejection, TrialQuestion, UptakeQuestion,
+    VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::uptake::{Baselines, EDGE_LIFETIME_MS, covers, forget_replaced};
+use meridian_serve::uptake::{Baselines, EDGE_LIFETIME_MS, Missing, covers, forget_replaced, roll_call};
 
 use super::groups::{is_in_stage, proof_ms};
 use super::words::{Phase, Words};
@@ -40,6 +42,10 @@ pub struct Survey {
     pub(super) names: Vec<NameUse>,
     pub(super) holds: Vec<RolloutHold>,
     pub(super) kept: Baselines,
+    /// By environment and version. Their `answer` is an index into `nodes`.
+    pub(super) missing: BTreeMap<(String, Version), Vec<Missing>>,
+    /// Unix milliseconds when the nodes were asked.
+    pub(super) now_ms: u64,
 }
 
 /// A member or an edge.
@@ -60,6 +66,9 @@ pub(super) struct Node {
     staleness_ms: Option<u64>,
     pub(super) boot: u64,
     pub(super) uptime_ms: u64,
+    /// The age of an edge's report.
+    pub(super) age_ms: u64,
+    pub(super) rejections: Vec<Rejection>,
     streams: u64,
     traffic: Option<NodeTraffic>,
     pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
@@ -100,6 +109,8 @@ impl Node {
             staleness_ms: answer.staleness_ms,
             boot: answer.boot,
             uptime_ms: answer.uptime_ms,
+            age_ms: answer.age_ms,
+            rejections: answer.rejections,
             streams: answer.streams,
             traffic: answer.traffic,
             versions: answer.versions.into_iter().filter_map(keyed).collect(),
@@ -170,8 +181,12 @@ impl Survey {
                 None => UptakeQuestion { environment: at.to_string(), version, trial: None },
             }
         });
-        let request =
-            UptakeRequest { questions: questions.collect(), recall: true, ..UptakeRequest::default() };
+        let request = UptakeRequest {
+            questions: questions.collect(),
+            recall: true,
+            with_rosters: true,
+            ..UptakeRequest::default()
+        };
         Self::ask(handle, &request).await
     }
 
@@ -181,8 +196,10 @@ impl Survey {
     }
 
     pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
+        let now_ms = handle.now_ms();
         let responses = handle.uptake(request).await;
-        let mut survey = Self { directory: handle.catalog().view().directory.clone(), ..Self::default() };
+        let mut survey =
+            Self { directory: handle.catalog().view().directory.clone(), now_ms, ..Self::default() };
         let mut edges = Vec::new();
         for (listed, response) in responses {
             let Ok(region) = listed.member.region.parse() else { continue };
@@ -202,7 +219,31 @@ impl Survey {
             let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
             survey.nodes.push(Node { edge: Some(name), ..Node::new(edge.id, region, edge) });
         }
+        survey.call_rolls();
         survey
+    }
+
+    /// Finds the missing clients, and corrects the nodes' counts by them.
+    pub(super) fn call_rolls(&mut self) {
+        let mut questions = BTreeMap::<_, (Vec<usize>, Vec<_>)>::new();
+        for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.silent_ms.is_none()) {
+            for (question, counts) in &mut node.versions {
+                if counts.roster.is_some() && covers(&node.scope, &question.0) {
+                    let (indexes, answers) = questions.entry(question).or_default();
+                    indexes.push(index);
+                    answers.push((node.age_ms, counts));
+                }
+            }
+        }
+        for (question, (indexes, mut answers)) in questions {
+            let mut missing = roll_call(&mut answers, question.1);
+            missing.iter_mut().for_each(|client| client.answer = indexes[client.answer]);
+            self.missing.insert(question.clone(), missing);
+        }
+    }
+
+    pub(super) fn missing(&self, at: &EnvironmentRef, version: Version) -> &[Missing] {
+        self.missing.get(&(at.to_string(), version)).map_or(&[], Vec::as_slice)
     }
 
     /// The regions of members and connected edges, with their open streams.
@@ -334,6 +375,14 @@ impl Survey {
                 Some(_) | None => nodes.push(node.laggard(counts, version)),
             }
         }
+        let missing = self.missing(at, version).iter().filter(|client| client.client_count() > 0);
+        clients.extend(missing.take(MAX_LAGGARDS).map(|Missing { answer, key, absence }| Laggard {
+            name: absence.address.clone(),
+            region: self.nodes[*answer].region.to_string(),
+            key: self.key_name(*key),
+            version: absence.has,
+            why: format!("is missing: it {}", absence_text(absence)),
+        }));
         // A region serves the version if some of its nodes answer, and all of those serve it.
         let mut regions = BTreeMap::<&Name, Option<bool>>::new();
         for (node, counts) in answers.iter().filter(|(node, _)| !node.is_drained) {
@@ -450,6 +499,19 @@ pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rol
         taken_back: BTreeSet::from_iter(taken_back.flatten()).into_iter().collect(),
     };
     UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(trial) }
+}
+
+/// What has happened to a missing client, such as `fell silent 40s ago`.
+pub(super) fn absence_text(absence: &Absence) -> String {
+    let agent = if absence.agent_streams.is_some() { "is an agent that " } else { "" };
+    let event = match absence.cause() {
+        Cause::SentAway => "was sent away",
+        Cause::Silent | Cause::Unspecified => "fell silent",
+        Cause::Refused => "was refused by a limit",
+        Cause::PartlyRefused => "had some requests refused by a limit",
+        Cause::NoPoll => "last polled",
+    };
+    format!("{agent}{event} {} ago", duration_text(absence.ended_ago_ms / 1_000))
 }
 
 /// The clients of canary keys, and those of them that have the version.

@@ -3,26 +3,20 @@
 use std::hash::BuildHasher as _;
 use std::net::SocketAddr;
 
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::HeaderMap;
 use foldhash::quality::FixedState;
 use meridian_model::state::Directory;
 use meridian_model::{KeyKind, Version};
 use meridian_proto::config::ReportConfigRequest;
-use meridian_proto::formats::{CLIENT_ID_METADATA, OBSTACLE_VERSION, OLD_TOO_METADATA};
+use meridian_proto::formats::{OLD_TOO_METADATA, RECOVERED_METADATA};
+use meridian_proto::raft::ClientReport;
 
 use super::access::{Access, Reader};
 use super::payloads::Held;
 use super::rare_header::rare_header;
 use super::visible::Visible;
 use crate::auth::Holder;
-use crate::uptake::{Counted, Delivery, Holds, Poll, Report};
-
-/// The headers by which clients tell one process from another.
-static SESSION_IDS: [HeaderName; 3] = [
-    HeaderName::from_static("statsig-server-session-id"),
-    HeaderName::from_static("unleash-connection-id"),
-    HeaderName::from_static(CLIENT_ID_METADATA),
-];
+use crate::uptake::{Counted, Delivery, Holds, Poll, SESSION_IDS, stable_hash};
 
 impl Reader {
     fn key_id(&self) -> Option<u64> {
@@ -56,7 +50,7 @@ impl Access {
         let id = SESSION_IDS.iter().find_map(|name| rare_header(headers, name));
         let address = from.map(|from| from.ip());
         let session = match (id, address) {
-            (Some(id), _) => FixedState::default().hash_one(id.as_bytes()),
+            (Some(id), _) => stable_hash(id.as_bytes()),
             (None, Some(address)) => FixedState::default().hash_one(address),
             (None, None) => return,
         };
@@ -71,21 +65,24 @@ impl Access {
         );
     }
 
-    /// Returns whether the client has a stream that counts on this node.
-    pub(crate) fn count_report(
+    /// Returns false if the client should repeat the report, because its key counts and its stream was not found.
+    pub(crate) async fn count_report(
         &self,
         reader: &Reader,
-        request: &ReportConfigRequest,
+        request: ReportConfigRequest,
         headers: &HeaderMap,
     ) -> bool {
-        let report = match (request.version, request.rejected.as_deref()) {
-            (version, None) => Report::Applied(version),
-            (OBSTACLE_VERSION, Some(reason)) => Report::Obstacle(reason),
-            (version, Some(reason)) => {
-                Report::Rejected { version, reason, old_too: headers.contains_key(OLD_TOO_METADATA) }
-            }
+        let counted = reader.counted(&self.replica.catalog().view().directory);
+        let Some(Counted { id: key, .. }) = counted else { return true };
+        let report = ClientReport {
+            key,
+            client_id: request.client_id,
+            version: request.version,
+            rejected: request.rejected,
+            rejects_old_too: headers.contains_key(OLD_TOO_METADATA),
+            has_recovered: headers.contains_key(RECOVERED_METADATA),
         };
-        reader.key_id().is_some_and(|key| self.uptake.clients.report(key, request.client_id, report))
+        self.uptake.deliver_report(&self.replica, &reader.environment.project, report).await
     }
 }
 

@@ -21,6 +21,7 @@ use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
+use crate::listener;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::delivery;
@@ -90,6 +91,11 @@ pub(crate) trait Feed: Send + 'static {
     /// Asks the client to report the version of this message, if the protocol can.
     fn ask_for_report(_: &mut Self::Message, _within_ms: u32) {}
 
+    /// Whether the prepared message repeats a release that the client was sent before.
+    fn repeats(&self) -> bool {
+        false
+    }
+
     /// The idle time after which a heartbeat is sent.
     fn heartbeat_interval(&self) -> Option<Duration> {
         None
@@ -127,6 +133,14 @@ pub(crate) struct Watch<F> {
     open: StreamPermit,
     /// `None` for a long poll, and for a reader that does not count.
     tracked: Option<Box<TrackedStream>>,
+}
+
+impl<F> Drop for Watch<F> {
+    fn drop(&mut self) {
+        if let Some(tracked) = &mut self.tracked {
+            tracked.is_lost = listener::is_lost();
+        }
+    }
 }
 
 /// The staleness limit of a stream, and the time of its next check.
@@ -287,6 +301,7 @@ impl<F: Feed> Watch<F> {
                 };
                 permit = at_once.map_err(AccessError::from)?;
             }
+            let is_repeat = self.feed.repeats();
             let mut next = self.feed.next(&visible, &stamp, &self.access).await?;
             if visible.is_bound() {
                 let version = visible.served().map_or(0, |served| served.release.version);
@@ -298,8 +313,9 @@ impl<F: Feed> Watch<F> {
             let Some((message, document)) = next else {
                 return Ok(None);
             };
-            // The first message does not count towards the push latency.
-            if self.sent_revision.replace(visible.revision()).is_some() && !document.is_empty() {
+            // The first message and a repeat do not count towards the push latency.
+            if self.sent_revision.replace(visible.revision()).is_some() && !document.is_empty() && !is_repeat
+            {
                 self.record_push(&visible);
             }
             return Ok(Some(Update { message, document, permit }));
@@ -310,7 +326,8 @@ impl<F: Feed> Watch<F> {
         let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
         let version = served.release.version;
         let Some((message, document)) = next else { return tracked.unchanged(version) };
-        F::ask_for_report(message, tracked.sent(delivery(visible, version), !document.is_empty()));
+        let has_document = !document.is_empty() || served.release.size_bytes == 0;
+        F::ask_for_report(message, tracked.sent(delivery(visible, version), has_document));
         tracked.set_unread(!document.is_empty());
     }
 

@@ -5,52 +5,38 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
-use axum::http::HeaderMap;
-use meridian_model::{EnvironmentRef, Version};
-use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
-use meridian_proto::relay::{LocalStream, ReportClientsRequest, TrialCounts, TrialQuestion, VersionUptake};
+use meridian_model::{EnvironmentRef, Name, Version};
+use meridian_proto::relay::{
+    self, LocalStream, Rejection, ReportClientsRequest, TrialCounts, TrialQuestion, VersionUptake,
+};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
+use super::client_id::ClientId;
 use super::history::WINDOW_MS;
-use super::ledger::{Ledger, StreamId};
-use super::local::{self, MAX_LOCAL_CLIENTS};
+use super::ledger::Ledger;
 use super::poller::Poll;
-use super::record::{ClientRecord, Delivery, Report, SUDDEN_MS, Stream};
-use super::refused::Addresses;
+use super::record::{ClientRecord, Delivery, Origin, Report, Reporting, SUDDEN_MS, Stream};
+use super::roll_call::roll_call;
+use super::roster::{REFUSED_MS, Refused, Room, Roster};
+use super::{local, progress};
 use crate::millis;
 
-/// The clients of an environment that are asked for reports. Further ones count when a version is sent.
-const MAX_REPORTERS: u32 = 1_000;
+mod tracked;
 
-/// Spreads the reports of [`MAX_REPORTERS`] over ten seconds.
-const REPORT_SPACING_MS: u32 = 10;
+pub use tracked::TrackedStream;
+
+/// Keys that share a slot with a refused one only take a lock in vain.
+const REFUSAL_SLOTS: usize = 1_024;
 
 /// Further pollers are not counted. Silent ones make room.
 pub(crate) const MAX_POLLERS: usize = 100_000;
 
 /// Above this many keys, those without clients lose their history.
 const MAX_KEYS: usize = 16_384;
-
-/// How a client that reports introduces itself. Other clients have the id 0.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ClientId {
-    pub id: u64,
-    pub is_reconnect: bool,
-    /// Above 0 for the client of an agent, of which the node hears late.
-    pub age_ms: u64,
-}
-
-impl ClientId {
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
-        let id = headers.get(CLIENT_ID_METADATA).and_then(|id| id.to_str().ok()?.parse().ok());
-        let is_reconnect = headers.get(RECONNECT_METADATA).is_some_and(|value| value == "true");
-        Self { id: id.unwrap_or(0), is_reconnect, age_ms: 0 }
-    }
-}
 
 /// An SDK key whose clients count.
 #[derive(Clone, Copy)]
@@ -75,6 +61,10 @@ pub struct Clients {
     serial: AtomicU64,
     streams: AtomicU64,
     pollers: AtomicUsize,
+    /// The entries of all rosters.
+    entries: Arc<AtomicUsize>,
+    /// Until when a key of this slot has refused clients, or 0. The requests of other keys take no lock.
+    refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
 }
@@ -84,6 +74,7 @@ struct Index {
     /// Bounded by the keys of the cluster. A hash map, because every poll looks here.
     keys: foldhash::HashMap<u64, Arc<Key>>,
     environments: BTreeMap<EnvironmentRef, Environment>,
+    rooms: BTreeMap<Name, Arc<Room>>,
 }
 
 impl Index {
@@ -121,10 +112,39 @@ struct Environment {
     neighbours: Mutex<Option<((Version, bool), u32)>>,
 }
 
-struct Key {
-    ledger: Mutex<Ledger>,
+pub(super) struct Key {
+    pub(super) ledger: Mutex<Ledger>,
     /// Those of the environment.
     reporters: Arc<AtomicU32>,
+    /// Spares the search for rejections the streams of most keys.
+    may_have_rejections: AtomicBool,
+}
+
+impl Key {
+    fn report(&self, stream: &mut Stream, report: Report<'_>) {
+        stream.report(report);
+        if stream.rejected.is_some() {
+            self.may_have_rejections.store(true, Relaxed);
+        }
+    }
+
+    /// Adds the clients that reject the served version, and those that have ended with that.
+    fn add_rejections(&self, sum: &mut Rejection) {
+        let ledger = self.ledger.lock();
+        if !self.may_have_rejections.swap(false, Relaxed) {
+            return;
+        }
+        let mut add = |stream: &Stream| {
+            let Some(reason) = stream.rejected.as_deref() else { return };
+            self.may_have_rejections.store(true, Relaxed);
+            if stream.record.sent == sum.version {
+                sum.clients += 1;
+                reason.clone_into(&mut sum.reason);
+            }
+        };
+        ledger.departed.iter().for_each(|departed| add(&departed.stream));
+        ledger.streams.values().for_each(|(_, stream)| add(&stream.lock()));
+    }
 }
 
 impl Default for Clients {
@@ -136,8 +156,9 @@ impl Default for Clients {
 
 impl Clients {
     pub fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let (index, serial, streams, pollers, ended) = Default::default();
-        Self { clock: Box::new(clock), index, serial, streams, pollers, ended }
+        let (index, serial, streams, pollers, entries, ended) = Default::default();
+        let refused_until = Box::new([const { AtomicU64::new(0) }; REFUSAL_SLOTS]);
+        Self { clock: Box::new(clock), index, serial, streams, pollers, entries, refused_until, ended }
     }
 
     pub fn uptime_ms(&self) -> u64 {
@@ -148,27 +169,41 @@ impl Clients {
         self.streams.load(Relaxed)
     }
 
+    pub(super) fn next_serial(&self) -> u64 {
+        self.serial.fetch_add(1, Relaxed)
+    }
+
     /// Registers a stream that begins while this version is served.
     pub fn open(
         self: &Arc<Self>,
         counted: Counted<'_>,
         address: Option<IpAddr>,
-        ClientId { id, is_reconnect, age_ms }: ClientId,
+        client: ClientId,
+        version: Version,
+    ) -> TrackedStream {
+        self.open_from(Origin::Direct { name: client.name }, counted, address, client, version)
+    }
+
+    pub(super) fn open_from(
+        self: &Arc<Self>,
+        origin: Origin,
+        counted: Counted<'_>,
+        address: Option<IpAddr>,
+        ClientId { id, promises_reports, is_reconnect, age_ms, .. }: ClientId,
         version: Version,
     ) -> TrackedStream {
         let key = self.key(counted);
-        let one_more = |reporters| (id != 0 && reporters < MAX_REPORTERS).then_some(reporters + 1);
-        let rank = key.reporters.fetch_update(Relaxed, Relaxed, one_more).map_or(0, |others| others + 1);
+        key.reporters.fetch_add(u32::from(id != 0), Relaxed);
         let record = ClientRecord {
             began: self.uptime_ms().saturating_sub(age_ms),
             address,
             is_reconnect,
             ..ClientRecord::default()
         };
-        let place = (id, self.serial.fetch_add(1, Relaxed));
+        let place = (id, self.next_serial());
         let mut ledger = key.ledger.lock();
         ledger.legacy.opened(version);
-        let stream = ledger.open(place, Stream::new(record, rank * REPORT_SPACING_MS));
+        let stream = ledger.open(place, Stream::new(record, origin, Reporting::of(id, promises_reports)));
         drop(ledger);
         self.streams.fetch_add(1, Relaxed);
         TrackedStream {
@@ -178,6 +213,7 @@ impl Clients {
             place,
             opened_on: version,
             is_ended_by_node: false,
+            is_lost: false,
             ended_ms_ago: 0,
         }
     }
@@ -188,7 +224,7 @@ impl Clients {
             && let Some(key) = self.index.read().keys.get(&key)
             && let Some(stream) = key.ledger.lock().stream_of(client_id)
         {
-            stream.lock().report(report);
+            key.report(&mut stream.lock(), report);
             return true;
         }
         false
@@ -219,15 +255,45 @@ impl Clients {
         }
     }
 
-    fn key(&self, counted: Counted<'_>) -> Arc<Key> {
+    pub fn refused(&self, counted: Counted<'_>, address: IpAddr, what: Refused) {
+        let now = self.uptime_ms();
+        self.refusal_slot(counted.id).store(now + REFUSED_MS, Relaxed);
+        self.key(counted).ledger.lock().roster.refused(address, what, now);
+    }
+
+    /// False if the key has no refused client.
+    #[inline]
+    pub(super) fn may_have_refused(&self, key: u64) -> bool {
+        self.refusal_slot(key).load(Relaxed) != 0
+    }
+
+    /// An id is a part of a hash.
+    fn refusal_slot(&self, key: u64) -> &AtomicU64 {
+        &self.refused_until[key as usize % REFUSAL_SLOTS]
+    }
+
+    /// Records that an address gets this version, in case it was refused before.
+    pub fn admitted(&self, key: u64, address: IpAddr, version: Version) {
+        if let Some(key) = self.index.read().keys.get(&key) {
+            key.ledger.lock().roster.admitted(address, version);
+        }
+    }
+
+    pub(super) fn key(&self, counted: Counted<'_>) -> Arc<Key> {
         if let Some(key) = self.index.read().keys.get(&counted.id) {
             return key.clone();
         }
         let index = &mut *self.index.write();
         let environment = index.environments.entry(counted.at.clone()).or_default();
         let key = index.keys.entry(counted.id).or_insert_with(|| {
-            let ledger = Ledger::new(counted.is_canary, self.uptime_ms());
-            Arc::new(Key { ledger: Mutex::new(ledger), reporters: environment.reporters.clone() })
+            let room = index.rooms.entry(counted.at.project.clone());
+            let room = room.or_insert_with(|| Arc::new(Room::within(self.entries.clone())));
+            let ledger = Ledger::new(counted.is_canary, Roster::new(room.clone()), self.uptime_ms());
+            Arc::new(Key {
+                ledger: Mutex::new(ledger),
+                reporters: environment.reporters.clone(),
+                may_have_rejections: AtomicBool::new(false),
+            })
         });
         environment.keys.insert(counted.id, key.clone());
         key.clone()
@@ -236,6 +302,10 @@ impl Clients {
     /// Ends silent pollers, and frees what has become useless. `running` gives an environment's rollout, and
     /// must not be older than its call.
     pub fn sweep(&self, running: impl Fn(&EnvironmentRef) -> Option<Version>) {
+        let now = self.uptime_ms();
+        for slot in self.refused_until.iter().filter(|slot| slot.load(Relaxed) != 0) {
+            _ = slot.fetch_update(Relaxed, Relaxed, |until| (until <= now).then_some(0));
+        }
         let mut unused = Vec::new();
         let index = self.index.read();
         for (at, environment) in &index.environments {
@@ -244,7 +314,7 @@ impl Clients {
                 let now = self.uptime_ms();
                 self.pollers.fetch_sub(ledger.expire(now), Relaxed);
                 ledger.forget(running(at), now);
-                if ledger.is_idle()
+                if ledger.is_idle(now)
                     && (!ledger.has_history(now) || index.keys.len() - unused.len() > MAX_KEYS)
                 {
                     unused.push((at.clone(), *id));
@@ -255,7 +325,7 @@ impl Clients {
         for (at, id) in unused {
             let index = &mut *self.index.write();
             // A request may have taken the key meanwhile. The index itself has two references.
-            let is_unused = |key: &Arc<Key>| Arc::strong_count(key) == 2 && key.ledger.lock().is_idle();
+            let is_unused = |key: &Arc<Key>| Arc::strong_count(key) == 2 && key.ledger.lock().is_idle(now);
             let Some(environment) = index.environments.get_mut(&at) else { continue };
             if index.keys.get(&id).is_some_and(is_unused) {
                 index.keys.remove(&id);
@@ -263,6 +333,7 @@ impl Clients {
             }
             if environment.keys.is_empty() {
                 index.environments.remove(&at);
+                index.rooms.retain(|_, room| Arc::strong_count(room) > 1);
             }
         }
     }
@@ -288,6 +359,26 @@ impl Clients {
         report
     }
 
+    /// Like [`Self::local`], with what the agent knows about the version that it serves.
+    pub fn local_with(
+        &self,
+        at: &EnvironmentRef,
+        serves: Version,
+        since_ms: u64,
+        boot: u64,
+    ) -> ReportClientsRequest {
+        let mut report = ReportClientsRequest { serves: Some(serves), ..self.local(since_ms, boot) };
+        for key in self.index.read().keys.values() {
+            local::add_unlisted(&mut report, &key.ledger.lock(), serves);
+        }
+        let mut counts = self.roster(at, serves);
+        let missing = roll_call(&mut [(0, &mut counts)], serves);
+        report.has_unlisted_laggard |= missing.iter().any(|client| client.client_count() > 0)
+            || counts.roster.is_some_and(|roster| roster.has_overflowed);
+        report.has_unlisted |= report.has_unlisted_laggard;
+        report
+    }
+
     /// The streams that are 10 minutes old, in environments without a rollout.
     pub fn neighbours(&self, has_rollout: impl Fn(&EnvironmentRef) -> bool) -> u32 {
         let now = self.uptime_ms();
@@ -298,29 +389,39 @@ impl Clients {
         index.calm_keys(has_rollout).map(lasting).sum::<usize>() as u32
     }
 
-    /// How far a version has come.
-    pub fn progress(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
-        let mut sum = VersionUptake::default();
+    /// How far a version has come among the clients that this node serves.
+    pub(super) fn progress(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
+        self.count(VersionUptake::default(), at, version)
+    }
+
+    /// How far a version has come, with the lists for a roll call.
+    pub fn roster(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
+        self.count(
+            VersionUptake { roster: Some(relay::Roster::default()), ..VersionUptake::default() },
+            at,
+            version,
+        )
+    }
+
+    fn count(&self, mut sum: VersionUptake, at: &EnvironmentRef, version: Version) -> VersionUptake {
         for (id, key) in self.index.read().environments.get(at).iter().flat_map(|it| &it.keys) {
             let ledger = key.ledger.lock();
             let now = self.uptime_ms();
             ledger.legacy.add_key(&mut sum, *id, version, now);
-            ledger.add_progress(&mut sum, *id, version, now);
+            progress::add_key(&mut sum, &ledger, *id, version, now);
         }
         sum
     }
 
-    /// The keys and addresses that [`Self::progress`] counts.
-    pub(super) fn addresses(&self, at: &EnvironmentRef) -> Addresses {
-        let mut addresses = Addresses::default();
-        for (id, key) in self.index.read().environments.get(at).iter().flat_map(|it| &it.keys) {
-            let ledger = key.ledger.lock();
-            let pollers = ledger.present_pollers().filter_map(|poller| poller.record.address);
-            addresses.pollers.extend(pollers.map(|address| (*id, address)));
-            let streams = ledger.streams.values().filter_map(|(_, stream)| stream.lock().record.address);
-            addresses.streams.extend(streams.map(|address| (*id, address)));
-        }
-        addresses
+    /// The environments whose clients reject the version that `served` names.
+    pub(super) fn rejections(&self, served: impl Fn(&EnvironmentRef) -> Option<Version>) -> Vec<Rejection> {
+        let index = self.index.read();
+        let rejections = index.environments.iter().filter_map(|(at, environment)| {
+            let mut sum = Rejection { version: served(at)?, ..Rejection::default() };
+            environment.keys.values().for_each(|key| key.add_rejections(&mut sum));
+            (sum.clients > 0).then(|| Rejection { environment: at.to_string(), ..sum })
+        });
+        rejections.collect()
     }
 
     /// What the clients of each key do during a rollout.
@@ -376,64 +477,5 @@ impl Clients {
             }
         }
         trial
-    }
-}
-
-/// Counts a stream until dropped.
-pub struct TrackedStream {
-    clients: Arc<Clients>,
-    key: Arc<Key>,
-    stream: Arc<Mutex<Stream>>,
-    place: StreamId,
-    opened_on: Version,
-    pub is_ended_by_node: bool,
-    /// As [`ClientId::age_ms`].
-    pub(crate) ended_ms_ago: u64,
-}
-
-impl TrackedStream {
-    /// Records that the client needs no message for this version.
-    pub(crate) fn unchanged(&self, version: Version) {
-        self.stream.lock().record.sent = version;
-    }
-
-    pub(crate) fn set_unread(&self, is_unread: bool) {
-        self.stream.lock().is_unread = is_unread;
-    }
-
-    pub fn report(&self, report: Report<'_>) {
-        self.stream.lock().report(report);
-    }
-
-    /// Records a message, and returns its `report_within_ms`.
-    pub fn sent(&self, delivery: Delivery, has_document: bool) -> u32 {
-        // Only a rollout needs the time, so other pushes do not read the clock.
-        let now = delivery.rollout.map_or(0, |_| self.clients.uptime_ms());
-        self.stream.lock().send(delivery, has_document, now)
-    }
-}
-
-impl Drop for TrackedStream {
-    fn drop(&mut self) {
-        let mut ledger = self.key.ledger.lock();
-        let mut stream = std::mem::take(&mut *self.stream.lock());
-        // A client may read a document and end before the node notices that it has.
-        stream.is_unread = false;
-        let now = self.clients.uptime_ms().saturating_sub(self.ended_ms_ago).max(stream.record.began);
-        self.clients.streams.fetch_sub(1, Relaxed);
-        self.key.reporters.fetch_sub(u32::from(stream.report_within_ms > 0), Relaxed);
-        if let Some(ended) = self.clients.ended.get() {
-            let mut ended = ended.lock();
-            if ended.len() == MAX_LOCAL_CLIENTS {
-                ended.pop_front();
-            }
-            ended.push_back(LocalStream {
-                is_cut: self.is_ended_by_node,
-                ended_ms: now,
-                ..local::describe(self.place, &stream)
-            });
-        }
-        ledger.legacy.closed(&stream, self.opened_on, self.is_ended_by_node, now);
-        ledger.close(self.place, stream, self.is_ended_by_node, now);
     }
 }

@@ -14,6 +14,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::covers;
+use super::progress::fit_roster;
 use crate::counters::Table;
 use crate::millis;
 
@@ -90,6 +91,7 @@ impl Edges {
             if let Some(traffic) = &mut edge.traffic {
                 traffic.keys.retain(|key| key.environment.is_empty() || covers(scope, &key.environment));
             }
+            edge.rejections.retain(|rejection| covers(scope, &rejection.environment));
             self.keep(edge);
         }
         self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
@@ -122,6 +124,12 @@ impl Edges {
             edge.versions.retain(|it| is_present && it.question.as_ref().is_some_and(is_asked));
         }
         edges
+    }
+
+    /// The clients that reject a served version, behind the edges that report to this node now.
+    pub(super) fn rejecting_clients(&self) -> u64 {
+        let current = self.reports.values().filter(|report| report.age_ms() < millis(QUESTION_LIFETIME));
+        current.flat_map(|report| &report.edge.rejections).map(|it| u64::from(it.clients)).sum()
     }
 
     /// Forgets the edges that are beyond a bound or replaced, and returns the others.
@@ -179,10 +187,11 @@ impl Edges {
     }
 }
 
-/// Drops an edge's traffic if half of the room is used, because rollouts need the counts of all edges.
+/// Drops an edge's traffic and the lists of its rosters if half of the room is used, because rollouts need the counts of all edges.
 pub(super) fn make_room(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
     if used_bytes > max_bytes / 2 {
         edge.traffic = None;
+        edge.versions.iter_mut().for_each(|counts| fit_roster(counts, &mut 0));
     }
 }
 

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use meridian_model::Version;
-use meridian_proto::relay::{Baseline, KeyCounts, LaggingClient, TrialQuestion, VersionUptake};
+use meridian_proto::relay::{Baseline, KeyCounts, TrialQuestion};
 use parking_lot::Mutex;
 
 use super::history::{History, ShortLives, WINDOW_MS};
 use super::legacy::Legacy;
 use super::poller::{Poll, Poller, Polling};
-use super::record::{ClientRecord, Delivery, Exposure, SUDDEN_MS, Stream};
+use super::record::{AgentRecord, ClientRecord, Delivery, Exposure, Origin, Reporting, SUDDEN_MS, Stream};
+use super::roster::{Ended, Ending, Roster};
 
 /// Further pollers of a key are not counted.
 pub(crate) const MAX_POLLERS_PER_KEY: usize = 1_000;
@@ -23,9 +24,6 @@ const MAX_REJECTIONS: usize = 1_000;
 
 /// Bounds the hung or rejecting clients of a key that count without a stream.
 const MAX_DEPARTED: usize = 100;
-
-/// The laggards that a node names for one version.
-const MAX_LAGGARDS: usize = 5;
 
 /// A client of this age is established, and its loss needs a replacement.
 const ESTABLISHED_MS: u64 = 60_000;
@@ -43,7 +41,10 @@ pub(super) struct Ledger {
     pub(super) streams: BTreeMap<StreamId, (u64, Arc<Mutex<Stream>>)>,
     pub(super) pollers: BTreeMap<u64, Poller>,
     pub(super) legacy: Legacy,
-    departed: VecDeque<Departed>,
+    /// By serial number.
+    pub(super) agents: BTreeMap<u64, AgentRecord>,
+    pub(super) roster: Roster,
+    pub(super) departed: VecDeque<Departed>,
     /// When the node first saw the key.
     since: u64,
     pub(super) history: History,
@@ -54,11 +55,13 @@ pub(super) struct Ledger {
     has_single_fetches_until: u64,
 }
 
-/// A client that hung or rejected its version, and whose stream has ended.
-struct Departed {
+/// A client that hung or rejected its version, and whose stream has ended. It is evidence against that version.
+pub(super) struct Departed {
     at: u64,
-    id: u64,
-    stream: Stream,
+    pub(super) id: u64,
+    pub(super) stream: Stream,
+    /// Otherwise the roster lists it as absent.
+    pub(super) has_left: bool,
 }
 
 /// What has happened since a rollout, or one of its stages, began.
@@ -83,12 +86,15 @@ struct Control {
 }
 
 impl Ledger {
-    pub(super) fn new(is_canary: bool, now: u64) -> Self {
-        Self { is_canary, since: now, ..Self::default() }
+    pub(super) fn new(is_canary: bool, roster: Roster, now: u64) -> Self {
+        Self { is_canary, roster, since: now, ..Self::default() }
     }
 
     pub(super) fn open(&mut self, place: StreamId, stream: Stream) -> Arc<Mutex<Stream>> {
         self.departed.retain(|departed| departed.id != place.0);
+        if let Origin::Direct { .. } = stream.origin {
+            self.roster.opened(stream.visit());
+        }
         let began = stream.record.began;
         let stream = Arc::new(Mutex::new(stream));
         self.streams.insert(place, (began, stream.clone()));
@@ -100,9 +106,21 @@ impl Ledger {
         self.streams.range((id, 0)..=(id, u64::MAX)).next_back().map(|(_, (_, stream))| stream)
     }
 
+    /// Whether the client has opened a newer stream, which gets its reports.
+    pub(super) fn is_replaced(&self, (id, serial): StreamId) -> bool {
+        id != 0 && self.streams.range((id, serial + 1)..=(id, u64::MAX)).next().is_some()
+    }
+
     /// A stream that the node has cut is neither a failure nor a short life.
-    pub(super) fn close(&mut self, place: StreamId, stream: Stream, is_cut: bool, now: u64) {
+    pub(super) fn close(&mut self, place: StreamId, stream: Stream, ending: Ending, now: u64) {
         self.streams.remove(&place);
+        // An agent keeps the roster of its own streams.
+        if let Origin::Direct { .. } = stream.origin {
+            let has = if stream.reporting == Reporting::Always { stream.has() } else { 0 };
+            self.roster
+                .closed(place.1, Ended { visit: stream.visit(), at: now, ending, has, agent_streams: None });
+        }
+        let is_cut = ending == Ending::SentAway;
         let has_hung = stream.is_overdue(now);
         if stream.is_left_out() {
             return;
@@ -114,7 +132,12 @@ impl Ledger {
             if self.departed.len() == MAX_DEPARTED {
                 self.departed.pop_front();
             }
-            self.departed.push_back(Departed { at: now, id: place.0, stream });
+            self.departed.push_back(Departed {
+                at: now,
+                id: place.0,
+                stream,
+                has_left: ending == Ending::Left,
+            });
         }
     }
 
@@ -161,7 +184,7 @@ impl Ledger {
     /// Ends the silent pollers, and forgets what is old. Returns the number of pollers that it has removed.
     pub(super) fn expire(&mut self, now: u64) -> usize {
         let count = self.pollers.len();
-        let is_crowded = now < self.crowded_until;
+        let is_crowded = self.is_crowded(now);
         let mut silent = Vec::new();
         self.pollers.retain(|_, poller| {
             if poller.state != Polling::Ended && now >= poller.ends_at() {
@@ -181,11 +204,17 @@ impl Ledger {
         self.trial.take_if(|trial| Some(trial.rollout) != running);
         self.history.expire(now);
         self.restarts.expire(now);
+        self.roster.expire(now);
     }
 
-    /// Whether no count of a running rollout needs it.
-    pub(super) fn is_idle(&self) -> bool {
-        self.streams.is_empty() && self.pollers.is_empty() && self.trial.is_none()
+    /// Whether no count needs it.
+    pub(super) fn is_idle(&self, now: u64) -> bool {
+        let has_clients = !self.streams.is_empty() || !self.pollers.is_empty() || !self.agents.is_empty();
+        !has_clients && self.roster.is_empty(now) && self.trial.is_none()
+    }
+
+    pub(super) fn is_crowded(&self, now: u64) -> bool {
+        now < self.crowded_until
     }
 
     pub(super) fn has_history(&self, now: u64) -> bool {
@@ -302,7 +331,7 @@ impl Ledger {
             rounds: trial.short.rounds(now),
             restarts: if is_restarting { trial.restarts.recent(now) } else { 0 },
             worst_restarts: restarts_before.into_iter().max().unwrap_or(0),
-            is_crowded: now < self.crowded_until,
+            is_crowded: self.is_crowded(now),
             has_single_fetches: now < self.has_single_fetches_until,
             ..KeyCounts::default()
         };
@@ -322,7 +351,7 @@ impl Ledger {
             counts.present += 1;
             counts.settled += u32::from(has_lasted);
             counts.interrupted += u32::from(has_come_back(&stream.record, exposure));
-            let owes = stream.asked_at.is_some() && (has_lasted || stream.obstacle.is_some());
+            let owes = stream.owes_report && (has_lasted || stream.obstacle.is_some());
             object(&mut counts, *id, &stream, exposure, owes || stream.is_overdue(now));
         }
         for Departed { id, stream, .. } in &self.departed {
@@ -346,33 +375,6 @@ impl Ledger {
             counts.interrupted += u32::from(has_come_back(&poller.record, exposure));
         }
         KeyCounts { baseline: Some(baseline), ..counts }
-    }
-
-    /// Adds how many clients have a version, and names some that lack it.
-    pub(super) fn add_progress(&self, sum: &mut VersionUptake, key: u64, version: Version, now: u64) {
-        let mut add = |id: u64, stream: &Stream, disconnected: bool| {
-            let is_updated = stream.has_read() >= version;
-            let obstacle =
-                stream.obstacle.as_deref().or(stream.is_unread.then_some("it does not read its stream"));
-            Legacy::add_stream(sum, id, stream, version);
-            add_client(sum, is_updated, || LaggingClient {
-                unreported_ms: stream.asked_at.map(|at| now.saturating_sub(at)),
-                rejected: stream.rejection(version).map(str::to_owned),
-                obstacle: obstacle.unwrap_or_default().to_owned(),
-                disconnected,
-                has: stream.has_read(),
-                ..laggard(&stream.record, key)
-            });
-        };
-        for departed in self.departed.iter().filter(|departed| departed.stream.record.sent == version) {
-            add(departed.id, &departed.stream, true);
-        }
-        for ((id, _), (_, stream)) in &self.streams {
-            add(*id, &stream.lock(), false);
-        }
-        for poller in self.present_pollers() {
-            add_client(sum, poller.record.sent >= version, || laggard(&poller.record, key));
-        }
     }
 }
 
@@ -405,24 +407,5 @@ fn object(counts: &mut KeyCounts, id: u64, stream: &Stream, exposure: Exposure, 
     counts.unconfirmed += u32::from(is_unconfirmed);
     if let Some(obstacle) = stream.obstacle.as_deref() {
         obstacle.clone_into(&mut counts.obstacle);
-    }
-}
-
-fn laggard(record: &ClientRecord, key: u64) -> LaggingClient {
-    let address = record.address.map(|address| address.to_string()).unwrap_or_default();
-    LaggingClient { address, key, has: record.sent, ..LaggingClient::default() }
-}
-
-/// Keeps the laggards that reject the version first.
-pub(super) fn add_client(sum: &mut VersionUptake, is_updated: bool, laggard: impl FnOnce() -> LaggingClient) {
-    sum.clients += 1;
-    sum.updated += u32::from(is_updated);
-    let rejecting = sum.laggards.iter().take_while(|laggard| laggard.rejected.is_some()).count();
-    let has_room = sum.laggards.len() < MAX_LAGGARDS || rejecting < sum.rejected_by.len().min(MAX_LAGGARDS);
-    if !is_updated && has_room {
-        let laggard = laggard();
-        let rank = if laggard.rejected.is_some() { rejecting } else { sum.laggards.len() };
-        sum.laggards.insert(rank, laggard);
-        sum.laggards.truncate(MAX_LAGGARDS);
     }
 }

@@ -49,7 +49,7 @@ impl Legacy {
     }
 
     pub(super) fn add_stream(sum: &mut VersionUptake, id: u64, stream: &Stream, version: Version) {
-        let is_reporter = stream.report_within_ms > 0;
+        let is_reporter = id != 0;
         let rejects = stream.rejection(version).is_some();
         sum.idle_ms = Some(0);
         sum.delivered |= stream.record.sent >= version;

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::FreshnessProver;
+use meridian_model::Version;
 use meridian_proto::relay::{LocalStream, ReportClientsRequest};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::ledger::{Ledger, StreamId};
-use super::record::Stream;
+use super::record::{Reporting, Standing, Stream};
 use super::{REPORT_TIMEOUT, Uptake};
 
 /// The clients of one pod or machine. It bounds what one stream with an SDK key can make a node count.
@@ -22,7 +23,7 @@ pub(crate) const MAX_LOCAL_CLIENTS: usize = 16;
 /// A change is reported within this time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// An unchanged report is repeated, because the upstream forgets the clients when the agent's stream ends.
+/// An unchanged report is repeated, because the upstream takes an agent without reports for a silent one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Uptake {
@@ -37,13 +38,14 @@ impl Uptake {
         let reporting = async {
             loop {
                 ticks.tick().await;
-                let mut report = self.clients.local(arrived.at_ms, self.boot);
+                let mut report = self.local_report(arrived.at_ms);
                 for stream in report.open.iter_mut().chain(&mut report.ended) {
                     stream.is_reconnect |= stream.serial < arrived.next_serial;
                 }
-                let endpoint = upstream.endpoint();
-                let is_known = report.open == arrived.open
-                    && (report.open.is_empty() || (endpoint == arrived.endpoint && !arrived.is_due()));
+                let stream_number = upstream.stream_number();
+                let is_known = arrived.says_the_same(&report)
+                    && stream_number == arrived.stream_number
+                    && !arrived.is_due();
                 if is_known && report.ended.is_empty() && report.polls.is_empty() {
                     continue;
                 }
@@ -52,23 +54,32 @@ impl Uptake {
                     let serials = report.open.iter().chain(&report.ended).map(|stream| stream.serial + 1);
                     arrived = Arrived {
                         next_serial: serials.fold(arrived.next_serial, u64::max),
-                        open: report.open,
-                        endpoint,
+                        stream_number,
                         at: Some(Instant::now()),
                         at_ms: report.now_ms,
+                        report,
                     };
                 }
             }
         };
         stopping.run_until_cancelled(reporting).await.unwrap_or(Ok(()))
     }
+
+    fn local_report(&self, since_ms: u64) -> ReportClientsRequest {
+        let view = self.catalog.view();
+        let served = view.directory.environments().find_map(|(at, _)| Some((at, view.served(at)?)));
+        match served {
+            Some((at, served)) => self.clients.local_with(at, served.release.version, since_ms, self.boot),
+            None => ReportClientsRequest { serves: Some(0), ..self.clients.local(since_ms, self.boot) },
+        }
+    }
 }
 
 /// The last report that the upstream has taken.
 #[derive(Default)]
 struct Arrived {
-    open: Vec<LocalStream>,
-    endpoint: Option<meridian_client::Endpoint>,
+    report: ReportClientsRequest,
+    stream_number: Option<u64>,
     at: Option<Instant>,
     at_ms: u64,
     /// Streams below it are known to an upstream, so another upstream must not take them for new processes.
@@ -76,6 +87,11 @@ struct Arrived {
 }
 
 impl Arrived {
+    fn says_the_same(&self, new: &ReportClientsRequest) -> bool {
+        let state = |it: &ReportClientsRequest| (it.serves, it.has_unlisted, it.has_unlisted_laggard);
+        self.report.open == new.open && state(&self.report) == state(new)
+    }
+
     fn is_due(&self) -> bool {
         self.at.is_none_or(|at| at.elapsed() >= REPEAT_INTERVAL)
     }
@@ -83,10 +99,11 @@ impl Arrived {
 
 /// Adds the oldest clients of a key, so that a newcomer never pushes out a client that would then seem to have ended.
 pub(super) fn add_clients(report: &mut ReportClientsRequest, ledger: &Ledger, since_ms: u64, boot: u64) {
-    let mut streams = Vec::from_iter(&ledger.streams);
+    let mut streams = Vec::from_iter(ledger.streams.iter().filter(|(place, _)| !ledger.is_replaced(**place)));
     streams.sort_by_key(|((_, serial), _)| *serial);
     streams.truncate(MAX_LOCAL_CLIENTS);
-    report.open.extend(streams.into_iter().map(|(place, (_, stream))| describe(*place, &stream.lock())));
+    let now = report.now_ms;
+    report.open.extend(streams.into_iter().map(|(place, (_, stream))| describe(*place, &stream.lock(), now)));
 
     // Only those that have polled take a place, because the sessions of a crash loop would fill all.
     let mut pollers = Vec::from_iter(ledger.pollers.iter().filter(|(_, poller)| poller.heard >= since_ms));
@@ -98,14 +115,34 @@ pub(super) fn add_clients(report: &mut ReportClientsRequest, ledger: &Ledger, si
         .extend(pollers.into_iter().map(|(session, poller)| poller.describe(session ^ boot, since_ms)));
 }
 
-pub(super) fn describe((client_id, serial): StreamId, stream: &Stream) -> LocalStream {
+/// Tells of the streams and agents that the report has no place for.
+pub(super) fn add_unlisted(report: &mut ReportClientsRequest, ledger: &Ledger, serves: Version) {
+    let now = report.now_ms;
+    let streams =
+        ledger.streams.iter().filter(|((_, serial), _)| report.open.iter().all(|it| it.serial != *serial));
+    let streams = streams.filter(|(place, _)| !ledger.is_replaced(**place));
+    let streams = streams.map(|(_, (_, stream))| stream.lock().standing(serves, now));
+    for standing in streams.chain(ledger.agents.values().filter_map(|agent| agent.standing(serves, now))) {
+        report.has_unlisted = true;
+        report.has_unlisted_laggard |= standing == Standing::Lacks;
+    }
+}
+
+/// Whether a stream of an agent may lack this version.
+pub(super) fn lags(stream: &LocalStream, version: Version) -> bool {
+    stream.version < version || stream.owes_report || stream.is_unread || stream.rejected.is_some()
+}
+
+pub(super) fn describe((client_id, serial): StreamId, stream: &Stream, now: u64) -> LocalStream {
     LocalStream {
         serial,
         client_id,
         is_reconnect: stream.record.is_reconnect,
         version: stream.record.sent,
         has_document: stream.document == stream.record.sent,
-        owes_report: stream.asked_at.is_some(),
+        owes_report: stream.owes_report && !stream.is_mute(now),
+        has_reported: stream.reporting == Reporting::Always,
+        is_unread: stream.is_unread,
         rejected: stream.rejected.as_deref().map(str::to_owned),
         rejects_old_too: stream.rejects_old_too,
         obstacle: stream.obstacle.as_deref().map(str::to_owned),

@@ -1,16 +1,28 @@
-//! What a node knows of any client, and of a stream.
+//! What a node knows of any client, of a stream, and of an agent.
 //!
 //! All times are milliseconds since the node's start.
 
 use std::net::IpAddr;
 
 use meridian_model::Version;
+use meridian_proto::relay::LaggingClient;
+
+use super::roster::Visit;
 
 /// A client that ends within this time of getting a version has failed. A confirmation may be as late.
 pub const SUDDEN_MS: u64 = 15_000;
 
+/// A client that has never reported, and is this late outside a rollout, is taken for one that does not report.
+const FIRST_REPORT_MS: u64 = 3_000;
+
+/// An agent that has clients names them within this time.
+const FIRST_AGENT_REPORT_MS: u64 = 7_000;
+
+/// An agent's pollers stand for it for this long after a poll.
+const AGENT_POLL_MS: u64 = 60_000;
+
 /// Fits into the reason of a revert, beside key and region.
-const MAX_REASON_BYTES: usize = 128;
+pub(super) const MAX_REASON_BYTES: usize = 128;
 
 /// What a client is served.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,17 +69,61 @@ impl ClientRecord {
     }
 }
 
-/// A client has a version once it was sent, or, if the node asked for a report, once that report came.
+/// What a node knows about a client and a version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    Lacks,
+    /// The client does not report.
+    Sent,
+    Reported,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Reporting {
+    #[default]
+    Never,
+    /// It has an id, and may report only in rollouts, or not at all.
+    Unproven,
+    /// It has promised reports, or has sent one.
+    Always,
+}
+
+impl Reporting {
+    pub(super) fn of(client_id: u64, is_sure: bool) -> Self {
+        match (client_id, is_sure) {
+            (0, _) => Self::Never,
+            (_, false) => Self::Unproven,
+            (_, true) => Self::Always,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    /// The name is 0 if the client has none.
+    Direct { name: u64 },
+    /// With the agent's serial number.
+    Agent(u64),
+}
+
+impl Default for Origin {
+    fn default() -> Self {
+        Self::Direct { name: 0 }
+    }
+}
+
 #[derive(Clone, Default)]
 pub(super) struct Stream {
     pub(super) record: ClientRecord,
-    /// 0: the node asks it for no reports.
-    pub(super) report_within_ms: u32,
+    pub(super) origin: Origin,
+    pub(super) reporting: Reporting,
+    report_within_ms: u32,
     /// The version of its document, if known. Lower than `sent` if its payload has stayed the same.
     pub(super) document: Version,
     /// What it had before that document.
     had: Version,
-    pub(super) asked_at: Option<u64>,
+    pub(super) sent_at: u64,
+    pub(super) owes_report: bool,
     pub(super) rejected: Option<Box<str>>,
     /// Why it cannot confirm the version, such as a full disk.
     pub(super) obstacle: Option<Box<str>>,
@@ -83,17 +139,46 @@ pub(super) struct Stream {
 #[derive(Clone, Copy)]
 pub enum Report<'a> {
     Applied(Version),
-    Rejected { version: Version, reason: &'a str, old_too: bool },
+    /// Like `Applied`, and it ends a rejection. A plain confirmation does not, because reports can overtake each other.
+    Recovered(Version),
+    Rejected {
+        version: Version,
+        reason: &'a str,
+        old_too: bool,
+    },
     Obstacle(&'a str),
 }
 
 impl Stream {
-    pub(super) fn new(record: ClientRecord, report_within_ms: u32) -> Self {
-        Self { record, report_within_ms, ..Self::default() }
+    pub(super) fn new(record: ClientRecord, origin: Origin, reporting: Reporting) -> Self {
+        Self { record, origin, reporting, ..Self::default() }
+    }
+
+    pub(super) fn visit(&self) -> Visit {
+        let name = match self.origin {
+            Origin::Direct { name } => name,
+            Origin::Agent(_) => 0,
+        };
+        Visit { name, address: self.record.address, began: self.record.began }
+    }
+
+    /// The one meaning of "has": a client that reports has a version when it has reported it.
+    pub(super) fn standing(&self, version: Version, now: u64) -> Standing {
+        let has = if self.is_mute(now) && !self.is_unread { self.record.sent } else { self.has_read() };
+        match self.reporting {
+            _ if has < version => Standing::Lacks,
+            Reporting::Always => Standing::Reported,
+            Reporting::Never | Reporting::Unproven => Standing::Sent,
+        }
+    }
+
+    /// Whether the node has stopped waiting for its first report.
+    pub(super) fn is_mute(&self, now: u64) -> bool {
+        self.reporting == Reporting::Unproven && !self.is_from_rollout && self.is_late(FIRST_REPORT_MS, now)
     }
 
     pub(super) fn has(&self) -> Version {
-        if self.asked_at.is_some() || self.rejected.is_some() { self.had } else { self.record.sent }
+        if self.owes_report || self.rejected.is_some() { self.had } else { self.record.sent }
     }
 
     /// Like [`Self::has`], without a document that a hung client has not read.
@@ -102,7 +187,7 @@ impl Stream {
     }
 
     /// Records a message, and returns its `report_within_ms`.
-    pub(super) fn send(&mut self, delivery: Delivery, has_document: bool, now: u64) -> u32 {
+    pub(super) fn send(&mut self, delivery: Delivery, has_document: bool, within_ms: u32, now: u64) -> u32 {
         if delivery.rollout.is_none_or(|rollout| self.record.exposure_to(rollout).is_none()) {
             // A document that a rollout brought and took away again is not the old version.
             self.rejects_old_too =
@@ -112,27 +197,37 @@ impl Stream {
         self.record.receive(delivery, now);
         self.is_from_rollout = delivery.rollout.is_some();
         self.document = if has_document { delivery.version } else { 0 };
-        self.asked_at = (self.is_from_rollout && self.report_within_ms > 0).then_some(now);
+        self.sent_at = now;
+        self.owes_report = self.reporting != Reporting::Never;
+        self.report_within_ms = if self.owes_report { within_ms } else { 0 };
         self.rejected = None;
         self.obstacle = None;
-        if self.is_from_rollout { self.report_within_ms } else { 0 }
+        self.report_within_ms
     }
 
     pub(super) fn report(&mut self, report: Report<'_>) {
         let shortened = |reason: &str| Box::from(&reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]);
+        self.reporting = Reporting::Always;
         match report {
-            Report::Obstacle(reason) => self.obstacle = self.asked_at.map(|_| shortened(reason)),
-            Report::Applied(version) | Report::Rejected { version, .. } if version < self.document => {}
+            Report::Obstacle(reason) => self.obstacle = self.owes_report.then(|| shortened(reason)),
+            Report::Applied(version) | Report::Recovered(version) if version < self.document => {
+                self.had = self.had.max(version)
+            }
+            Report::Rejected { version, .. } if version < self.document => {}
             // A client may bring a newer version from another region.
             Report::Rejected { version, reason, old_too } if version <= self.record.sent => {
-                self.asked_at = None;
+                self.owes_report = false;
                 self.obstacle = None;
                 self.document = version;
                 self.rejected = Some(shortened(reason));
                 self.rejects_old_too |= old_too;
             }
-            Report::Applied(_) | Report::Rejected { .. } => {
-                self.asked_at = None;
+            Report::Recovered(_) if self.rejected.is_some() => {
+                self.rejected = None;
+                self.rejects_old_too = false;
+            }
+            Report::Applied(_) | Report::Recovered(_) | Report::Rejected { .. } => {
+                self.owes_report = false;
                 self.obstacle = None;
             }
         }
@@ -145,10 +240,70 @@ impl Stream {
 
     /// A sick client counts only once it has accepted the version.
     pub(super) fn is_left_out(&self) -> bool {
-        self.rejects_old_too && (self.rejected.is_some() || self.asked_at.is_some())
+        self.rejects_old_too && (self.rejected.is_some() || self.owes_report)
     }
 
+    /// Whether a rollout has waited too long for its report.
     pub(super) fn is_overdue(&self, now: u64) -> bool {
-        self.asked_at.is_some_and(|at| now >= at + u64::from(self.report_within_ms) + SUDDEN_MS)
+        self.is_from_rollout && self.is_late(SUDDEN_MS, now)
+    }
+
+    fn is_late(&self, by_ms: u64, now: u64) -> bool {
+        self.owes_report && now >= self.sent_at + u64::from(self.report_within_ms) + by_ms
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct AgentRecord {
+    pub(super) visit: Visit,
+    pub(super) sent: Version,
+    /// Its last report, and the last one with a poll.
+    pub(super) heard_at: Option<u64>,
+    pub(super) polled_at: Option<u64>,
+    /// `None` if it has not told.
+    pub(super) serves: Option<Version>,
+    /// Those that this node counts.
+    pub(super) streams: u32,
+    pub(super) has_unlisted: bool,
+    pub(super) has_unlisted_laggard: bool,
+}
+
+impl AgentRecord {
+    pub(super) fn new(visit: Visit) -> Self {
+        Self {
+            visit,
+            sent: 0,
+            heard_at: None,
+            polled_at: None,
+            serves: None,
+            streams: 0,
+            has_unlisted: false,
+            has_unlisted_laggard: false,
+        }
+    }
+
+    /// An agent counts as one client for the applications that this node does not see. `None` if it sees them.
+    pub(super) fn standing(&self, version: Version, now: u64) -> Option<Standing> {
+        let is_unknown = self.heard_at.is_none() && now < self.visit.began + FIRST_AGENT_REPORT_MS;
+        let has_clients = self.streams > 0 || self.polled_at.is_some_and(|at| now < at + AGENT_POLL_MS);
+        if is_unknown || self.has_unlisted_laggard {
+            Some(Standing::Lacks)
+        } else if has_clients && !self.has_unlisted {
+            None
+        } else if self.serves.unwrap_or(self.sent) < version {
+            Some(Standing::Lacks)
+        } else if self.serves.is_none() || self.has_unlisted {
+            Some(Standing::Sent)
+        } else {
+            Some(Standing::Reported)
+        }
+    }
+
+    pub(super) fn laggard(&self) -> LaggingClient {
+        let (has, obstacle) = match self.has_unlisted_laggard {
+            true => (0, "it is a client of the agent at this address, and is missing or late"),
+            false => (self.serves.unwrap_or(0), "it is an agent, and has not reported it"),
+        };
+        LaggingClient { has, obstacle: obstacle.to_owned(), ..LaggingClient::default() }
     }
 }

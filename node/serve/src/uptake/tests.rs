@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use meridian_model::Version;
+use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{KeyCounts, KeyTraffic, NodeTraffic, TrialQuestion};
 use serde_json::json;
 
@@ -26,6 +27,9 @@ impl Node {
         let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
         let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() }, delivery.version);
         stream.sent(delivery, true);
+        if delivery.rollout.is_none() {
+            self.0.report(7, id, Report::Applied(delivery.version));
+        }
         stream
     }
 
@@ -168,7 +172,7 @@ async fn older_leader_gets_early_ends() {
 async fn client_has_version_when_sent_spared_or_reported() {
     let node = Node::default();
     let [foreign, good, hung, bad, spared] = [0, 1, 2, 3, 4].map(|id| node.open(id, OLD));
-    assert_eq!([&foreign, &good, &hung, &bad].map(|stream| stream.sent(NEW, true)), [0, 10, 20, 30]);
+    assert_eq!([&foreign, &good, &hung, &bad].map(|stream| stream.sent(NEW, true)), [0, 10, 10, 10]);
     spared.unchanged(2);
     node.reject(0, 2, "has no id", false);
     node.0.report(7, 1, Report::Applied(2));
@@ -188,12 +192,81 @@ async fn client_has_version_when_sent_spared_or_reported() {
 }
 
 #[test]
-fn node_asks_thousand_clients_within_ten_seconds() {
+fn node_asks_all_clients_for_a_thousand_reports_a_second() {
     let node = Node::default();
-    let streams: Vec<_> = (1..1_200).map(|id| node.open(id, OLD)).collect();
-    let asked: Vec<_> = streams.iter().map(|it| it.sent(NEW, true)).filter(|ms| *ms > 0).collect();
-    assert_eq!((asked.len(), asked.last()), (1_000, Some(&10_000)));
-    assert_eq!((node.progress(2).updated, node.progress(2).laggards.len()), (199, 5));
+    let streams: Vec<_> = (1..=1_200).map(|id| node.open(id, OLD)).collect();
+    assert!(streams.iter().all(|it| it.sent(Delivery { version: 2, ..OLD }, true) == 1_200));
+    assert_eq!((node.progress(2).updated, node.progress(2).laggards.len()), (0, 5));
+}
+
+/// The causes of the missing clients.
+fn missing(node: &Node, version: Version) -> Vec<Cause> {
+    let mut counts = node.0.roster(&parse(SHOP).unwrap(), version);
+    roll_call(&mut [(0, &mut counts)], version).iter().map(|it| it.absence.cause()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_is_missing_for_the_stated_time_and_a_poller_holds_no_wait() {
+    let node = Node::default();
+    let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
+    node.poll_as(7, 9, true, OLD);
+    node.open(0, OLD).is_lost = true;
+    node.0.refused(key, [10, 0, 0, 1].into(), Refused::Request);
+    for (seconds, expected, awaited) in [
+        (89, &[Cause::NoPoll, Cause::Silent, Cause::Refused][..], 2),
+        (1, &[Cause::NoPoll, Cause::Silent], 1),
+        (809, &[Cause::Silent], 1),
+        (1, &[], 0),
+    ] {
+        pass(seconds).await;
+        node.0.sweep(|_| None);
+        let mut counts = node.0.roster(key.at, 2);
+        roll_call(&mut [(0, &mut counts)], 2);
+        assert_eq!((&missing(&node, 2)[..], counts.clients), (expected, awaited));
+    }
+    assert!(!node.0.may_have_refused(7));
+}
+
+#[test]
+fn address_that_is_refused_after_it_got_the_version_stays_in_doubt() {
+    let node = Node(Arc::new(Clients::new(|| 0)));
+    let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
+    let address = [10, 0, 0, 1].into();
+    for expected in [&[][..], &[Cause::PartlyRefused]] {
+        node.0.refused(key, address, Refused::Request);
+        node.0.admitted(7, address, 2);
+        assert_eq!((&missing(&node, 2)[..], node.progress(2).updated), (expected, 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn roster_leaves_room_for_other_projects_and_tells_of_its_overflow() {
+    let clients = Arc::new(Clients::default());
+    let [shop, blog] = [SHOP, BLOG].map(|name| parse(name).unwrap());
+    let listed = |at| {
+        let roster = clients.roster(at, 2).roster.unwrap();
+        (
+            roster.keys.iter().map(|it| it.absences.len()).sum::<usize>(),
+            roster.has_overflowed,
+            roster.is_crowded,
+        )
+    };
+    let of_blog = Counted { at: &blog, id: 8, is_canary: false };
+    for number in 0..2_000 {
+        clients.refused(of_blog, std::net::Ipv4Addr::from_bits(number).into(), Refused::Request);
+    }
+    assert_eq!(listed(&blog), (roster::MAX_REFUSED_PER_KEY, false, true));
+    pass(90).await;
+    clients.sweep(|_| None);
+
+    let lose = |key| clients.open(key, None, ClientId::default(), 1).is_lost = true;
+    (0..=roster::MAX_ENTRIES / 2).for_each(|_| lose(Counted { at: &shop, id: 7, is_canary: false }));
+    lose(of_blog);
+    assert_eq!([listed(&shop), listed(&blog)], [(roster::MAX_ENTRIES / 2, true, false), (1, false, false)]);
+
+    let mut answer = clients.roster(&blog, 2);
+    progress::fit_roster(&mut answer, &mut 0);
+    assert!(answer.roster.is_some_and(|roster| roster.has_overflowed && roster.keys.is_empty()));
 }
 
 #[test]

@@ -118,6 +118,10 @@ async fn describe_rows(
         directory.running_rollout(at).is_some()
             && survey.is_rejected(at, successor(directory, at, request.version))
     });
+    response.progress = awaited
+        .as_ref()
+        .zip(survey)
+        .map(|((at, _), survey)| survey.additions(at, successor(directory, at, request.version)));
     let progress = awaited
         .zip(survey)
         .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));

@@ -253,7 +253,16 @@ async fn ending(
     let ended = match progress.state() {
         State::Done if progress.in_all_regions => {
             let ListRolloutsRequest { project, environment, .. } = asked;
-            applier.show(&Done { project, environment, version, state: "done", unconfirmed, results });
+            let doubts = described.progress.map(|it| it.doubts).unwrap_or_default();
+            applier.show(&Done {
+                project,
+                environment,
+                version,
+                state: "done",
+                unconfirmed,
+                doubts,
+                results,
+            });
             return Ok(Outcome::Reached);
         }
         State::Done | State::Baking | State::Paused => {
@@ -287,6 +296,8 @@ struct Done {
     state: &'static str,
     #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
     unconfirmed: Unconfirmed,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    doubts: Vec<String>,
     #[serde(flatten)]
     results: Results,
 }
@@ -300,6 +311,7 @@ impl View for Done {
             }
             None => format!("done: all regions serve {project}/{environment} version {version}"),
         };
+        let line = self.doubts.iter().fold(line, |line, doubt| format!("{line}; {}", clean(doubt)));
         writeln!(to, "{}", results.after(line))
     }
 }

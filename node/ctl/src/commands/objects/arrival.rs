@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use meridian_api::views::Unconfirmed;
+use meridian_api::views::ClientCount;
 use meridian_client::Client;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -31,12 +31,10 @@ pub(super) struct Arrival {
 
 #[derive(Serialize)]
 struct Count {
-    clients: u64,
-    updated_clients: u64,
+    #[serde(flatten)]
+    clients: ClientCount,
     /// A sample.
     laggards: Vec<Laggard>,
-    #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
-    unconfirmed: Unconfirmed,
     /// Clients reject the version of the running rollout, and so its twin with the stop.
     needs_abort: bool,
 }
@@ -53,11 +51,10 @@ impl Arrival {
         let deadline = began + 2 * client.attempt_timeout();
         let mut count = None;
         while let Ok(Ok(seen)) = timeout_at(deadline, wait::poll(client, at, version)).await {
-            let is_complete = seen.progress.laggards.is_empty();
+            let is_complete =
+                seen.progress.laggards.is_empty() && seen.progress.updated_clients >= seen.progress.clients;
             count = Some(Count {
-                clients: seen.progress.clients,
-                updated_clients: seen.progress.updated_clients,
-                unconfirmed: Unconfirmed::from(&seen.progress),
+                clients: seen.count(),
                 laggards: seen.progress.laggards.into_iter().map(Laggard::from).collect(),
                 needs_abort: seen.is_rollout_rejected,
             });
@@ -74,25 +71,20 @@ impl Arrival {
     }
 
     pub(super) fn is_on_all_nodes(&self) -> bool {
-        self.count.as_ref().is_some_and(|count| count.unconfirmed.is_empty())
+        self.count.as_ref().is_some_and(|count| count.clients.unconfirmed.is_empty())
     }
 }
 
 impl View for Arrival {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Some(Count { clients, updated_clients, laggards, unconfirmed, needs_abort }) = &self.count else {
+        let Some(Count { clients, laggards, needs_abort }) = &self.count else {
             let hint = if self.names_laggards { "" } else { "; repeat it with --wait" };
             return writeln!(to, "no node has told in time which clients have the stop{hint}");
         };
-        let count = match (clients, unconfirmed.sentence("it")) {
-            (0, None) => {
-                "the nodes know of no client that streams, or names its version in a poll".to_owned()
-            }
-            (_, None) => format!("{updated_clients} of {clients} clients have the stop"),
-            (_, Some(gap)) => {
-                format!("{updated_clients} of {clients} counted clients have the stop; {}", clean(&gap))
-            }
-        };
+        let none = "the nodes know of no client that streams, or names its version in a poll";
+        let count = clients.sentence("the stop").unwrap_or_else(|| none.to_owned());
+        let count = clean(&count);
+        let unconfirmed = &clients.unconfirmed;
         if self.names_laggards && !laggards.is_empty() {
             writeln!(to, "{count}{}", if unconfirmed.is_empty() { "; these lack it:" } else { ":" })?;
             Laggard::write_all(laggards, now_ms, to)?;

@@ -35,6 +35,10 @@ impl FromStr for Goal {
 }
 
 impl Goal {
+    pub(super) fn is_for_all_clients(self) -> bool {
+        self == Self::Clients { per_million: MILLION }
+    }
+
     pub(super) fn is_reached(self, progress: &RolloutProgress) -> bool {
         let RolloutProgress { in_first_stage, in_all_regions, clients, updated_clients, .. } = *progress;
         match self {

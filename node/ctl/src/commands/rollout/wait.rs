@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use meridian_api::rollouts::DescribedRollout;
-use meridian_api::views::{Rollout, Unconfirmed, is_running, state_name};
+use meridian_api::views::{ClientCount, Rollout, is_running, state_name};
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
+use meridian_client::proto::admin_v2::ProgressAdditions;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
@@ -31,6 +32,9 @@ pub(crate) const GRACE: Duration = Duration::from_secs(600);
 
 /// Stages move on ticks, which come once a second.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A wait that has reached its goal looks once more after this time if reports are on their way.
+const REPORT_PATIENCE: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
@@ -161,17 +165,27 @@ impl Wait {
         let began = Instant::now();
         let mut limit = self.limit.unwrap_or(GRACE);
         let mut noted = None;
+        let mut has_noted_missing = false;
         loop {
             match poll(client, at, version).await {
                 Ok(seen) => {
                     if let (None, Some(rollout)) = (self.limit, &seen.rollout) {
                         limit = GRACE + rollout.total_bake_time();
                     }
-                    if self.goal.is_reached(&seen.progress)
-                        || is_lost(seen.progress.state())
-                        || began.elapsed() >= limit
-                    {
+                    if seen.reaches(self.goal) {
+                        let later = seen.with_reports(client, at, version).await;
+                        let seen = later.filter(|later| later.reaches(self.goal)).unwrap_or(seen);
                         return Ok(Waited::new(self.goal, at, version, seen));
+                    }
+                    if is_lost(seen.progress.state()) || began.elapsed() >= limit {
+                        return Ok(Waited::new(self.goal, at, version, seen));
+                    }
+                    // A client is missing only for some time, so the last line may no longer name it.
+                    if matches!(self.goal, Goal::Clients { .. })
+                        && seen.additions.as_ref().is_some_and(|it| it.missing_clients > 0)
+                        && !std::mem::replace(&mut has_noted_missing, true)
+                    {
+                        output.note(&format!("still waiting: {}", share(&seen.count(), version)));
                     }
                     let rollout = seen.rollout.map(|it| it.base);
                     let step = rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
@@ -200,10 +214,29 @@ impl Wait {
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) progress: RolloutProgress,
+    additions: Option<ProgressAdditions>,
     pub(crate) is_rollout_rejected: bool,
     /// The rollout of the version, unless a later one has begun.
     pub(super) rollout: Option<DescribedRollout>,
     results: Results,
+}
+
+impl Seen {
+    pub(crate) fn count(&self) -> ClientCount {
+        ClientCount::new(&self.progress, self.additions.as_ref())
+    }
+
+    fn reaches(&self, goal: Goal) -> bool {
+        let has_overflowed = self.additions.as_ref().is_some_and(|it| it.has_overflowed);
+        goal.is_reached(&self.progress) && !(has_overflowed && goal.is_for_all_clients())
+    }
+
+    /// A later look, if clients are about to report.
+    async fn with_reports(&self, client: &Client, at: &EnvironmentName, version: u64) -> Option<Self> {
+        self.additions.as_ref().filter(|it| it.awaited_clients > 0 && self.progress.in_all_regions)?;
+        sleep(REPORT_PATIENCE).await;
+        poll(client, at, version).await.ok()
+    }
 }
 
 pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
@@ -215,7 +248,13 @@ pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) ->
     let rollout = DescribedRollout::all(&described).last().filter(|it| it.has_version(version));
     let progress =
         described.base.and_then(|it| it.progress).ok_or(Error::Malformed { missing: "progress" })?;
-    Ok(Seen { progress, is_rollout_rejected: described.is_rollout_rejected, rollout, results })
+    Ok(Seen {
+        progress,
+        additions: described.progress,
+        is_rollout_rejected: described.is_rollout_rejected,
+        rollout,
+        results,
+    })
 }
 
 fn position(rollout: admin::Rollout) -> String {
@@ -241,11 +280,9 @@ pub(crate) struct Waited {
     pub(super) reached: bool,
     state: String,
     reason: String,
-    clients: u64,
-    updated_clients: u64,
+    #[serde(flatten)]
+    count: ClientCount,
     laggards: Vec<Laggard>,
-    #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
-    unconfirmed: Unconfirmed,
     rollout: Option<Rollout>,
     #[serde(flatten)]
     results: Results,
@@ -284,11 +321,12 @@ impl Laggard {
 
 impl Waited {
     fn new(goal: Goal, at: &EnvironmentName, version: u64, seen: Seen) -> Self {
+        let reached = seen.reaches(goal);
+        let count = seen.count();
         let Seen { progress, rollout, results, .. } = seen;
-        let (reached, state) = (goal.is_reached(&progress), progress.state());
-        let unconfirmed = Unconfirmed::from(&progress);
-        let share = share(&progress, &unconfirmed, version);
-        let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
+        let state = progress.state();
+        let share = share(&count, version);
+        let RolloutProgress { reason, laggards, in_all_regions, .. } = progress;
         let ended = rollout
             .as_ref()
             .map(|it| it.base.clone())
@@ -315,10 +353,10 @@ impl Waited {
             State::Done if !reached => {
                 late(format!("; not all regions are known to serve version {version}"))
             }
-            State::Done if !unconfirmed.is_empty() => {
+            State::Done if !count.unconfirmed.is_empty() => {
                 Ok(format!("done: {at} version {version} is served; {share}"))
             }
-            State::Baking | State::Paused if !unconfirmed.is_empty() => {
+            State::Baking | State::Paused if !count.unconfirmed.is_empty() => {
                 Ok(format!("{at} version {version} is served; {share}"))
             }
             State::Done if in_all_regions => {
@@ -335,10 +373,8 @@ impl Waited {
             reached,
             state: state_name(state),
             reason,
-            clients,
-            updated_clients,
+            count,
             laggards: laggards.into_iter().map(Laggard::from).collect(),
-            unconfirmed,
             rollout: rollout.map(Rollout::from),
         }
     }
@@ -351,24 +387,9 @@ impl Waited {
     }
 }
 
-/// Has a percentage only if every node and edge has confirmed the version, because the others may have uncounted clients.
-fn share(progress: &RolloutProgress, unconfirmed: &Unconfirmed, version: u64) -> String {
-    let RolloutProgress { clients, updated_clients, .. } = *progress;
-    // Rounded down, so that 100.0 % means all.
-    let per_mille = updated_clients.saturating_mul(1_000).checked_div(clients);
-    match (unconfirmed.sentence("it"), per_mille) {
-        (Some(gap), _) => {
-            format!("{updated_clients} of {clients} counted clients have version {version}; {}", clean(&gap))
-        }
-        (None, Some(share)) => {
-            format!(
-                "{updated_clients} of {clients} clients ({}.{} %) have version {version}",
-                share / 10,
-                share % 10
-            )
-        }
-        (None, None) => "no client has a config stream".to_owned(),
-    }
+fn share(count: &ClientCount, version: u64) -> String {
+    let sentence = count.sentence_with_share(&format!("version {version}"));
+    clean(sentence.as_deref().unwrap_or("no client has a config stream")).into_owned()
 }
 
 impl View for Waited {
@@ -438,10 +459,10 @@ mod tests {
         check(
             &late,
             "LAGGARD  REGION   KEY  HAS  WHY\nnode 5   eu-west       -    does not answer\n",
-            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"unconfirmed":["node 5 in eu-west does not answer"],"rollout":null}"#,
+            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"unconfirmed":["node 5 in eu-west does not answer"],"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
         );
         assert!(late.result.unwrap_err().text().contains(
-            "not in time: 970 of 1000 counted clients have version 42; node 5 in eu-west does not answer"
+            "not in time: version 42 was sent to 970 of 1000 counted clients; node 5 in eu-west does not answer"
         ));
     }
 
@@ -449,13 +470,18 @@ mod tests {
     fn wait_says_all_only_without_a_silent_node() {
         assert_eq!(
             waited("done", State::Done, true, 1_000).result.ok().unwrap(),
-            "done: shop/live version 42 is served; 1000 of 1000 counted clients have version 42; node 5 in eu-west does not \
+            "done: shop/live version 42 is served; version 42 was sent to 1000 of 1000 counted clients; node 5 in eu-west does not \
              answer, so its clients may lack it"
         );
-        let progress = RolloutProgress { clients: 1_000, updated_clients: 970, ..Default::default() };
-        assert_eq!(
-            share(&progress, &Unconfirmed::default(), 42),
-            "970 of 1000 clients (97.0 %) have version 42"
-        );
+    }
+
+    #[test]
+    fn overflowed_roster_holds_only_the_wait_for_all_clients() {
+        let progress =
+            RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
+        let mut seen = Seen { progress, ..Seen::default() };
+        seen.additions.get_or_insert_default().has_overflowed = true;
+        let reached = ["done", "clients:99%", "clients:100%"].map(|goal| seen.reaches(goal.parse().unwrap()));
+        assert_eq!(reached, [true, true, false]);
     }
 }

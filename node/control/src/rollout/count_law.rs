@@ -1,0 +1,424 @@
+//! Generates fleets and faults against the real counters and the real survey, on a clock that the test moves.
+//!
+//! The test knows what each client holds. It fails on a false "all", and on a doubt that outlasts the faults.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use fastrand::Rng;
+use meridian_api::views::ClientCount;
+use meridian_model::{EnvironmentRef, Version};
+use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
+use meridian_serve::uptake::{
+    self, ClientId, Clients, Counted, Delivery, Holds, Poll, Refused, Report, TrackedAgent, TrackedStream,
+};
+
+use super::survey::{Node, Survey};
+
+/// The number of seeds, and the first one.
+const SEEDS: &str = "COUNT_SEEDS";
+const FIRST_SEED: &str = "CI_SEED";
+
+const NODES: usize = 3;
+const KEY: u64 = 7;
+
+/// A node gives up a silent connection after this time.
+const NOTICE_S: u64 = 45;
+
+/// The count must be complete this long after the last fault.
+const CALM_S: u64 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Reporter,
+    /// It reports, but does not promise that.
+    Released,
+    /// It has an id, and ignores the requests for reports.
+    Mute,
+    Session,
+    Nameless,
+    /// All of them have one address. They start together, and their connections do not fall silent.
+    BehindNat,
+    Poller,
+    /// With the index of its server.
+    Agent(usize),
+}
+
+const KINDS: [Kind; 6] =
+    [Kind::Reporter, Kind::Released, Kind::Mute, Kind::Session, Kind::Nameless, Kind::Poller];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    Hangs,
+    Rejects,
+    Away,
+    Refused,
+}
+
+/// Each withholds one fact from the count.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Bug {
+    SentAwayHasLeft,
+    SilentHasLeft,
+    SentIsApplied,
+    NoSightings,
+}
+
+#[derive(Debug, PartialEq)]
+enum Breach {
+    FalseAll,
+    NeedlessDoubt,
+}
+
+/// A node or an agent.
+struct Server {
+    clients: Arc<Clients>,
+    serves: Version,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Client {
+    kind: Kind,
+    /// The server of its agent.
+    agent: Option<usize>,
+    holds: Version,
+    /// The newest version of which a count may say "sent to".
+    excused: Version,
+    fault: Option<Fault>,
+    fault_until_s: u64,
+    has_ended: bool,
+}
+
+struct Connection {
+    client: usize,
+    server: usize,
+    tracked: Tracked,
+    sent: Version,
+    has_reported: bool,
+    /// Only the server still holds it.
+    dead_since_s: Option<u64>,
+}
+
+enum Tracked {
+    Stream(TrackedStream),
+    Agent(Box<TrackedAgent>),
+}
+
+struct World {
+    random: Rng,
+    bug: Option<Bug>,
+    now_s: Arc<AtomicU64>,
+    at: EnvironmentRef,
+    version: Version,
+    servers: Vec<Server>,
+    clients: Vec<Client>,
+    connections: Vec<Connection>,
+}
+
+impl World {
+    fn new(seed: u64, bug: Option<Bug>) -> Self {
+        let at = uptake::parse("shop/live").unwrap();
+        let (now_s, servers, clients, connections) = Default::default();
+        let mut world =
+            Self { random: Rng::with_seed(seed), bug, now_s, at, version: 1, servers, clients, connections };
+        for server in 0..NODES + world.random.usize(..3) {
+            let now_s = world.now_s.clone();
+            let clients = Arc::new(Clients::new(move || now_s.load(Relaxed) * 1_000));
+            world.servers.push(Server { clients, serves: 1 });
+            if server >= NODES {
+                world.start(Kind::Agent(server), None);
+                // An agent lists 16 streams.
+                for _ in 0..world.random.choice([0, 0, 1, 1, 1, 2, 3, 24]).unwrap() {
+                    world.start_any(Some(server));
+                }
+            }
+        }
+        (0..world.random.usize(..4)).for_each(|_| world.start(Kind::BehindNat, None));
+        (0..world.random.usize(1..6)).for_each(|_| world.start_any(None));
+        world.pass(2);
+        world
+    }
+
+    fn start_any(&mut self, agent: Option<usize>) {
+        let kind = self.random.choice(KINDS).unwrap();
+        self.start(kind, agent);
+    }
+
+    fn start(&mut self, kind: Kind, agent: Option<usize>) {
+        self.clients.push(Client {
+            kind,
+            agent,
+            holds: 0,
+            excused: 0,
+            fault: None,
+            fault_until_s: 0,
+            has_ended: false,
+        });
+    }
+
+    fn publish(&mut self) {
+        self.version += 1;
+        self.servers[..NODES].iter_mut().for_each(|node| node.serves = self.version);
+    }
+
+    fn connection_of(&self, client: usize) -> Option<usize> {
+        self.connections.iter().position(|it| it.client == client && it.dead_since_s.is_none())
+    }
+
+    /// Lets one thing happen to a healthy client.
+    fn disturb(&mut self) {
+        let now_s = self.now_s.load(Relaxed);
+        let number = self.random.usize(..self.clients.len());
+        let Client { kind, fault: None, has_ended: false, .. } = self.clients[number] else { return };
+        let absence = self.random.choice([Fault::Away, Fault::Refused]).unwrap();
+        let fault = match (self.random.u8(..6), self.connection_of(number)) {
+            (_, None) => absence,
+            (0, _) => Fault::Hangs,
+            (1, _) if matches!(kind, Kind::Reporter | Kind::Released) => Fault::Rejects,
+            (2, Some(index)) if kind != Kind::BehindNat => {
+                self.connections[index].dead_since_s = Some(now_s);
+                absence
+            }
+            (3, Some(index)) if !matches!(kind, Kind::Agent(_)) => {
+                self.connections.remove(index);
+                self.clients[number].has_ended = true;
+                return self.start_any(None);
+            }
+            (_, Some(index)) => {
+                match &mut self.connections.remove(index).tracked {
+                    _ if self.bug == Some(Bug::SentAwayHasLeft) => {}
+                    Tracked::Stream(stream) => stream.is_ended_by_node = true,
+                    Tracked::Agent(agent) => agent.cut(),
+                }
+                absence
+            }
+        };
+        self.clients[number].fault = Some(fault);
+        self.clients[number].fault_until_s = now_s + self.random.choice([1, 2, 5, 20, 100]).unwrap();
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            let now_s = self.now_s.fetch_add(1, Relaxed) + 1;
+            let is_noticed =
+                |it: &mut Connection| it.dead_since_s.is_some_and(|since| now_s >= since + NOTICE_S);
+            for mut connection in self.connections.extract_if(.., is_noticed) {
+                match &mut connection.tracked {
+                    _ if self.bug == Some(Bug::SilentHasLeft) => {}
+                    Tracked::Stream(stream) => stream.is_lost = true,
+                    Tracked::Agent(agent) => agent.is_lost = true,
+                }
+            }
+            if now_s.is_multiple_of(30) {
+                self.servers.iter().for_each(|server| server.clients.sweep(|_| None));
+            }
+            for number in 0..self.clients.len() {
+                let client = &mut self.clients[number];
+                client.fault = client.fault.filter(|_| now_s < client.fault_until_s);
+                if !client.has_ended
+                    && client.fault != Some(Fault::Away)
+                    && self.connection_of(number).is_none()
+                {
+                    self.call(number);
+                }
+            }
+            (0..self.connections.len()).for_each(|index| self.exchange(index));
+        }
+    }
+
+    /// A client polls or opens a stream, at any node.
+    fn call(&mut self, number: usize) {
+        let client = &mut self.clients[number];
+        let server = client.agent.unwrap_or_else(|| self.random.usize(..NODES));
+        let Server { clients, serves: version } = &self.servers[server];
+        let counted = Counted { at: &self.at, id: KEY, is_canary: false };
+        let name = number as u64 + 1;
+        let address =
+            IpAddr::from(Ipv4Addr::from_bits(if client.kind == Kind::BehindNat { 0 } else { name as u32 }));
+        if client.fault == Some(Fault::Refused) {
+            return clients.refused(counted, address, Refused::Request);
+        }
+        clients.admitted(KEY, address, *version);
+        let open = |id| Tracked::Stream(clients.open(counted, Some(address), id, *version));
+        let named = ClientId { name, ..ClientId::default() };
+        let tracked = match client.kind {
+            Kind::Poller => {
+                let holds = Holds::of(client.holds > 0, client.holds < *version);
+                let poll = Poll {
+                    session: name,
+                    has_session_id: true,
+                    holds,
+                    address: Some(address),
+                    version: *version,
+                };
+                client.holds = *version;
+                return clients.poll(KEY, || Some(counted), poll, || delivery(*version));
+            }
+            Kind::Agent(_) => Tracked::Agent(Box::new(TrackedAgent::new(clients, counted, name, address))),
+            Kind::Reporter => open(ClientId { id: name, promises_reports: true, ..named }),
+            Kind::Released | Kind::Mute => open(ClientId { id: name, ..named }),
+            Kind::Session => open(named),
+            Kind::Nameless | Kind::BehindNat => open(ClientId::default()),
+        };
+        self.connections.push(Connection {
+            client: number,
+            server,
+            tracked,
+            sent: 0,
+            has_reported: false,
+            dead_since_s: None,
+        });
+    }
+
+    /// The server sends what it serves, and the client answers.
+    fn exchange(&mut self, index: usize) {
+        let connection = &mut self.connections[index];
+        let client = &mut self.clients[connection.client];
+        let version = self.servers[connection.server].serves;
+        let server = self.servers[connection.server].clients.clone();
+        let id = connection.client as u64 + 1;
+        let reports = matches!(client.kind, Kind::Reporter | Kind::Released);
+        if std::mem::replace(&mut connection.sent, version) < version {
+            match &mut connection.tracked {
+                Tracked::Stream(stream) => _ = stream.sent(delivery(version), true),
+                Tracked::Agent(agent) => agent.sent(version),
+            }
+            if client.kind != Kind::Reporter && !connection.has_reported {
+                client.excused = version;
+            }
+            if self.bug == Some(Bug::SentIsApplied) && reports {
+                server.report(KEY, id, Report::Applied(version));
+            }
+        }
+        if connection.dead_since_s.is_some() || client.fault == Some(Fault::Hangs) {
+            return;
+        }
+        if client.fault == Some(Fault::Rejects) && client.holds < version {
+            server.report(KEY, id, Report::Rejected { version, reason: "no", old_too: false });
+            return;
+        }
+        client.holds = version;
+        if let (Kind::Agent(own), Tracked::Agent(agent)) = (client.kind, &mut connection.tracked) {
+            self.servers[own].serves = version;
+            let local = &self.servers[own].clients;
+            let report = local.local_with(&self.at, version, local.uptime_ms(), id << 32);
+            let counted = Counted { at: &self.at, id: KEY, is_canary: false };
+            agent.take_report(&report, counted, &delivery, &|| Some(Box::new(|| false)));
+            connection.has_reported = true;
+        } else if reports {
+            connection.has_reported = server.report(KEY, id, Report::Recovered(version));
+        }
+    }
+
+    fn count(&mut self) -> ClientCount {
+        let mut survey = Survey::default();
+        for (id, node) in self.servers[..NODES].iter().enumerate() {
+            let question =
+                UptakeQuestion { environment: self.at.to_string(), version: self.version, trial: None };
+            let mut counts = node.clients.roster(&self.at, self.version);
+            if self.bug == Some(Bug::NoSightings) {
+                counts.roster.iter_mut().flat_map(|it| &mut it.keys).for_each(|it| it.sightings.clear());
+            }
+            let versions = vec![VersionUptake { question: Some(question), serves: node.serves, ..counts }];
+            // The question does not reach all nodes at once.
+            let answer =
+                NodeUptake { boot: 1, versions, age_ms: self.random.u64(..300), ..NodeUptake::default() };
+            survey.nodes.push(Node::new(id as u64, "a".parse().unwrap(), answer));
+        }
+        survey.call_rolls();
+        ClientCount::new(
+            &survey.progress(&self.at, self.version, None),
+            Some(&survey.additions(&self.at, self.version)),
+        )
+    }
+
+    /// Returns whether a wait for all clients would end.
+    fn judge(&mut self) -> Result<bool, Breach> {
+        let count = self.count();
+        let is_complete = count.updated_clients >= count.clients;
+        let says_all_have = count.is_certain() && count.reported_clients == Some(count.clients);
+        let is_overlooked = |client: &&Client| match client.kind {
+            _ if client.has_ended || client.holds == self.version => false,
+            Kind::Poller => count.is_certain(),
+            // Its applications count instead.
+            Kind::Agent(own) if self.clients.iter().any(|it| it.agent == Some(own)) => false,
+            _ => says_all_have || client.excused < self.version,
+        };
+        match self.clients.iter().find(is_overlooked).filter(|_| is_complete) {
+            Some(client) => Err(self.breach(Breach::FalseAll, &count, Some(client))),
+            None => Ok(is_complete),
+        }
+    }
+
+    fn breach(&self, breach: Breach, count: &ClientCount, client: Option<&Client>) -> Breach {
+        println!(
+            "at {:?} s: {:?}; {client:?}",
+            self.now_s,
+            count.sentence(&format!("version {}", self.version))
+        );
+        breach
+    }
+}
+
+fn delivery(version: Version) -> Delivery {
+    Delivery { version, ..Delivery::default() }
+}
+
+/// Returns the number of counts that said "all".
+fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
+    let mut world = World::new(seed, bug);
+    let mut complete = 0;
+    for _ in 0..3 {
+        let rarity = world.random.u32(4..40);
+        for _ in 0..world.random.u32(20..120) {
+            if world.random.u32(..rarity) == 0 {
+                world.disturb();
+            }
+            if world.random.u32(..12) == 0 {
+                world.publish();
+            }
+            world.pass(1);
+            complete += usize::from(world.judge()?);
+        }
+        world.clients.iter_mut().for_each(|client| client.fault = None);
+        world.publish();
+        world.pass(CALM_S);
+        if !world.judge()? {
+            let count = world.count();
+            return Err(world.breach(Breach::NeedlessDoubt, &count, None));
+        }
+    }
+    Ok(complete)
+}
+
+#[test]
+fn count_says_all_only_if_no_client_lacks_the_version_and_soon_after_that() {
+    let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number(FIRST_SEED, 0);
+    let mut complete = 0;
+    let mut breaches = Vec::new();
+    for seed in first..first + number(SEEDS, 30) {
+        match run(seed, None) {
+            Ok(counts) => complete += counts,
+            Err(breach) => breaches.push((seed, breach)),
+        }
+    }
+    println!("{complete} counts said all");
+    assert_eq!(breaches, []);
+}
+
+#[test]
+fn planted_bugs_of_the_count_are_noticed() {
+    for (bug, breach) in [
+        (Bug::SentAwayHasLeft, Breach::FalseAll),
+        (Bug::SilentHasLeft, Breach::FalseAll),
+        (Bug::SentIsApplied, Breach::FalseAll),
+        (Bug::NoSightings, Breach::NeedlessDoubt),
+    ] {
+        let expected = Err(breach);
+        assert!((0..300).any(|seed| run(seed, Some(bug)) == expected && run(seed, None).is_ok()), "{bug:?}");
+    }
+}

@@ -1,0 +1,114 @@
+//! What a survey says against "all clients have the version": missing and rejecting clients, and gaps in the rosters.
+
+use std::collections::BTreeMap;
+
+use meridian_model::{EnvironmentRef, KeyKind, Version};
+use meridian_proto::admin::Diagnosis;
+use meridian_proto::admin_v2::ProgressAdditions;
+use meridian_proto::relay::{Rejection, Roster};
+use meridian_serve::observability::diagnosis::Subject;
+use meridian_serve::uptake::{self, MISSING_MS, Missing};
+
+use super::survey::{Node, Survey, absence_text};
+
+/// Keeps a sentence readable.
+const MAX_NAMED: usize = 3;
+
+impl Survey {
+    /// What the nodes know beyond the numbers of [`Self::progress`].
+    pub(crate) fn additions(&self, at: &EnvironmentRef, version: Version) -> ProgressAdditions {
+        let answers = self.answers(at, version, None).into_iter();
+        let answers = Vec::from_iter(answers.filter_map(|(node, counts)| Some((node, counts?))));
+        let rosters = || answers.iter().filter_map(|(_, counts)| counts.roster.as_ref());
+        let (awaited, others): (Vec<&Missing>, Vec<&Missing>) =
+            self.missing(at, version).iter().partition(|client| client.client_count() > 0);
+        let mut additions = ProgressAdditions::default();
+        additions.reported_clients = rosters().map(|roster| u64::from(roster.reported)).sum();
+        additions.awaited_clients = rosters().map(|roster| u64::from(roster.awaited)).sum();
+        additions.missing_clients = awaited.iter().map(|client| u64::from(client.client_count())).sum();
+        additions.has_overflowed = rosters().any(|roster| roster.has_overflowed);
+
+        let mut laggards = answers.iter().flat_map(|(_, counts)| &counts.laggards);
+        let rejection = laggards.find_map(|client| {
+            let reason = client.rejected.as_ref()?;
+            Some(format!("{} with key {} rejects it: {reason}", client.address, self.key_name(client.key)))
+        });
+        let clients = |title: &str, missing: &[&Missing]| {
+            some_of(missing, |client| self.missing_text(client)).map(|names| format!("{title}: {names}"))
+        };
+        let nodes = |title: &str, applies: &dyn Fn(&Node, Option<&Roster>) -> bool| {
+            let nodes =
+                Vec::from_iter(answers.iter().filter(|(node, counts)| applies(node, counts.roster.as_ref())));
+            some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
+        };
+        let doubts = [
+            rejection,
+            clients("missing", &awaited),
+            clients("not counted", &others),
+            nodes("the roster of clients has overflowed on", &|_, roster| {
+                roster.is_some_and(|it| it.has_overflowed || it.is_crowded)
+            }),
+            nodes("an older program keeps no roster of missing clients on", &|_, roster| roster.is_none()),
+            nodes("earlier clients are unknown after the recent start of", &|node, _| {
+                self.has_forgotten(node, at)
+            }),
+        ];
+        additions.doubts = doubts.into_iter().flatten().collect();
+        additions
+    }
+
+    /// A warning for each environment whose clients reject the served version outside a rollout.
+    pub(super) fn rejections(&self) -> Vec<(EnvironmentRef, Diagnosis)> {
+        let mut sums = BTreeMap::<EnvironmentRef, Rejection>::new();
+        for rejection in
+            self.nodes.iter().filter(|node| node.silent_ms.is_none()).flat_map(|node| &node.rejections)
+        {
+            let at = uptake::parse(&rejection.environment)
+                .filter(|at| self.directory.head(at) == rejection.version);
+            let Some(at) = at else { continue };
+            let sum = sums.entry(at).or_insert_with(|| Rejection { clients: 0, ..rejection.clone() });
+            sum.clients = sum.clients.saturating_add(rejection.clients);
+        }
+        sums.into_iter().map(|(at, sum)| (at, diagnosis(sum))).collect()
+    }
+
+    /// Whether clients from before its start could still be missing. There were none if all keys are younger.
+    fn has_forgotten(&self, node: &Node, at: &EnvironmentRef) -> bool {
+        let started_ms = self.now_ms.saturating_sub(node.uptime_ms.saturating_add(node.age_ms));
+        let mut keys =
+            self.directory.keys_of(at).filter(|key| matches!(key.kind, KeyKind::Service | KeyKind::Canary));
+        node.uptime_ms < MISSING_MS && keys.any(|key| key.created_at_ms < started_ms)
+    }
+
+    fn missing_text(&self, Missing { answer, key, absence }: &Missing) -> String {
+        let region = &self.nodes[*answer].region;
+        format!("{} with key {} in {region} {}", absence.address, self.key_name(*key), absence_text(absence))
+    }
+}
+
+fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection) -> Diagnosis {
+    let who = if clients == 1 { "1 client rejects".to_owned() } else { format!("{clients} clients reject") };
+    let seen = format!(
+        "{who} {at} version {version} ({reason:.128}), so a client that restarts without its own copy has no config; \
+         `meridian rollback {at}` takes the version back"
+    );
+    let advice = format!(
+        "roll back or publish a correction before the next deployment. \
+         `meridian rollout wait {at} --version {version} --until clients:100% --wait-for 1s` lists the clients"
+    );
+    // The released enum of subjects cannot gain a variant.
+    Diagnosis {
+        subject: "rejections".to_owned(),
+        runbook: "alerts/MeridianConfigRejected.md".to_owned(),
+        ..Subject::Rollouts.warning(seen, advice)
+    }
+}
+
+/// Names the first few, and counts the others. `None` if there are none.
+fn some_of<T>(all: &[T], name: impl Fn(&T) -> String) -> Option<String> {
+    let mut names = Vec::from_iter(all.iter().take(MAX_NAMED).map(name));
+    if all.len() > MAX_NAMED {
+        names.push(format!("and {} more", all.len() - MAX_NAMED));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}

@@ -1,0 +1,202 @@
+//! Counts which clients of one SDK key have a version, and lists them for the roll call.
+
+use std::collections::BTreeSet;
+
+use meridian_model::Version;
+use meridian_proto::relay::absence::Cause;
+use meridian_proto::relay::{Absence, KeyRoster, LaggingClient, Sighting, VersionUptake};
+use prost::Message as _;
+
+use super::ledger::Ledger;
+use super::legacy::Legacy;
+use super::poller::Polling;
+use super::record::{Origin, Standing, Stream};
+use super::roster::{Refusal, SinceRefusal, Visit};
+
+/// The laggards that a node names for one version.
+const MAX_LAGGARDS: usize = 5;
+
+/// The tag and the length of an entry.
+const FIELD_BYTES: usize = 2;
+
+/// Adds the clients of one key to a node's answer. It lists them only if that has a roster.
+pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, version: Version, now: u64) {
+    let mut count = Count { sum, listed: KeyRoster { key, ..KeyRoster::default() }, ledger, version, now };
+    for departed in ledger.departed.iter().filter(|it| it.has_left && it.stream.record.sent == version) {
+        count.add_stream(departed.id, &departed.stream, false);
+    }
+    for ((id, _), (_, stream)) in &ledger.streams {
+        count.add_stream(*id, &stream.lock(), true);
+    }
+    count.add_agents();
+    count.add_pollers();
+    count.add_refused();
+    let Count { sum, mut listed, .. } = count;
+    if let Some(roster) = &mut sum.roster {
+        ledger.roster.list(&mut listed, now);
+        roster.has_overflowed |= ledger.roster.has_overflowed(now);
+        roster.is_crowded |= ledger.roster.is_crowded(now) || ledger.is_crowded(now);
+        roster.keys.push(listed);
+    }
+}
+
+struct Count<'a> {
+    sum: &'a mut VersionUptake,
+    listed: KeyRoster,
+    ledger: &'a Ledger,
+    version: Version,
+    now: u64,
+}
+
+impl Count<'_> {
+    fn add_stream(&mut self, id: u64, stream: &Stream, is_open: bool) {
+        let Self { version, now, .. } = *self;
+        // The stream of an agent moves with that agent.
+        let visit = match stream.origin {
+            Origin::Agent(serial) => self.ledger.agents.get(&serial).map_or(stream.visit(), |it| it.visit),
+            Origin::Direct { .. } => stream.visit(),
+        };
+        let standing = stream.standing(version, now);
+        let lags = standing == Standing::Lacks;
+        let obstacle =
+            stream.obstacle.as_deref().or(stream.is_unread.then_some("it does not read its stream"));
+        Legacy::add_stream(self.sum, id, stream, version);
+        self.add_client(visit, standing, || LaggingClient {
+            unreported_ms: stream.owes_report.then(|| now.saturating_sub(stream.sent_at)),
+            rejected: stream.rejection(version).map(str::to_owned),
+            obstacle: obstacle.unwrap_or_default().to_owned(),
+            disconnected: !is_open,
+            has: stream.has_read(),
+            ..LaggingClient::default()
+        });
+        self.add_awaited(lags && is_open && stream.rejected.is_none() && stream.obstacle.is_none());
+        let is_arrival = is_open && matches!(stream.origin, Origin::Direct { .. }) && visit.is_recent(now);
+        if is_arrival || lags && visit.name != 0 {
+            self.list(Sighting { lags, ..visit.sighting(now) });
+        }
+    }
+
+    fn add_agents(&mut self) {
+        for agent in self.ledger.agents.values() {
+            let standing = agent.standing(self.version, self.now);
+            let lags = standing == Some(Standing::Lacks);
+            if let Some(standing) = standing {
+                self.add_client(agent.visit, standing, || agent.laggard());
+            }
+            self.add_awaited(lags);
+            if lags || agent.visit.is_recent(self.now) {
+                self.list(Sighting { lags, ..agent.visit.sighting(self.now) });
+            }
+        }
+    }
+
+    fn add_pollers(&mut self) {
+        for (session, poller) in &self.ledger.pollers {
+            let visit = Visit { name: *session, address: poller.record.address, began: poller.heard };
+            let has = poller.record.sent;
+            let lags = has < self.version;
+            if poller.state == Polling::Present {
+                self.add_sent(visit, has);
+            } else if lags {
+                self.list_absent(visit, Cause::NoPoll, has);
+                continue;
+            }
+            self.list(Sighting { is_poll: true, lags, ..visit.sighting(self.now) });
+        }
+    }
+
+    fn add_refused(&mut self) {
+        let Self { ledger, version, now, .. } = *self;
+        if ledger.roster.refusals(now).next().is_none() {
+            return;
+        }
+        let pollers = BTreeSet::from_iter(ledger.present_pollers().filter_map(|it| it.record.address));
+        let streams = ledger.streams.values().filter_map(|(_, it)| it.lock().record.address);
+        let known =
+            BTreeSet::from_iter(streams.chain(ledger.pollers.values().filter_map(|it| it.record.address)));
+        for (address, Refusal { at, has, had, since }) in ledger.roster.refusals(now) {
+            let visit = Visit { name: 0, address: Some(address), began: at };
+            let is_poller = pollers.contains(&address);
+            if since == SinceRefusal::Nothing && has < version {
+                self.list_absent(visit, if is_poller { Cause::PartlyRefused } else { Cause::Refused }, has);
+                continue;
+            }
+            if had >= version {
+                self.list_absent(visit, Cause::PartlyRefused, has);
+            }
+            if since != SinceRefusal::OpenedStream && !known.contains(&address) {
+                self.add_sent(visit, has);
+            }
+        }
+    }
+
+    /// Adds a client that cannot report.
+    fn add_sent(&mut self, visit: Visit, has: Version) {
+        let standing = if has < self.version { Standing::Lacks } else { Standing::Sent };
+        self.add_client(visit, standing, || LaggingClient { has, ..LaggingClient::default() });
+    }
+
+    /// Keeps the laggards that reject the version first.
+    fn add_client(&mut self, visit: Visit, standing: Standing, laggard: impl FnOnce() -> LaggingClient) {
+        let sum = &mut *self.sum;
+        sum.clients += 1;
+        sum.updated += u32::from(standing != Standing::Lacks);
+        if let Some(roster) = &mut sum.roster {
+            roster.reported += u32::from(standing == Standing::Reported);
+        }
+        let rejecting = sum.laggards.iter().take_while(|laggard| laggard.rejected.is_some()).count();
+        let has_room =
+            sum.laggards.len() < MAX_LAGGARDS || rejecting < sum.rejected_by.len().min(MAX_LAGGARDS);
+        if standing == Standing::Lacks && has_room {
+            let laggard = LaggingClient {
+                address: visit.address_text(),
+                key: self.listed.key,
+                name: visit.name,
+                ..laggard()
+            };
+            let rank = if laggard.rejected.is_some() { rejecting } else { sum.laggards.len() };
+            sum.laggards.insert(rank, laggard);
+            sum.laggards.truncate(MAX_LAGGARDS);
+        }
+    }
+
+    fn add_awaited(&mut self, is_awaited: bool) {
+        if let Some(roster) = &mut self.sum.roster {
+            roster.awaited += u32::from(is_awaited);
+        }
+    }
+
+    fn list(&mut self, sighting: Sighting) {
+        if self.sum.roster.is_some() {
+            self.listed.sightings.push(sighting);
+        }
+    }
+
+    fn list_absent(&mut self, visit: Visit, cause: Cause, has: Version) {
+        if self.sum.roster.is_some() {
+            self.listed.absences.push(visit.absence(cause, has, self.now));
+        }
+    }
+}
+
+/// Cuts the lists of an answer to the bytes that are left, and takes what they need. Lost streams stay longest.
+///
+/// Without its sightings, a client that has moved here stays missing elsewhere, which is the safe error.
+pub(super) fn fit_roster(counts: &mut VersionUptake, bytes_left: &mut usize) {
+    let Some(roster) = &mut counts.roster else { return };
+    let mut fits =
+        |bytes: usize| bytes_left.checked_sub(bytes + FIELD_BYTES).map(|rest| *bytes_left = rest).is_some();
+    let is_stream = |it: &Absence| matches!(it.cause(), Cause::SentAway | Cause::Silent);
+    for listed in &mut roster.keys {
+        let count = listed.absences.len();
+        listed.absences.retain(|it| !is_stream(it) || fits(it.encoded_len()));
+        roster.has_overflowed |= listed.absences.len() < count;
+    }
+    for listed in &mut roster.keys {
+        let count = listed.absences.len() + listed.sightings.len();
+        listed.sightings.retain(|it| fits(it.encoded_len()));
+        listed.absences.retain(|it| is_stream(it) || fits(it.encoded_len()));
+        roster.is_crowded |= listed.absences.len() + listed.sightings.len() < count;
+    }
+    roster.keys.retain(|listed| !listed.sightings.is_empty() || !listed.absences.is_empty());
+}

@@ -1,0 +1,268 @@
+//! The clients of one SDK key that this node no longer serves: their stream has ended, or a limit refuses them.
+//!
+//! A node cannot tell whether they have gone to another node, so it only lists them for the roll call.
+//! All times are milliseconds since the node's start.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use meridian_model::Version;
+use meridian_proto::relay::absence::Cause;
+use meridian_proto::relay::{Absence, KeyRoster, Sighting};
+
+/// A lost stream or agent is missing for this long. It outlasts the pauses of SDKs, and the default time of a wait.
+pub const MISSING_MS: u64 = 15 * 60_000;
+
+/// A refused client is missing for this long. It outlasts the longest retry delay, which is a minute.
+pub const REFUSED_MS: u64 = 90_000;
+
+/// A sighting must outlast the absence that it ends, and a node notices a silence late.
+const KEPT_MS: u64 = MISSING_MS + 120_000;
+
+/// The entries of a node. They take about 10 MB.
+pub(super) const MAX_ENTRIES: usize = 65_536;
+
+/// Refused clients and those that have left get no room above this, so that they cannot crowd out lost streams.
+const MAX_LESSER_ENTRIES: usize = MAX_ENTRIES / 2;
+
+/// One key that is used from many addresses leaves room for the other keys of its project.
+pub(super) const MAX_REFUSED_PER_KEY: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Roster {
+    /// By name, and for clients without one by serial number.
+    ended: BTreeMap<(u64, u64), (Ended, Place)>,
+    /// A refused client is an address, as it is for the limits.
+    refused: BTreeMap<IpAddr, (Refusal, Place)>,
+    room: Arc<Room>,
+    overflowed_until: u64,
+    crowded_until: u64,
+}
+
+/// How a stream has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The client has closed it.
+    Left,
+    SentAway,
+    Silent,
+}
+
+/// Who has opened a stream, and when.
+#[derive(Clone, Copy)]
+pub(super) struct Visit {
+    /// 0: the client has none.
+    pub(super) name: u64,
+    pub(super) address: Option<IpAddr>,
+    pub(super) began: u64,
+}
+
+pub(super) struct Ended {
+    pub(super) visit: Visit,
+    pub(super) at: u64,
+    pub(super) ending: Ending,
+    /// What it has reported. A version that was only sent may have been lost with the connection.
+    pub(super) has: Version,
+    pub(super) agent_streams: Option<u32>,
+}
+
+/// What a client has asked for in vain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Refused {
+    Request,
+    /// Its request was admitted just before, and has brought it nothing.
+    Stream,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Refusal {
+    pub(super) at: u64,
+    /// The version that the node served when it last admitted the address. 0: unknown.
+    pub(super) has: Version,
+    /// The same at the last refusal.
+    pub(super) had: Version,
+    pub(super) since: SinceRefusal,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SinceRefusal {
+    Nothing,
+    Admitted,
+    OpenedStream,
+}
+
+/// The entries of one project. It may have as many as it leaves free.
+#[derive(Default)]
+pub(super) struct Room {
+    of_project: AtomicUsize,
+    of_node: Arc<AtomicUsize>,
+}
+
+/// Takes room until dropped.
+struct Place(Arc<Room>);
+
+impl Room {
+    pub(super) fn within(of_node: Arc<AtomicUsize>) -> Self {
+        Self { of_project: AtomicUsize::new(0), of_node }
+    }
+
+    fn take(self: &Arc<Self>, capacity: usize) -> Option<Place> {
+        let taken = self.of_project.fetch_add(1, Relaxed) + self.of_node.fetch_add(1, Relaxed);
+        let place = Place(self.clone());
+        (taken < capacity).then_some(place)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.0.of_project.fetch_sub(1, Relaxed);
+        self.0.of_node.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Roster {
+    pub(super) fn new(room: Arc<Room>) -> Self {
+        Self { room, ..Self::default() }
+    }
+
+    pub(super) fn opened(&mut self, visit: Visit) {
+        if visit.name != 0 {
+            self.ended.remove(&(visit.name, 0));
+        }
+        if let Some((refusal, _)) = visit.address.and_then(|address| self.refused.get_mut(&address)) {
+            refusal.since = SinceRefusal::OpenedStream;
+        }
+    }
+
+    pub(super) fn closed(&mut self, serial: u64, ended: Ended) {
+        let id = if ended.visit.name == 0 { (0, serial) } else { (ended.visit.name, 0) };
+        let has_left = ended.ending == Ending::Left;
+        if let Some((known, _)) = self.ended.get_mut(&id) {
+            if known.visit.began <= ended.visit.began {
+                *known = ended;
+            }
+        } else if ended.is_needed(ended.at) {
+            match self.room.take(if has_left { MAX_LESSER_ENTRIES } else { MAX_ENTRIES }) {
+                Some(place) => drop(self.ended.insert(id, (ended, place))),
+                None if has_left => {}
+                None => self.overflowed_until = ended.at + MISSING_MS,
+            }
+        }
+    }
+
+    pub(super) fn refused(&mut self, address: IpAddr, what: Refused, now: u64) {
+        let refusal = |has| Refusal { at: now, has, had: has, since: SinceRefusal::Nothing };
+        if let Some((known, _)) = self.refused.get_mut(&address) {
+            *known = refusal(if what == Refused::Stream { 0 } else { known.has });
+        } else if self.refused.len() < MAX_REFUSED_PER_KEY
+            && let Some(place) = self.room.take(MAX_LESSER_ENTRIES)
+        {
+            self.refused.insert(address, (refusal(0), place));
+        } else {
+            self.crowded_until = now + REFUSED_MS;
+        }
+    }
+
+    pub(super) fn admitted(&mut self, address: IpAddr, version: Version) {
+        if let Some((refusal, _)) = self.refused.get_mut(&address) {
+            refusal.since = refusal.since.max(SinceRefusal::Admitted);
+            refusal.has = version;
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: u64) {
+        self.ended.retain(|_, (ended, _)| ended.is_needed(now));
+        self.refused.retain(|_, (refusal, _)| now < refusal.at + REFUSED_MS);
+    }
+
+    pub(super) fn is_empty(&self, now: u64) -> bool {
+        self.ended.is_empty() && self.refused.is_empty() && !self.has_overflowed(now) && !self.is_crowded(now)
+    }
+
+    pub(super) fn has_overflowed(&self, now: u64) -> bool {
+        now < self.overflowed_until
+    }
+
+    pub(super) fn is_crowded(&self, now: u64) -> bool {
+        now < self.crowded_until
+    }
+
+    pub(super) fn refusals(&self, now: u64) -> impl Iterator<Item = (IpAddr, Refusal)> {
+        let all = self.refused.iter().map(|(address, (refusal, _))| (*address, *refusal));
+        all.filter(move |(_, refusal)| now < refusal.at + REFUSED_MS)
+    }
+
+    /// Lists the ended streams.
+    pub(super) fn list(&self, to: &mut KeyRoster, now: u64) {
+        for (ended, _) in self.ended.values() {
+            let Ended { visit, at, ending, has, agent_streams } = *ended;
+            // A lost stream without a name may itself have been the return of a client.
+            if visit.is_recent(now) && (ending == Ending::Left || visit.name == 0) {
+                to.sightings.push(visit.sighting(now));
+            }
+            let cause = match ending {
+                Ending::Left => continue,
+                Ending::SentAway => Cause::SentAway,
+                Ending::Silent => Cause::Silent,
+            };
+            let ended_ago_ms = now.saturating_sub(at);
+            to.absences.push(Absence { ended_ago_ms, agent_streams, ..visit.absence(cause, has, now) });
+        }
+    }
+}
+
+impl Ended {
+    fn is_needed(&self, now: u64) -> bool {
+        if self.ending == Ending::Left { self.visit.is_recent(now) } else { now < self.at + KEPT_MS }
+    }
+}
+
+impl Visit {
+    pub(super) fn is_recent(self, now: u64) -> bool {
+        now < self.began + KEPT_MS
+    }
+
+    pub(super) fn address_text(self) -> String {
+        self.address.map(|address| address.to_string()).unwrap_or_default()
+    }
+
+    pub(super) fn sighting(self, now: u64) -> Sighting {
+        Sighting {
+            name: self.name,
+            address_hash: address_hash(self.address),
+            ago_ms: now.saturating_sub(self.began),
+            ..Sighting::default()
+        }
+    }
+
+    pub(super) fn absence(self, cause: Cause, has: Version, now: u64) -> Absence {
+        let ago_ms = now.saturating_sub(self.began);
+        Absence {
+            name: self.name,
+            address: self.address_text(),
+            cause: cause.into(),
+            began_ago_ms: ago_ms,
+            ended_ago_ms: ago_ms,
+            has,
+            agent_streams: None,
+        }
+    }
+}
+
+/// An IPv4 address is its own hash.
+pub(super) fn address_hash(address: Option<IpAddr>) -> u32 {
+    match address {
+        Some(IpAddr::V4(address)) => address.to_bits(),
+        Some(IpAddr::V6(address)) => stable_hash(&address.octets()) as u32,
+        None => 0,
+    }
+}
+
+/// FNV-1a, because nodes of all versions and processors must agree on it.
+pub(crate) fn stable_hash(bytes: &[u8]) -> u64 {
+    bytes
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+}

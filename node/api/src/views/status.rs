@@ -26,6 +26,9 @@ pub struct Status {
     /// Rollout policies that name a region that is gone. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policy_notes: Vec<String>,
+    /// Served versions that clients reject. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejection_notes: Vec<String>,
     /// The members' certificates that end soon, the earliest first. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificate_notes: Vec<String>,
@@ -92,6 +95,7 @@ impl From<ClusterStatusResponse> for Status {
             paused_rollouts: seen("pauses"),
             risks: [majorities, seen("redundancy"), seen("latency")].concat(),
             policy_notes: seen("policies"),
+            rejection_notes: seen("rejections"),
             certificate_notes: seen("certificates"),
             placement: placement.unwrap_or_default(),
         }

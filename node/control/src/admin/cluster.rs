@@ -14,7 +14,10 @@ use super::caller::Caller;
 use super::{drill, fleet, members};
 use crate::rollout;
 
+mod authority_checks;
+mod backup_checks;
 mod cluster_checks;
+mod edge_checks;
 mod facts;
 mod fork_checks;
 mod history_checks;
@@ -31,7 +34,7 @@ use facts::{ClusterFacts, is_current};
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
     of_cluster: ClusterStatusResponse,
-    /// The rollouts that are held or paused, and the histories that fill a disk.
+    /// The rollouts that are held or paused, the rejected versions, and the histories that fill a disk.
     of_environments: Vec<(EnvironmentRef, Diagnosis)>,
 }
 
@@ -56,7 +59,7 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
     let freshness = caller.access().stamper.freshness();
     let (reports, mut of_environments, policies) = tokio::join!(
         handle.cluster_within(patience),
-        rollout::long_holds(handle),
+        rollout::diagnoses(handle, patience),
         policy_checks::diagnoses(handle)
     );
     let view = handle.catalog().view();
@@ -85,6 +88,8 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
         diagnoses.extend(member_checks::diagnoses(&reports, freshness, meridian_serve::now_ms()));
         diagnoses.extend(progress_checks::risks(&reports));
         diagnoses.extend(fork_checks::lost_entries(&reports));
+        diagnoses.extend(seen.leader.and_then(backup_checks::failures));
+        diagnoses.extend(edge_checks::diagnoses(&reports, view.directory.state_version()));
         diagnoses.extend(policies);
     }
     let of_cluster = ClusterStatusResponse {

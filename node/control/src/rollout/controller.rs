@@ -107,6 +107,7 @@ impl Controller {
                     self.metrics.follow(&directory, &mut audited);
                 }
                 let leads = self.handle.check_leader().is_ok();
+                self.metrics.take_interventions(self.writes.interventions());
                 self.metrics.set_mirrors(self.writes.syncs().sweep(&directory, leads, self.handle.now_ms()));
                 let holds = if leads && directory.running_rollouts().next().is_some() {
                     self.round(&directory, &mut memory).await
@@ -115,6 +116,7 @@ impl Controller {
                     Vec::new()
                 };
                 self.metrics.set_holds(&holds);
+                self.metrics.rejecting_clients.set(self.uptake.rejecting_clients().cast_signed());
                 *self.uptake.holds.lock() = holds;
             }
         };

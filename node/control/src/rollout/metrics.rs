@@ -1,4 +1,6 @@
-//! The metrics of rollouts and mirrors. Every member counts from its audit log, so a change of the leader loses nothing.
+//! The metrics of rollouts and mirrors. Every member counts rollouts from its audit log, so a change of the leader loses nothing.
+
+use std::sync::atomic::Ordering;
 
 use meridian_model::audit::{DONE, action};
 use meridian_model::rollout::{RolloutState, Signal};
@@ -11,7 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::writes::Overdue;
+use crate::writes::{Interventions, Overdue};
 
 const ENDS: [(&str, RolloutState); 4] = [
     (action::FINISH_ROLLOUT, RolloutState::Done),
@@ -29,6 +31,8 @@ pub struct Metrics {
     longest_hold: Gauge,
     ended: Family<Labels, Counter>,
     bypassed: Counter,
+    interventions: Family<[(&'static str, &'static str); 1], Counter>,
+    pub(super) rejecting_clients: Gauge,
     mirror_behind: Gauge,
     mirror_paused: Gauge,
 }
@@ -39,6 +43,8 @@ impl Metrics {
         show(&metrics.ended, ENDS.map(|(_, state)| labels(state, None)));
         let reverting = Signal::ALL.into_iter().filter(|signal| signal.reverts());
         show(&metrics.ended, reverting.map(|signal| labels(RolloutState::Reverted, Some(signal))));
+        let help = "Clients of this node and its edges that reject the served version outside a rollout";
+        registry.register("meridian_config_rejecting_clients", help, metrics.rejecting_clients.clone());
         let mirrors = registry.sub_registry_with_prefix("meridian_mirrors");
         let help = "Longest time for which a mirror has been neither current nor waiting, on the leader";
         mirrors.register_with_unit("behind", help, Unit::Seconds, metrics.mirror_behind.clone());
@@ -53,6 +59,9 @@ impl Metrics {
         registry.register("ended", help, metrics.ended.clone());
         let help = "Changes in the cluster that went to all regions at once with --now";
         registry.register("bypassed", help, metrics.bypassed.clone());
+        let help = "Stops and aborts by checks, ramps and alerts, which this node has made as the leader";
+        registry.register("interventions", help, metrics.interventions.clone());
+        metrics.take_interventions(&Interventions::default());
         metrics
     }
 
@@ -73,6 +82,12 @@ impl Metrics {
                 let signal = ended.and_then(|(at, version)| directory.rollout_of(&at, version)?.signal);
                 self.ended.get_or_create(&labels(state, signal)).inc();
             }
+        }
+    }
+
+    pub(super) fn take_interventions(&self, Interventions { stops, aborts }: &Interventions) {
+        for (action, count) in [("stop", stops), ("abort", aborts)] {
+            self.interventions.get_or_create(&[("action", action)]).inc_by(count.swap(0, Ordering::Relaxed));
         }
     }
 

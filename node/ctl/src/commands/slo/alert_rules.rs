@@ -188,6 +188,7 @@ fn objective_alerts(
 /// Alerts on cluster health, which the objectives would reveal too late.
 fn cluster(runbooks: &str) -> Vec<Rule> {
     const REVERTS: &str = "increase(meridian_rollouts_ended_total{result=\"reverted\"}[1h])";
+    const INTERVENTIONS: &str = "increase(meridian_rollouts_interventions_total[1h])";
     const VOTERS: &str = "meridian:follower_answers:max{role=\"voter\"}";
     // More than one node may have led within a scrape: each follower counts once.
     let followers = |metric| aggregate("max", &["node", "region", "role"], metric);
@@ -273,6 +274,13 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "a rollout has been held for 15 minutes, and blocks other changes of its environment",
         ),
         alert(
+            "MeridianConfigRejected",
+            &format!("{} > 0", aggregate("max", &[], "meridian_config_rejecting_clients")),
+            "5m",
+            TICKET,
+            "clients reject a served config, and have none after a restart: see meridian status, and use meridian rollback",
+        ),
+        alert(
             "MeridianMirrorBehind",
             &format!(
                 "{} >= 300\nor {} >= 3600",
@@ -289,6 +297,13 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "0m",
             TICKET,
             "the guard {{ $labels.signal }} has reverted a rollout",
+        ),
+        alert(
+            "MeridianAutomationIntervened",
+            &format!("{} > 0", aggregate("max", &["action"], INTERVENTIONS)),
+            "0m",
+            TICKET,
+            "a check, a ramp or an alert has made an automatic {{ $labels.action }}",
         ),
     ]
 }

@@ -21,6 +21,7 @@ mod plain;
 mod shape;
 pub(crate) mod slips;
 mod statsig;
+mod text;
 mod unleash;
 
 use std::fmt;
@@ -38,9 +39,9 @@ pub use slips::meant;
 pub use statsig::STATSIG_ENVELOPE_BYTES;
 pub use unleash::strategies::operators as unleash_operators;
 
-/// In the order of [`Format::ALL`].
-static DIALECTS: [&Dialect; Format::ALL.len()] =
-    [&plain::DIALECT, &statsig::DIALECT, &flagd::DIALECT, &unleash::DIALECT];
+/// In the order of [`Format::KNOWN`].
+static DIALECTS: [&Dialect; Format::KNOWN.len()] =
+    [&plain::DIALECT, &statsig::DIALECT, &flagd::DIALECT, &unleash::DIALECT, &text::DIALECT];
 
 /// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
 const MAX_PORTABLE_LEVELS: usize = 64;
@@ -106,6 +107,8 @@ pub(crate) fn check_parts(
             format.as_str()
         );
         findings.error(rule::DOCUMENT_TOO_LARGE, &Path::Root, text);
+    } else if format.is_opaque() {
+        text::check(document, &mut findings);
     } else if let Some(root) = json::parse(document, &mut findings) {
         match other_format(format, root) {
             Some(other) => {
@@ -144,6 +147,7 @@ pub mod rule {
         CHANGE_REFERENCE = "change/reference";
         CHANGE_REMOVED = "change/removed";
         CHANGE_SIZE = "change/size";
+        CHANGE_TYPE = "change/type";
         CHANGE_UNCHECKED = "change/unchecked";
         DOCUMENT_MORE = "document/more";
         DOCUMENT_NOT_PORTABLE = "document/not-portable";
@@ -168,7 +172,7 @@ pub mod rule {
         FLAGD_WRONG_TYPE = "flagd/wrong-type";
         HISTORY_GAP = "history/gap";
         JSON_DUPLICATE_KEY = "json/duplicate-key";
-        JSON_INVALID = "json/invalid";
+        JSON_INVALID = meridian_proto::rule::JSON_INVALID;
         JSON_NOT_A_SWITCH = "json/not-a-switch";
         JSON_NOT_UTF8 = "json/not-utf8";
         OBJECTS_CONFLICT = "objects/conflict";
@@ -186,7 +190,7 @@ pub mod rule {
         STOP_ENDED = meridian_proto::rule::STOP_ENDED;
         STOP_GROUPS = "stop/stored-groups";
         STOP_GUESSED = meridian_proto::rule::STOP_GUESSED;
-        STOP_INVERTED = "stop/inverted";
+        STOP_INVERTED = meridian_proto::rule::STOP_INVERTED;
         STOP_LAYER = "stop/layer";
         STOP_NO_FLAG = "stop/no-flag";
         STOP_NONE = meridian_proto::rule::STOP_NONE;
@@ -220,6 +224,7 @@ pub mod rule {
         TARGET_EMPTY = "target/empty";
         TARGET_PULLED_IN = "target/pulled-in";
         TARGET_UNCLEAR = "target/unclear";
+        TEXT_NOT_UTF8 = "text/not-utf8";
         UNLEASH_DUPLICATE_KEY = "unleash/duplicate-key";
         UNLEASH_MISSING_KEY = "unleash/missing-key";
         UNLEASH_NESTED_DEPENDENCY = "unleash/nested-dependency";

@@ -15,9 +15,12 @@ use super::targets::Keys;
 use super::{Mode, WriteError};
 
 /// Without a policy, a publish compares objects only if the size changes by more than both of these. The
-/// comparison reads both documents, which would slow down every small edit for the sake of a warning.
+/// comparison indexes both documents, which would slow down every small edit for the sake of a warning.
 const NOTABLE_PERCENT: u64 = 2;
 const NOTABLE_BYTES: u64 = 32;
+
+/// Smaller documents are compared in less time than the way to another thread takes.
+const MAX_INLINE_BYTES: u64 = 8 << 10;
 
 /// A document that is to become the newest of its environment.
 #[derive(Clone, Copy)]
@@ -52,7 +55,7 @@ pub(super) async fn check_change(
     if let Candidate::Restored { may_change_format: true, .. } = candidate {
         findings.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
     }
-    // Spares an ordinary publish the read of the old document.
+    // Only an empty document can have been emptied.
     if content != Content::Filled && old.digest != digest {
         findings.extend(change::emptied(
             Box::pin(attempt.documents.content(old)).await?,
@@ -64,6 +67,11 @@ pub(super) async fn check_change(
         // The log refuses an unknown policy.
         let policy = directory.policy_for(at, &attempt.write.options.pace.for_log()).ok().flatten();
         findings.extend(check_limits(attempt, old, document, policy.map(|(_, policy)| policy.limits)).await?);
+        if old.format == format && change::has_typed_values(format) {
+            // A publish does not fail for a warning.
+            findings
+                .extend(Box::pin(changed_types(attempt.documents, old, document)).await.unwrap_or_default());
+        }
     }
     Ok(findings)
 }
@@ -80,7 +88,7 @@ pub(super) async fn check_limits(
     let mut findings = Vec::from_iter(checks::size(old.size_bytes, new.size_bytes, &limits));
     let is_notable =
         old.size_bytes.abs_diff(new.size_bytes) > NOTABLE_BYTES.max(old.size_bytes * NOTABLE_PERCENT / 100);
-    let is_thorough = policy.is_some() || options.mode != Mode::Commit;
+    let is_thorough = policy.is_some() || options.mode != Mode::Commit || attempt.write.deletes_objects();
     let mut unchecked = None;
     if old.format == new.format && (is_thorough || is_notable) {
         attempt.documents.check_leader_for_commit()?;
@@ -110,6 +118,24 @@ pub(super) async fn check_limits(
     }
     findings.extend(unchecked);
     Ok(findings)
+}
+
+async fn changed_types(
+    documents: &Documents<'_>,
+    old: &Release,
+    new: &Document,
+) -> Result<Vec<Finding>, WriteError> {
+    documents.check_leader_for_commit()?;
+    let old = documents.served_or_stored(old).await?;
+    let new = new.clone();
+    let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
+    let compare = move || {
+        let plain = old.open().ok().zip(new.open().ok());
+        Ok(plain
+            .map(|(before, after)| change::changed_types(new.format, &before, &after))
+            .unwrap_or_default())
+    };
+    if is_small { compare() } else { documents.run(compare).await }
 }
 
 /// Compares the documents, and the payloads of these targets.

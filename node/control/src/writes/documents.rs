@@ -119,6 +119,15 @@ impl<'a> Documents<'a> {
         run(turn, move || Ok(Content::of(format, &plain))).await
     }
 
+    /// Like [`Self::stored`], without a read of the disk if this node serves the release.
+    pub(super) async fn served_or_stored(&self, release: &Release) -> Result<Document, WriteError> {
+        let served = self.shared.handle.catalog().view().served(&self.write.at).cloned();
+        match served.filter(|served| served.release.version == release.version) {
+            Some(served) => Ok(served.document.clone()),
+            None => self.stored(release).await,
+        }
+    }
+
     pub(super) async fn stored(&self, release: &Release) -> Result<Document, WriteError> {
         let kept = self.shared.handle.document(release).await?.ok_or(WriteError::ReleaseGone)?;
         // Releases of two formats can share their bytes.

@@ -2,10 +2,15 @@
 
 use meridian_model::document::Format;
 use meridian_model::ids::Version;
+use meridian_proto::formats::without_byte_order_mark;
 
 use super::graph::Type;
 use super::json::{Kind, Node};
 use super::{Finding, Severity, rule};
+
+mod types;
+
+pub use types::{changed_types, has_typed_values};
 
 /// The rules whose findings an operator accepts, each by the last part of its name.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +35,7 @@ impl Accepted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
     Null,
-    /// No gates, configs and layers; no flags; or `{}`, `[]` and `""`.
+    /// No gates, configs and layers; no flags; a blank text; or `{}`, `[]` and `""`.
     Empty,
     Filled,
 }
@@ -40,6 +45,7 @@ impl Content {
     pub fn of(format: Format, document: &[u8]) -> Self {
         let root = Node::checked(document);
         let is_empty = match format.types() {
+            [] => without_byte_order_mark(document).trim_ascii().is_empty(),
             [Type::Entry] if root.kind() == Kind::Null => return Self::Null,
             [Type::Entry] => root.is_empty(),
             _ => root

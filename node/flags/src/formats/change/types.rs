@@ -1,0 +1,122 @@
+//! Finds the values that change their type, because an application that parses them may reject the whole document.
+
+use std::collections::HashMap;
+
+use meridian_model::document::Format;
+
+use crate::formats::json::{Kind, Node};
+use crate::formats::path::Path;
+use crate::formats::{Finding, rule};
+
+/// As for the other rules.
+const MAX_FINDINGS: usize = 10;
+
+/// Each level reads its changed part again, so this bounds the work.
+const MAX_LEVELS: usize = 16;
+
+/// Stands for every member of an object.
+const ANY: &str = "*";
+
+/// Whether applications parse values of this format.
+pub fn has_typed_values(format: Format) -> bool {
+    values_of(format).is_some()
+}
+
+/// Compares two checked documents. `null` fits every type.
+pub fn changed_types(format: Format, old: &[u8], new: &[u8]) -> Vec<Finding> {
+    let mut search = Search { findings: Vec::new(), way: &[] };
+    if let Some(way) = values_of(format) {
+        search.way = way;
+        search.compare(Node::checked(old), Node::checked(new), &Path::Root, 0);
+    }
+    search.findings
+}
+
+/// The keys that lead to the values. Rules are left out, because their operands change type in ordinary edits.
+fn values_of(format: Format) -> Option<&'static [&'static str]> {
+    match format {
+        Format::Json => Some(&[]),
+        Format::Flagd => Some(&["flags", ANY, "variants"]),
+        Format::Statsig => Some(&[ANY, ANY, "defaultValue"]),
+        _ => None,
+    }
+}
+
+struct Search {
+    findings: Vec<Finding>,
+    way: &'static [&'static str],
+}
+
+impl Search {
+    fn compare(&mut self, old: Node<'_>, new: Node<'_>, path: &Path<'_>, level: usize) {
+        if old.text() == new.text() || level > MAX_LEVELS || self.findings.len() == MAX_FINDINGS {
+            return;
+        }
+        let step = self.way.get(level).copied();
+        match (old.kind(), new.kind()) {
+            (Kind::Object, Kind::Object) => {
+                let old: HashMap<_, _> = old.members().into_iter().collect();
+                for (key, new) in new.members() {
+                    if let Some(old) = old.get(&key).filter(|_| step.is_none_or(|it| it == ANY || it == key))
+                    {
+                        self.compare(*old, new, &path.key(&key), level + 1);
+                    }
+                }
+            }
+            _ if step.is_some() => {}
+            (Kind::Array, Kind::Array) => {
+                let old = old.items();
+                let new = new.items();
+                // In a list of another length, an index may name another item.
+                if old.len() == new.len() {
+                    for (index, (old, new)) in old.into_iter().zip(new).enumerate() {
+                        self.compare(old, new, &path.index(index), level + 1);
+                    }
+                }
+            }
+            (old, new) if old == new || old == Kind::Null || new == Kind::Null => {}
+            (old, new) => {
+                let text = format!(
+                    "it is {old} and becomes {new}: clients that expect {old} may reject the version"
+                );
+                self.findings.push(Finding::warning(rule::CHANGE_TYPE, text).at(path));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_values_that_applications_parse_must_keep_their_type() {
+        let cases: [(Format, &str, &str, &str, &[&str]); 8] = [
+            (Format::Json, r#"{"pool":X}"#, "8", r#""eight""#, &["$.pool"]),
+            (Format::Json, r#"{"pool":X}"#, "8", "8.5", &[]),
+            (Format::Json, r#"{"pool":X}"#, "null", "8", &[]),
+            (Format::Json, r#"{"a":[1,{"b":X}]}"#, "true", "{}", &["$.a[1].b"]),
+            (Format::Json, "[X]", "1", r#""new",1"#, &[]),
+            (
+                Format::Flagd,
+                r#"{"flags":{"f":{"variants":{"v":X},"targeting":X}}}"#,
+                "1",
+                "{}",
+                &["$.flags.f.variants.v"],
+            ),
+            (
+                Format::Statsig,
+                r#"{"dynamic_configs":{"c":{"defaultValue":{"mb":X},"rules":[X]}}}"#,
+                "25",
+                r#""25 MB""#,
+                &["$.dynamic_configs.c.defaultValue.mb"],
+            ),
+            (Format::Unleash, r#"{"version":X}"#, "1", "[]", &[]),
+        ];
+        for (format, document, old, new, expected) in cases {
+            let [old, new] = [old, new].map(|value| document.replace('X', value));
+            let found = changed_types(format, old.as_bytes(), new.as_bytes());
+            assert_eq!(Vec::from_iter(found.iter().map(|it| it.path.as_str())), expected, "{old} to {new}");
+        }
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! The other rules stay with the validation, because each change here rebuilds every crate.
 
+pub const JSON_INVALID: &str = "json/invalid";
 pub const OBJECTS_OPENS: &str = "objects/opens";
 pub const OBJECTS_RULES: &str = "objects/rules";
 pub const PIN_ENDED: &str = "pin/ended";
@@ -10,6 +11,7 @@ pub const PIN_KEPT: &str = "pin/kept";
 pub const PIN_STOPS: &str = "pin/stops";
 pub const STOP_ENDED: &str = "stop/ended";
 pub const STOP_GUESSED: &str = "stop/guessed";
+pub const STOP_INVERTED: &str = "stop/inverted";
 pub const STOP_NONE: &str = "stop/none";
 pub const STOP_UNFORCED: &str = "stop/unforced";
 pub const STOP_UNGUARDED: &str = "stop/unguarded";

@@ -35,6 +35,7 @@ pub use safe_value::removed_safe_values;
 pub use stop::{
     STOP_RECORD, SafeValue, Stop, abandonment, is_inverted, is_running_experiment, stopped, without_record,
 };
+pub(crate) use value::changed_members;
 pub use value::{
     ObjectValue, changed_ids, changed_values, differs_in_value, differs_only_in_switch, edit_between,
     has_other_form, short_value, with_change,

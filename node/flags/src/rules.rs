@@ -90,6 +90,25 @@ pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfte
     (before.is_some() || after.is_some()).then_some(BeforeAfter { before, after })
 }
 
+/// The users for which an object is on, without the values of its conditions, apart from countries. `None` if it has other values
+/// than on and off.
+pub(crate) fn audience(index: &Index, id: &str) -> Option<String> {
+    let mut flag = stored(index, id)?;
+    let mut values = flag.variants.iter().map(|variant| &variant.value).chain(&flag.facts.stop_value);
+    if !values.all(|value| value.parse::<bool>().is_ok()) {
+        return None;
+    }
+    for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
+        condition.sentence.clear();
+        if let Test::Attribute { attribute, values, .. } = &mut condition.test
+            && attribute.as_str() != countries::ATTRIBUTE
+        {
+            *values = vec!["...".to_owned()];
+        }
+    }
+    Some(Words::short(index, dialect(index.format()).rules?, &flag).summary().0)
+}
+
 /// A new flag or segment for [`write`]. It is active, and has no rules.
 pub fn blank(index: &Index, name: &str, kind: Kind, value_type: ValueType) -> Result<Flag, Refused> {
     let grammar = grammar(index)?;

@@ -85,6 +85,7 @@ struct Inner {
     /// All ids that differ between an old and a new document.
     changes: Table<changes::Key, Arc<ChangedIds>>,
     explanations: Table<(changes::Key, Id), Arc<changes::Explanation>>,
+    descriptions: Table<(changes::Key, Id), Arc<str>>,
     working: Arc<Semaphore>,
     waiting: Semaphore,
     /// By [`Query`] and [`Source`].
@@ -115,6 +116,7 @@ impl Objects {
             rows: Table::new(derived, listing::charge),
             changes: Table::new(derived, changes::charge_ids),
             explanations: Table::new(derived, changes::charge_explanation),
+            descriptions: Table::new(derived, changes::charge_description),
             answers: Table::new(derived, answers::charge),
             working: Arc::new(Semaphore::new(MAX_WORKING)),
             waiting: Semaphore::new(MAX_WAITING),

@@ -91,7 +91,8 @@ fn switch_changes_one_line_and_rolls_back_alone() {
     let shop = shop("objects-switch");
     let before = shop.run("get", "").ok();
     let answer = shop.run("flag disable", "checkout --message slow").ok();
-    assert!(answer.ends_with("): gate/checkout is off, all users get false\n"), "{answer}");
+    let end = "): gate/checkout is off, all users get false\n  checkout: everybody → nobody (off)\n";
+    assert!(answer.ends_with(end), "{answer}");
     let after = shop.run("get", "").ok();
     let lines = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
     assert_eq!(Vec::from_iter(lines), [("      \"enabled\": true,", "      \"enabled\": false,")]);

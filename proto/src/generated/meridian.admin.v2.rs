@@ -173,6 +173,10 @@ pub struct Options {
     /// node ignores this, which only loses the warnings, so it leaves `needs` as it is.
     #[prost(bool, tag = "14")]
     pub allow_new_environment: bool,
+    /// Set by checks, ramps and alerts. Their stops and aborts raise an alert, and a newer switch is a conflict with `based_on`.
+    /// An older node ignores this, so it leaves `needs` as it is.
+    #[prost(bool, tag = "15")]
+    pub automatic: bool,
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
@@ -364,6 +368,9 @@ pub struct WriteResponse {
     /// With EFFECT_UNCHANGED: why the leader has ignored an abort with `unless_retreat`.
     #[prost(string, tag = "23")]
     pub ignored: ::prost::alloc::string::String,
+    /// In MODE_DRY_RUN of a document that replaces another: as in `Consequence` for the first 20 changed objects, then a count.
+    #[prost(string, repeated, tag = "24")]
+    pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -391,6 +398,9 @@ pub struct Consequence {
     /// the regions that it has reached.
     #[prost(message, optional, tag = "8")]
     pub elsewhere: ::core::option::Option<Elsewhere>,
+    /// For people, without any value of a config: `checkout: 10 % → 50 %`.
+    #[prost(string, tag = "9")]
+    pub description: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -499,6 +509,9 @@ pub struct HistoryRequest {
     /// With `object`: fills `before` and `after`, which takes a comparison for each entry.
     #[prost(bool, tag = "7")]
     pub with_words: bool,
+    /// Fills `descriptions`. A node that lacks the versions below `before_version` then catches up first. An older node ignores this.
+    #[prost(bool, tag = "8")]
+    pub with_descriptions: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -548,6 +561,9 @@ pub struct HistoryEntry {
     /// The version whose document it replaced. 0: none is kept.
     #[prost(uint64, tag = "10")]
     pub previous_version: u64,
+    /// As in `Consequence`: of the named object, or of the first five of `changed`.
+    #[prost(string, repeated, tag = "11")]
+    pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1203,6 +1219,29 @@ pub struct DescribeRolloutsResponse {
     /// One for each of `results`. Nodes before 0.3.0 send none.
     #[prost(enumeration = "StageVerdict", repeated, tag = "6")]
     pub verdicts: ::prost::alloc::vec::Vec<i32>,
+    /// If the request names a version. Nodes before 0.5.0 send none.
+    #[prost(message, optional, tag = "7")]
+    pub progress: ::core::option::Option<ProgressAdditions>,
+}
+/// What the nodes know about the clients in a `RolloutProgress`.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProgressAdditions {
+    /// Those of `updated_clients` that have reported the version. It was only sent to the others.
+    #[prost(uint64, tag = "1")]
+    pub reported_clients: u64,
+    /// Those of `clients` that fell silent, were refused or were sent away, and have not appeared at any node since.
+    #[prost(uint64, tag = "2")]
+    pub missing_clients: u64,
+    /// Connected clients that lack the version, and have not objected to it.
+    #[prost(uint64, tag = "3")]
+    pub awaited_clients: u64,
+    /// A node has lost more streams than it can list, so `clients` may be too low.
+    #[prost(bool, tag = "4")]
+    pub has_overflowed: bool,
+    /// For people: the clients that are missing or reject the version, and what the nodes do not know.
+    #[prost(string, repeated, tag = "5")]
+    pub doubts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1257,6 +1296,9 @@ pub struct IssueKeyRequest {
     pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(enumeration = "KeyKind", tag = "4")]
     pub kind: i32,
+    /// The key reads no release that has been replaced. A rotation keeps that. Revision 4, and state version 7.
+    #[prost(bool, tag = "5")]
+    pub no_history: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1280,6 +1322,9 @@ pub struct ListKeyKindsResponse {
     /// By id. The keys of services are left out.
     #[prost(map = "string, enumeration(KeyKind)", tag = "1")]
     pub kinds: ::std::collections::HashMap<::prost::alloc::string::String, i32>,
+    /// The ids of the keys that were issued with `no_history`.
+    #[prost(string, repeated, tag = "2")]
+    pub without_history: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -53,6 +53,8 @@ pub struct Changed {
     pub effect: String,
     #[serde(skip)]
     pub is_deleted: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub description: String,
     pub before: String,
     pub after: String,
     /// `on` or `off` if the change has moved the switch.
@@ -83,6 +85,7 @@ impl Changed {
                 change => change == "deleted",
             },
             effect,
+            description: consequence.description,
             before: consequence.before,
             after: consequence.after,
             switch: Some(consequence.change).filter(|change| change == "on" || change == "off"),

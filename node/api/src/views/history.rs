@@ -60,6 +60,20 @@ pub struct Entry {
     pub after: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_version: Option<u64>,
+    /// Of the one object, or of the first changed ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub descriptions: Vec<String>,
+}
+
+impl Entry {
+    /// The descriptions in one line, with the number of the other changed objects.
+    pub fn changes(&self) -> String {
+        let named = self.descriptions.join(", ");
+        match (self.changed_total.unwrap_or(0) as usize).saturating_sub(self.descriptions.len()) {
+            others @ 1.. if !named.is_empty() => format!("{named}, and {others} more"),
+            _ => named,
+        }
+    }
 }
 
 impl From<HistoryEntry> for Entry {
@@ -74,6 +88,7 @@ impl From<HistoryEntry> for Entry {
             reason: entry.reason,
             before: entry.before,
             after: entry.after,
+            descriptions: entry.descriptions,
             previous_version: Some(entry.previous_version).filter(|version| *version > 0),
         }
     }

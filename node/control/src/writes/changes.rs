@@ -1,19 +1,23 @@
-//! Gives a release the ids that it changes, so that a history need not read its document.
+//! Gives a release the ids that it changes, so that a history need not read its document, and describes them in a dry run.
 //!
 //! The record only saves work, because a node compares a release that has none. So a write never fails for it.
 
+use meridian_flags::description::describe;
 use meridian_flags::objects::changed_ids;
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Document, Mutation};
 
 use super::Effect;
-use super::attempt::Prepared;
+use super::attempt::{Attempt, Prepared};
 use super::documents::Documents;
 use super::log::Log;
 
 /// A publish does not index a document up to this size only for the record. That would slow down the cheapest publishes
 /// the most, and a node compares such a release in less than a millisecond.
 const MAX_UNRECORDED_BYTES: u64 = 16 << 10;
+
+/// More do not fit on a screen.
+const MAX_DESCRIBED: usize = 20;
 
 /// Adds the record, unless the preparation has made it. A change of objects, a rollback and a check of pins do that.
 pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, prepared: &mut Prepared) {
@@ -27,6 +31,21 @@ pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, pre
         // Boxed, so that it does not enlarge the future of a small publish.
         facts.changed = Box::pin(compare_in_time(log, documents, document)).await;
     }
+}
+
+/// `None` for a first release, and if a document cannot be read or has no index.
+pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<String>> {
+    let Attempt { directory, documents, write, .. } = *attempt;
+    let old = directory.release(&write.at, directory.head(&write.at))?;
+    let before = documents.index_of(old).await.ok()?.ok()?;
+    let after = documents.index(new).await.ok()?.ok()?;
+    let described = documents.run(move || {
+        let changed = changed_ids(&before, &after);
+        let first = changed.iter().take(MAX_DESCRIBED).map(|it| describe(&before, &after, &it.id));
+        let others = changed.len().saturating_sub(MAX_DESCRIBED);
+        Ok(Vec::from_iter(first.chain((others > 0).then(|| format!("and {others} more")))))
+    });
+    described.await.ok()
 }
 
 /// Leaves half of the request's time to the log.

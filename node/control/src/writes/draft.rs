@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use meridian_flags::description::describe;
 use meridian_flags::formats::{Finding, Options};
 use meridian_flags::objects::{self, Change, Id, Index, ObjectError, edit_between};
 use meridian_flags::pins::{Layer, Layered};
@@ -116,6 +117,7 @@ impl Draft {
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
             }
+            consequence.description = describe(old, new, id);
             let words = |edited: &Edited| words::before_and_after(&edited.old, &edited.new, id);
             let here = words(&self.newest);
             let there = self.settled.as_ref().filter(|_| has_two_groups).map(words);

@@ -34,6 +34,8 @@ pub(crate) struct Receipt {
     /// These describe a change of objects.
     pub(crate) changed: Vec<Changed>,
     pub(crate) consequences: Vec<Consequence>,
+    /// In the dry run of a whole document.
+    pub(crate) descriptions: Vec<String>,
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,
     pub(crate) git_revert: Option<GitRevert>,
@@ -105,6 +107,7 @@ impl Receipt {
             has_no_policy: false,
             changed: Vec::new(),
             consequences: Vec::new(),
+            descriptions: Vec::new(),
             diff: String::new(),
             targets: Vec::new(),
             git_revert: None,

@@ -8,7 +8,7 @@ use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListName};
-use meridian_model::queue::ObjectChange;
+use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
 use meridian_serve::auth::{Addresses, Operator};
@@ -96,6 +96,8 @@ pub(crate) struct Options {
     pub(crate) mode: Mode,
     /// A plan checks a document for an environment that does not exist yet.
     pub(crate) allow_new_environment: bool,
+    /// A check, a ramp or an alert sends the write.
+    pub(crate) is_automatic: bool,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
 }
@@ -205,6 +207,7 @@ impl Options {
             keep_pins: _,
             mode: _,
             allow_new_environment: _,
+            is_automatic: _,
             mirror: _,
         } = self;
         [
@@ -231,6 +234,10 @@ impl Options {
 }
 
 impl Write {
+    pub(super) fn deletes_objects(&self) -> bool {
+        matches!(&self.what, What::Objects { changes, .. } if changes.iter().any(|it| it.change.intent() == Intent::Delete))
+    }
+
     /// Refuses a malformed write, and an option that it would ignore.
     pub(super) fn check(&self) -> Result<(), WriteError> {
         let Options { message, reason, pace, over, .. } = &self.options;

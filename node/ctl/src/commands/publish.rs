@@ -21,7 +21,7 @@ use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
-use crate::text::clean;
+use crate::text::{clean, shell_word};
 use crate::trace::Trace;
 use crate::view::View;
 use crate::{findings, input};
@@ -175,7 +175,15 @@ pub(crate) async fn publish(
     }
     let at = &publish.environment;
     let request = write::request(at, document, options, &publish.retry);
-    let response = write::send(&client, request, KEEPS).await.map_err(|error| error.hint_if_missing(at))?;
+    let response = write::send(&client, request, KEEPS).await.map_err(|error| {
+        let dry = if publish.validate_only { " --validate-only" } else { "" };
+        let as_text = format!(
+            "run: meridian publish {} {} --format text{dry}",
+            shell_word(&at.to_string()),
+            shell_word(&publish.file)
+        );
+        error.hint_if_missing(at).hint_if_not_json(publish.format, &as_text)
+    })?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
     if publish.replace || publish.now {
@@ -225,6 +233,9 @@ pub(crate) struct Change {
     /// The document was served already, so the release is the existing one.
     unchanged: bool,
     warnings: Vec<FindingView>,
+    /// Of the changed objects, in a dry run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    descriptions: Vec<String>,
     /// The pins that the write meets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pins: Vec<MetPin>,
@@ -269,6 +280,7 @@ impl Change {
             validate_only: kind == ChangeKind::DryRun,
             unchanged,
             warnings: warnings.into_iter().map(FindingView::from).collect(),
+            descriptions: response.descriptions,
             pins: pins.into_iter().map(MetPin::from).collect(),
             schedule,
             trace_id: None,
@@ -293,6 +305,7 @@ impl View for Change {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         findings::write(self.warnings.iter().filter(|warning| findings::is_urgent(warning)), to)?;
         writeln!(to, "{} ({})", self.headline, super::history::summary(&self.release))?;
+        self.descriptions.iter().try_for_each(|description| writeln!(to, "  {}", clean(description)))?;
         self.schedule.iter().try_for_each(|schedule| writeln!(to, "{}", clean(schedule)))?;
         findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)
     }

@@ -163,6 +163,21 @@ pub fn changed_values(old: &Index, new: &Index, id: &str) -> [String; 2] {
     sides.map(|side| Vec::from_iter(side.into_iter().chain(more.clone())).join(", "))
 }
 
+/// The paths of the first members that differ, without their values. `None` if the object differs only as a whole.
+pub(crate) fn changed_members(old: &Index, new: &Index, id: &str) -> Option<String> {
+    const MAX_NAMED: usize = 3;
+    let [before, after] = [old, new].map(|index| ObjectValue::of(index, id));
+    let mut named = Vec::new();
+    let mut others = 0;
+    visit([before.root(), after.root(), None], &mut Vec::new(), &mut |path, _| match path {
+        [] => {}
+        _ if named.len() == MAX_NAMED => others += 1,
+        _ => named.push(Shown(&path.join(".")).to_string()),
+    });
+    let more = if others > 0 { format!(" and {others} more") } else { String::new() };
+    (!named.is_empty()).then(|| named.join(", ") + &more)
+}
+
 /// What a release did to an object that differs between the two documents.
 pub fn edit_between(old: &Index, new: &Index, id: &str) -> ObjectEdit {
     let (Some(before), Some(after)) = (old.get(id), new.get(id)) else {

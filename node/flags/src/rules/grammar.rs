@@ -253,7 +253,7 @@ pub(crate) fn salt(seed: &str, id: &str, purpose: &str) -> String {
 }
 
 /// Whether the id has a number instead of the object's name.
-pub(super) fn is_numbered(id: &str) -> bool {
+pub(crate) fn is_numbered(id: &str) -> bool {
     Type::split(id).and_then(|(of_type, _)| of_type.item_key()).is_some_and(|key| key.is_number)
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_flags::description;
 use meridian_flags::objects::{Id, Index, ObjectValue, changed_ids, edit_between};
 use meridian_model::facts::{ChangedIds, ObjectEdit};
 use meridian_model::{Digest, Format, Release};
@@ -77,6 +78,25 @@ impl Objects {
         });
         self.0.explanations.get_or_make(&key, make).await
     }
+
+    #[doc(hidden)]
+    pub fn cached_description(&self, old: Option<&Release>, new: &Release, id: &Id) -> Option<Arc<str>> {
+        self.0.descriptions.get(&(Key::of(old, new), id.clone()))
+    }
+
+    #[doc(hidden)]
+    pub async fn describe_change(
+        &self,
+        old: Option<&Release>,
+        new: &Release,
+        id: &Id,
+        [before, after]: [Arc<Index>; 2],
+    ) -> Result<Arc<str>, Error> {
+        let key = (Key::of(old, new), id.clone());
+        let id = id.clone();
+        let make = self.work(move || Arc::<str>::from(description::describe(&before, &after, &id)));
+        self.0.descriptions.get_or_make(&key, make).await
+    }
 }
 
 pub(super) fn charge_ids(_: &Key, changed: &Arc<ChangedIds>) -> Charge {
@@ -91,4 +111,8 @@ pub(super) fn charge_explanation((_, id): &(Key, Id), explanation: &Arc<Explanat
         kind: Kind::Comparison,
         bytes: id.len() + before.capacity() + after.capacity(),
     }
+}
+
+pub(super) fn charge_description((_, id): &(Key, Id), description: &Arc<str>) -> Charge {
+    Charge { owner: Owner::None, kind: Kind::Comparison, bytes: id.len() + description.len() }
 }

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use meridian_flags::description::outline;
 use meridian_flags::objects::{Id, Index};
-use meridian_model::facts::ChangedIds;
+use meridian_model::facts::{ChangedId, ChangedIds};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release};
 use meridian_serve::objects::changes::Explanation;
@@ -66,6 +67,26 @@ impl<'a> Changes<'a> {
     pub(super) async fn explanation(&self, id: &Id) -> Result<Option<Arc<Explanation>>, Status> {
         let Some(indexes) = self.indexes().await? else { return Ok(None) };
         Ok(Some(self.caller.access().objects.explain(self.old, self.release, id, indexes).await?))
+    }
+
+    /// Like [`Self::description`], if the node has it without reading a document.
+    pub(super) fn known_description(&self, id: &Id) -> Option<String> {
+        let cached = self.caller.access().objects.cached_description(self.old, self.release, id);
+        cached.filter(|_| !self.is_old_gone).map(|text| text.to_string())
+    }
+
+    /// Only an outline if the documents cannot be compared, because a damaged release must not hide the history.
+    pub(super) async fn description(&self, changed: &ChangedId) -> String {
+        let compared = async {
+            let indexes = self.indexes().await.ok()??;
+            self.caller
+                .access()
+                .objects
+                .describe_change(self.old, self.release, &changed.id, indexes)
+                .await
+                .ok()
+        };
+        compared.await.map_or_else(|| outline(&changed.id, changed.edit), |text| text.to_string())
     }
 
     /// The replaced document, and the release's own. `None` if one of them is gone or has no index.

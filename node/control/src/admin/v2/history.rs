@@ -1,5 +1,6 @@
 //! Lists releases with their origins and changed ids, or the releases that changed one object.
 
+use meridian_flags::description::outline;
 use meridian_flags::objects::{self, Id, ObjectError};
 use meridian_model::facts::{ChangedId, ChangedIds};
 use meridian_model::pin::names;
@@ -13,6 +14,7 @@ use tonic::Status;
 use super::changes::{Changes, index_if_any};
 use super::wire;
 use crate::admin::caller::Caller;
+use crate::admin::objects::await_version;
 use crate::admin::page_size;
 use crate::status;
 
@@ -22,21 +24,30 @@ const MAX_COMPARISONS: usize = 20;
 /// A page of larger documents ends sooner, so that it stays within the time of a client's attempt.
 const MAX_COMPARED_BYTES: u64 = 8 << 20;
 
-/// A list of all releases compares only smaller documents, because the operator has not asked what changed.
+/// A list of all releases compares only smaller documents, unless the request asks for descriptions.
 const MAX_UNASKED_BYTES: u64 = 256 << 10;
+
+/// More do not fit into a row or a message.
+const MAX_DESCRIPTIONS: usize = 5;
 
 /// What one page may still compare.
 struct Budget {
     comparisons: usize,
     bytes: u64,
+    /// The last release that had room.
+    admitted: Option<Version>,
 }
 
 impl Budget {
+    /// A release takes once, so that each page gets past its first release.
     fn take(&mut self, release: &Release) -> bool {
         let has_room = self.comparisons < MAX_COMPARISONS && self.bytes < MAX_COMPARED_BYTES;
-        self.comparisons += 1;
-        self.bytes += release.size_bytes;
-        has_room
+        if has_room && self.admitted != Some(release.version) {
+            self.comparisons += 1;
+            self.bytes += release.size_bytes;
+            self.admitted = Some(release.version);
+        }
+        self.admitted == Some(release.version)
     }
 }
 
@@ -65,6 +76,9 @@ impl Subject {
 
 pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<HistoryResponse, Status> {
     let at = lookup::environment_name(&request.project, &request.environment)?;
+    if request.with_descriptions {
+        await_version(caller, &at, request.before_version.saturating_sub(1)).await?;
+    }
     let mut response = HistoryResponse::default();
     response.freshness = Some(caller.freshness());
     let directory = &caller.view()?.directory;
@@ -73,17 +87,17 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
         directory.releases(&at, 0..Version::MAX).next().map_or(0, |oldest| oldest.version);
     let subject = match directory.release(&at, head) {
         _ if request.object.is_empty() => None,
-        Some(newest) => Some(resolve(caller, newest, request.object).await?),
-        None => Some(Subject::Name(request.object)),
+        Some(newest) => Some(resolve(caller, newest, request.object.clone()).await?),
+        None => Some(Subject::Name(request.object.clone())),
     };
     let end = if request.before_version == 0 { Version::MAX } else { request.before_version };
-    let mut budget = Budget { comparisons: 0, bytes: 0 };
+    let mut budget = Budget { comparisons: 0, bytes: 0, admitted: None };
     for release in Vec::from_iter(directory.releases(&at, 0..end).rev()) {
         let changes = Changes::of(caller, directory, &at, release);
         let listed = match &subject {
             _ if response.entries.len() == page_size(request.limit) => Listed::NextPage,
-            None => Listed::Entry(Box::new(entry_with_ids(&changes, &mut budget).await?)),
-            Some(subject) => entry_about(&changes, subject, request.with_words, &mut budget).await?,
+            None => Listed::Entry(Box::new(entry_with_ids(&changes, &request, &mut budget).await?)),
+            Some(subject) => entry_about(&changes, subject, &request, &mut budget).await?,
         };
         match listed {
             Listed::Entry(entry) => response.entries.push(*entry),
@@ -112,16 +126,29 @@ async fn resolve(caller: &Caller, newest: &Release, name: String) -> Result<Subj
     }
 }
 
-async fn entry_with_ids(changes: &Changes<'_>, budget: &mut Budget) -> Result<HistoryEntry, Status> {
+async fn entry_with_ids(
+    changes: &Changes<'_>,
+    request: &HistoryRequest,
+    budget: &mut Budget,
+) -> Result<HistoryEntry, Status> {
     let release = changes.release;
     let mut changed = release.provenance.changed.as_deref().cloned();
-    if changed.is_none() && release.size_bytes <= MAX_UNASKED_BYTES && budget.take(release) {
+    let is_worthwhile = request.with_descriptions || release.size_bytes <= MAX_UNASKED_BYTES;
+    if changed.is_none() && is_worthwhile && budget.take(release) {
         changed = changes.all().await?.map(|all| ChangedIds::new(0, &all.first));
     }
     let mut entry = entry(release);
     if let Some(changed) = changed {
         entry.changed = changed.first.iter().map(|changed| changed.id.to_string()).collect();
         entry.changed_total = Some(changed.total);
+        let count = if request.with_descriptions { MAX_DESCRIPTIONS.min(changed.first.len()) } else { 0 };
+        for changed in &changed.first[..count] {
+            entry.descriptions.push(match changes.known_description(&changed.id) {
+                Some(known) => known,
+                None if budget.take(release) => changes.description(changed).await,
+                None => outline(&changed.id, changed.edit),
+            });
+        }
     }
     Ok(entry)
 }
@@ -129,7 +156,7 @@ async fn entry_with_ids(changes: &Changes<'_>, budget: &mut Budget) -> Result<Hi
 async fn entry_about(
     changes: &Changes<'_>,
     subject: &Subject,
-    with_words: bool,
+    request: &HistoryRequest,
     budget: &mut Budget,
 ) -> Result<Listed, Status> {
     let release = changes.release;
@@ -137,17 +164,11 @@ async fn entry_about(
     if release.provenance.twin.is_some_and(|twin| twin < release.version) {
         return Ok(Listed::Unchanged);
     }
-    // A release takes from the budget once, so that each page gets past its first release.
-    let mut has_taken = false;
-    let mut may_compare = || {
-        has_taken = has_taken || budget.take(release);
-        has_taken
-    };
     // An incomplete record suffices for an object that it names.
     let mut found = release.provenance.changed.as_deref().and_then(|recorded| subject.find(recorded));
     if found.is_none() {
         let all = match changes.known() {
-            None if !may_compare() => return Ok(Listed::NextPage),
+            None if !budget.take(release) => return Ok(Listed::NextPage),
             None => changes.all().await?,
             known => known,
         };
@@ -161,17 +182,26 @@ async fn entry_about(
     found.as_ref().map_or("unknown", |changed| changed.edit.as_str()).clone_into(&mut entry.change);
     let explained = match subject {
         Subject::Nested { id, .. } => found.and(Some(id.clone())),
-        Subject::Id(_) | Subject::Name(_) => found.filter(|_| with_words).map(|changed| changed.id),
+        Subject::Id(_) | Subject::Name(_) => {
+            found.filter(|_| request.with_words || request.with_descriptions).map(|changed| changed.id)
+        }
     };
     if let Some(id) = explained {
         let explanation = match changes.known_explanation(&id) {
-            None if !may_compare() => return Ok(Listed::NextPage),
+            None if !budget.take(release) => return Ok(Listed::NextPage),
             None => changes.explanation(&id).await?,
             known => known,
         };
         if let Some(Explanation { edit: Some(edit), words }) = explanation.as_deref() {
             edit.as_str().clone_into(&mut entry.change);
             [entry.before, entry.after] = words.clone();
+            if request.with_descriptions {
+                entry.descriptions.push(match changes.known_description(&id) {
+                    Some(known) => known,
+                    None if budget.take(release) => changes.description(&ChangedId { id, edit: *edit }).await,
+                    None => return Ok(Listed::NextPage),
+                });
+            }
         } else if explanation.is_some() && matches!(subject, Subject::Nested { .. }) {
             return Ok(Listed::Unchanged);
         }

@@ -146,6 +146,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         over: given.over,
         keep_pins: given.keep_pins,
         allow_new_environment: given.allow_new_environment,
+        is_automatic: given.automatic,
     })
 }
 
@@ -206,6 +207,7 @@ fn response(answer: Receipt) -> WriteResponse {
     response.has_no_policy = answer.has_no_policy;
     response.changed = answer.changed;
     response.consequences = answer.consequences;
+    response.descriptions = answer.descriptions;
     response.diff = answer.diff;
     response.targets = answer.targets;
     if let Some(revert) = answer.git_revert {

@@ -64,6 +64,7 @@ async fn fetch(
     let mut request = HistoryRequest::default();
     (request.project, request.environment) = at.parts();
     request.with_words = true;
+    request.with_descriptions = true;
     let mut noted = Instant::now();
     loop {
         let missing = limit.saturating_sub(history.releases.len() as u32);
@@ -127,6 +128,9 @@ impl View for History {
             columns.push(("ORIGIN", |it, _| it.origin.as_deref().unwrap_or("-").to_owned()));
         }
         columns.push(("MESSAGE", |it, _| remark(it)));
+        if self.releases.iter().any(|entry| !entry.descriptions.is_empty()) {
+            columns.push(("DESCRIPTION", |it, _| it.changes()));
+        }
         write_table(&columns, &self.releases, now_ms, to)
     }
 }

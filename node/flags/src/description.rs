@@ -1,0 +1,46 @@
+//! The one description of a change, for dry runs, answers, histories and messages: `checkout: 10 % → 50 %`.
+//!
+//! It holds no value of a config, because it reaches chats. Of the values in conditions it has only countries.
+
+use meridian_model::Shown;
+use meridian_model::facts::ObjectEdit;
+
+use crate::objects::{Index, REST, changed_members, edit_between};
+use crate::rules;
+
+/// Describes an object that differs between the documents. Blocks.
+pub fn describe(old: &Index, new: &Index, id: &str) -> String {
+    if new.format().is_opaque() && id == REST {
+        return "the text changed".to_owned();
+    }
+    let edit = edit_between(old, new, id);
+    let what = match (edit, rules::audience(old, id), rules::audience(new, id)) {
+        (ObjectEdit::Added, _, Some(after)) => format!("added for {after}"),
+        (ObjectEdit::Deleted, Some(before), _) => format!("{before} → deleted"),
+        (_, Some(before), Some(after)) if before != after => format!("{before} → {after}"),
+        (ObjectEdit::Set, ..) => match changed_members(old, new, id) {
+            Some(members) => format!("{members} changed"),
+            None => return outline(id, edit),
+        },
+        _ => return outline(id, edit),
+    };
+    format!("{}: {what}", name(id))
+}
+
+/// As much of the description as needs no document.
+pub fn outline(id: &str, edit: ObjectEdit) -> String {
+    let what = match edit {
+        ObjectEdit::Set => "changed",
+        ObjectEdit::Added => "added",
+        ObjectEdit::Deleted => "deleted",
+        ObjectEdit::On => "switched on",
+        ObjectEdit::Off => "switched off",
+    };
+    format!("{}: {what}", name(id))
+}
+
+/// A segment of Unleash keeps its type, because its name is a number.
+fn name(id: &str) -> String {
+    let name = id.split_once('/').filter(|_| !rules::grammar::is_numbered(id));
+    Shown(name.map_or(id, |(_, name)| name)).to_string()
+}

@@ -24,6 +24,7 @@ mod documents;
 mod draft;
 mod error;
 mod faults;
+mod interventions;
 mod lists;
 mod log;
 mod mirror;
@@ -47,6 +48,7 @@ mod validation;
 use std::sync::Arc;
 
 pub(crate) use error::{Conflict, WriteError};
+pub(crate) use interventions::Interventions;
 pub(crate) use log::check_working_leader;
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
@@ -86,6 +88,7 @@ struct Shared {
     /// Changes of objects take turns, so that they do not conflict in the log.
     turns: turns::Turns<EnvironmentRef>,
     syncs: mirror::Syncs,
+    interventions: Interventions,
     without_safe_values: safe_values::WithoutSafeValues,
 }
 
@@ -99,6 +102,7 @@ impl Writes {
             waiting_dry_runs: Shares::default(),
             turns: turns::Turns::new(MAX_WAITING_CHANGES),
             syncs: mirror::Syncs::default(),
+            interventions: Interventions::default(),
             without_safe_values: Default::default(),
         }))
     }
@@ -109,6 +113,10 @@ impl Writes {
 
     pub(crate) fn syncs(&self) -> &mirror::Syncs {
         &self.0.syncs
+    }
+
+    pub(crate) fn interventions(&self) -> &Interventions {
+        &self.0.interventions
     }
 
     pub fn access(&self) -> &Arc<Access> {

@@ -119,9 +119,10 @@ impl Session {
         let formats = Format::ALL.into_iter().filter_map(|format| {
             Some(json!({ "name": format.as_str(), "title": format.description(), "form": rules::abilities(format)? }))
         });
+        let opaque = Format::KNOWN.iter().filter(|format| format.is_opaque()).map(|format| format.as_str());
         Ok(json!({
             "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
-            "formats": Value::from_iter(formats),
+            "formats": Value::from_iter(formats), "opaque_formats": Value::from_iter(opaque),
         }))
     }
 
@@ -186,7 +187,9 @@ impl Session {
         write.environment = asked.environment;
         write.request_id = asked.request_id;
         write.what = Some(write_request::What::Abort(abort));
-        write.options.get_or_insert_default().reason = asked.reason;
+        let options = write.options.get_or_insert_default();
+        options.reason = asked.reason;
+        options.automatic = true;
         let answer = match self.call(AdminV2::write, write.clone()).await {
             Err(status) if status.code() == Code::Unavailable => {
                 forward::call(self.leader().await?.write(write)).await

@@ -17,7 +17,7 @@ use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 
 use super::attempt::{Attempt, Prepared};
-use super::changes::record_changes;
+use super::changes::{describe_document, record_changes};
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
 use super::lists::{prepare_list, repeat_list};
@@ -80,6 +80,7 @@ impl Writes {
                 Err(error) => return Err(Box::pin(self.explain(sender, write, error)).await),
             },
         };
+        self.0.interventions.count(write, &receipt);
         super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
         if receipt.written.is_some() {
             Box::pin(warn_of_faults(&self.0.access, sender, write, &mut receipt)).await;
@@ -277,7 +278,13 @@ impl<'a> Job<'a> {
                 ..Receipt::new(Effect::Released, 0)
             });
         }
-        Ok(self.prepare(&view, what).await?.receipt)
+        let Prepared { mutation, mut receipt, .. } = self.prepare(&view, what).await?;
+        if let (Validated::Document(_), Mode::DryRun) = (what, options.mode)
+            && let Some(Mutation::Publish { document, .. }) = &mutation
+        {
+            receipt.descriptions = describe_document(&self.on(&view), document).await.unwrap_or_default();
+        }
+        Ok(receipt)
     }
 
     /// Whether the mutation of a retry could differ from that of its first attempt. The log would then take the retry

@@ -79,6 +79,12 @@ pub(super) async fn derive(
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
     let settled = documents.base_index(bases.settled).await?;
+    // Flags can still be stopped while a text replaces them region by region.
+    if settled.iter().chain([&newest]).all(|index| index.format().is_opaque()) {
+        return Err(WriteError::Invalid(format!(
+            "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
+        )));
+    }
     let compared =
         documents.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
     let mut old = BTreeMap::new();
@@ -110,6 +116,7 @@ pub(super) async fn derive(
     let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
     let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
     let is_dry_run = attempt.write.options.mode != Mode::Commit;
+    let is_automatic = attempt.write.options.is_automatic;
     let accepted = attempt.write.options.accepted.clone();
     let keys = Keys::of(directory, at);
     // This future is dropped when the client leaves or its deadline passes.
@@ -158,7 +165,7 @@ pub(super) async fn derive(
                 }
             }
             if let Some(version) = based_on {
-                must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later)?;
+                must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later, is_automatic)?;
             }
             let suspects = changes
                 .iter()
@@ -274,14 +281,16 @@ fn must_be_unchanged(
     then: Option<&Index>,
     newest: &Index,
     later: &[Arc<Release>],
+    is_automatic: bool,
 ) -> Result<(), Conflict> {
     let conflicts = changes.iter().filter_map(|(id, change)| {
         let problem = match (change, then) {
             (Change::Stop | Change::Force(_), _) => return None,
             (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
             (_, Some(then)) if !then.differs(newest, id) => return None,
+            // A ramp must not raise a share below a new stop, because the resume would serve that.
             (Change::Reword(edit), Some(then))
-                if edit.active != Some(true) && differs_only_in_switch(then, newest, id) =>
+                if !is_automatic && edit.active != Some(true) && differs_only_in_switch(then, newest, id) =>
             {
                 return None;
             }

@@ -1,0 +1,120 @@
+//! Reads the body of a webhook. Nothing in it refuses the webhook, because senders do not repeat a refused request.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::body::Body;
+use http_body_util::BodyExt as _;
+use meridian_proto::formats::without_byte_order_mark;
+use meridian_replication::platform::offload;
+use serde_json::Value;
+
+/// Fits a group of about a thousand alerts.
+pub(super) const MAX_BODY_BYTES: usize = 1 << 20;
+
+/// Fits into the bytes of a reason in any script.
+const MAX_REASON_CHARS: usize = 200;
+
+/// A webhook acts without its body after this time.
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+
+const DEFAULT_REASON: &str = "webhook";
+
+#[derive(Default)]
+pub(super) struct Alert {
+    pub(super) reason: String,
+    /// The start of the newest alert that fires, if the body tells.
+    pub(super) began_ms: Option<u64>,
+}
+
+impl Alert {
+    /// `reason` is the one in the address. Returns `None` for an alert that is resolved.
+    pub(super) async fn read(body: Body, reason: Option<String>) -> Option<Self> {
+        let bytes =
+            tokio::time::timeout(BODY_TIMEOUT, collect(body)).await.ok().flatten().unwrap_or_default();
+        let read = offload(move || {
+            let text = String::from_utf8_lossy(without_byte_order_mark(&bytes));
+            let sent: Value = serde_json::from_str(&text).unwrap_or_default();
+            (sent["status"] != "resolved")
+                .then(|| Self { reason: reason_of(&sent), began_ms: began_ms(&sent) })
+        });
+        let sent = read.await.unwrap_or(Some(Self::default()))?;
+        let reason = reason.into_iter().chain([sent.reason]).find_map(|text| writable(&text));
+        Some(Self { reason: reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()), began_ms: sent.began_ms })
+    }
+}
+
+/// `None` for a body that is broken or too large. That is read to its end too, so that the sender gets the answer.
+async fn collect(mut body: Body) -> Option<Vec<u8>> {
+    let mut kept = Some(Vec::new());
+    while let Some(frame) = body.frame().await {
+        let data = frame.ok()?.into_data().unwrap_or_default();
+        kept = kept.filter(|kept| kept.len() + data.len() <= MAX_BODY_BYTES);
+        kept.iter_mut().for_each(|kept| kept.extend_from_slice(&data));
+    }
+    kept
+}
+
+/// The text as a reason that the leader accepts. `None` if it is blank.
+fn writable(text: &str) -> Option<String> {
+    let plain = text.chars().map(|character| if character.is_control() { ' ' } else { character });
+    let cut: String =
+        plain.skip_while(|character| character.is_whitespace()).take(MAX_REASON_CHARS).collect();
+    (!cut.is_empty()).then_some(cut)
+}
+
+/// Describes the first firing alert in the format of Alertmanager and Grafana.
+fn reason_of(sent: &Value) -> String {
+    let mut alerts = sent["alerts"].as_array().into_iter().flatten();
+    let Some(alert) = alerts.find(|alert| alert["status"] == "firing") else {
+        // `max_alerts` may have cut off those that fire.
+        let fallback = if sent["status"] == "firing" { "an alert fires" } else { "" };
+        return sent["reason"].as_str().unwrap_or(fallback).to_owned();
+    };
+    let name = alert["labels"]["alertname"].as_str().unwrap_or("without a name");
+    let summary = alert["annotations"]["summary"].as_str().unwrap_or("firing");
+    format!("alert {name}: {summary}")
+}
+
+fn began_ms(sent: &Value) -> Option<u64> {
+    let is_whole = sent["truncatedAlerts"].as_u64().unwrap_or(0) == 0;
+    let firing =
+        sent["alerts"].as_array().filter(|_| is_whole)?.iter().filter(|it| it["status"] != "resolved");
+    let starts: Option<Vec<u64>> = firing.map(|alert| unix_ms(alert["startsAt"].as_str()?)).collect();
+    starts?.into_iter().max()
+}
+
+/// Parses RFC 3339. `humantime` takes only UTC, and Grafana sends its local time.
+fn unix_ms(time: &str) -> Option<u64> {
+    let (local, zone) = time.split_at(time.rfind(['Z', '+', '-']).filter(|_| time.is_ascii())?);
+    let (hours, minutes) = if zone == "Z" { ("0", "0") } else { zone[1..].split_once(':')? };
+    let offset_ms =
+        (u64::from(hours.parse::<u8>().ok()?) * 60 + u64::from(minutes.parse::<u8>().ok()?)) * 60_000;
+    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    let local_ms = u64::try_from(local.as_millis()).ok()?;
+    if zone.starts_with('-') { local_ms.checked_add(offset_ms) } else { local_ms.checked_sub(offset_ms) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn alert_begins_with_its_newest_start_if_all_are_known() {
+        for (starts, expected) in [
+            (&["1970-01-01T00:00:01.5Z", "1970-01-01T00:00:01Z"][..], Some(1_500)),
+            (&["1970-01-01T05:30:01+05:30"], Some(1_000)),
+            (&["1970-01-01T00:00:00-01:00"], Some(3_600_000)),
+            (&["1970-01-01T00:00:01Z", "0001-01-01T00:00:00Z"], None),
+            (&["1970-01-01T00:00:01"], None),
+            (&["é-"], None),
+            (&[], None),
+        ] {
+            let alerts =
+                Vec::from_iter(starts.iter().map(|it| json!({ "status": "firing", "startsAt": it })));
+            assert_eq!(began_ms(&json!({ "alerts": alerts })), expected, "{starts:?}");
+            assert_eq!(began_ms(&json!({ "alerts": alerts, "truncatedAlerts": 1 })), None);
+        }
+    }
+}

@@ -35,6 +35,16 @@ pub fn tell(error: Error, format: OutputFormat) -> ExitCode {
     Output::new(format).error(&error.into()).into()
 }
 
+/// Like [`tell`], for a failure on this machine.
+pub fn tell_failure(message: &str, format: OutputFormat) -> ExitCode {
+    Output::new(format).error(&CommandError::local(message)).into()
+}
+
+/// Prints a warning as the commands do.
+pub fn warn(message: &str, format: OutputFormat) {
+    Output::new(format).warn(message);
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Output {
     format: OutputFormat,

@@ -6,7 +6,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{ChildStdout, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -37,16 +37,31 @@ pub(crate) async fn run(
     arguments: &[&OsStr],
     limit: Duration,
 ) -> Result<Ended, Failure> {
+    run_with_input(name, command, placeholders, arguments, None, limit).await
+}
+
+/// Like [`run`], with a text on stdin, which the command need not read.
+pub(crate) async fn run_with_input(
+    name: &str,
+    command: &str,
+    placeholders: &[&str],
+    arguments: &[&OsStr],
+    stdin: Option<String>,
+    limit: Duration,
+) -> Result<Ended, Failure> {
     let (input, output) = relay().map_err(Failure::CannotRun)?;
     let mut child = Command::new("/bin/sh")
         .args(["-c", &format!("exec 2>&1\n{}", with_arguments(command, placeholders)), name])
         .args(arguments)
-        .stdin(Stdio::null())
+        .stdin(if stdin.is_some() { Stdio::piped() } else { Stdio::null() })
         .stdout(input)
         .process_group(0)
         .spawn()
         .map_err(Failure::CannotRun)?;
     let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
+    if let Some((mut pipe, text)) = child.stdin.take().zip(stdin) {
+        tokio::spawn(async move { timeout(limit, pipe.write_all(text.as_bytes())).await });
+    }
     let (sender, tail) = watch::channel(Vec::new());
     let reader = tokio::spawn(keep_tail(output, sender));
     let status = timeout(limit, child.wait()).await.map_err(|_| Failure::TimedOut)?;
@@ -62,7 +77,7 @@ pub(crate) async fn run(
 
 /// Waits for SIGINT or SIGTERM, and returns the exit code that a shell gives it. A command has a process group of its
 /// own, so it would outlive a caller that the signal ends.
-pub(crate) async fn interrupted() -> u8 {
+pub async fn interrupted() -> u8 {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {

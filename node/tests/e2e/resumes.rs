@@ -146,7 +146,9 @@ fn no_region_resumes_into_older_rules() {
     staged.run(&format!("flag resume ENV cart {NOW}")).says(&["after:  5 %", "after:  nobody", "stop/waits"]);
     staged.run(&format!("flag resume ENV cart {NOW}")).says(&["ends only with the running rollout"]);
     staged.run("flag list ENV").says(&["stopped elsewhere"]);
-    staged.run("status").says(&["it ends with the rollout of version"]);
+    // The admin also sees the stops of other tests, and only the first of all.
+    let reader = staged.operator("resume-reads --role reader --project resume-rollout");
+    reader.run("status").says(&["it ends with the rollout of version"]);
     assert_eq!(staged.served(), unleash(true, 5));
     staged.run("rollout abort ENV --reason wrong").ok();
     assert_eq!(staged.served(), unleash(false, 100));

@@ -67,7 +67,7 @@ fn required_check_holds_until_it_passes_after_the_bake_time() {
     let variables =
         [("MERIDIAN_ENDPOINTS", at.cluster.solo()), ("MERIDIAN_TOKEN", &at.cluster.operator_token)];
     for (command, timeout, note) in
-        [("echo no data; exit 2", "2m", "exit status: 2: no data"), ("sleep 60", "1s", "no result within")]
+        [("echo no data; exit 2", "2m", "exit status: 2: no data"), ("sleep 60", "1s", "did not end within")]
     {
         let line = [
             "rollout",
@@ -124,6 +124,21 @@ fn failed_check_aborts_and_an_early_success_passes_nothing() {
     );
     assert_eq!(rollout(&at)["reason"], "check errors failed: 5 % of  [1m$(orders) fail");
     assert_eq!(at.served(), json!({ "v": 1 }));
+}
+
+#[test]
+fn following_check_serves_each_later_rollout() {
+    let at = under("follows", "--stages solo --bake 1s --require errors");
+    let variables =
+        [("MERIDIAN_ENDPOINTS", at.cluster.solo()), ("MERIDIAN_TOKEN", &at.cluster.operator_token)];
+    let line = ["rollout", "check", &at.environment, "errors", "--follow", "--run", "test {version} != 2"];
+    let check = Process::start_with(&variables, line);
+    check.wait_says("waits for the rollouts");
+    publish(&at, 2, &[]).ok();
+    check.wait_says("version 2: aborted");
+    publish(&at, 3, &[]).ok();
+    check.wait_says("version 4: done");
+    assert_eq!(at.served(), json!({ "v": 3 }));
 }
 
 #[test]

@@ -61,10 +61,12 @@ class Shop:
         return f"127.0.0.1:{server.server_port}"
 
 
-def start_alertmanager(keep, dev):
-    """It calls each node, so that a follower forwards the abort too."""
+def start_alertmanager(keep, dev, action="abort"):
+    """It calls each node, so that a follower forwards the action too."""
     address, token = reserve_address(), {"authorization": {"credentials": dev.ready["operator_token"]}}
-    hooks = [{"url": f"http://{admin}/rollout/{AT}?action=abort", "http_config": token} for admin in dev.ready["admin"].values()]
+    hooks = [
+        {"url": f"http://{admin}/rollout/{AT}?action={action}", "http_config": token} for admin in dev.ready["admin"].values()
+    ]
     route = {"receiver": "abort", "group_wait": "0s", "group_interval": "1s", "repeat_interval": "1s"}
     Path("alertmanager.yml").write_text(json.dumps({"route": route, "receivers": [{"name": "abort", "webhook_configs": hooks}]}))
     options = ["--config.file=alertmanager.yml", "--storage.path=alerts", "--cluster.listen-address="]

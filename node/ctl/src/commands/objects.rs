@@ -7,6 +7,7 @@ mod create;
 mod file;
 mod list;
 mod questions;
+mod ramp;
 mod trial;
 
 use clap::{Args, Subcommand};
@@ -22,6 +23,7 @@ use crate::flags::or_empty;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
+use crate::text::{clean, shell_word};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ObjectCommand {
@@ -53,6 +55,15 @@ pub enum ObjectCommand {
     /// Add a flag that is on for some users, or still off for all
     #[command(after_help = examples!("meridian flag create shop/staging checkout --when country=DE --share 10"))]
     Create(create::Create),
+    /// Set the percentage of users that get a flag, or raise it step by step while a check passes
+    ///
+    /// With --run it exits with 13 if it has stopped the flag, or if another write has changed it. --wait-for then limits how
+    /// much longer than its bake time a step may take, and has no default. After an interruption, the same command goes on.
+    #[command(after_help = examples!(
+        "meridian flag ramp shop/live checkout 10",
+        "meridian flag ramp shop/live checkout 1,10,50,100 --bake 30m --run './errors.sh {share}'"
+    ))]
+    Ramp(ramp::Ramp),
     /// Compare two environments, or copy objects from one to the other
     ///
     /// A copy keeps the switch and the salts of the destination, and brings missing segments along. A new flag arrives
@@ -78,7 +89,7 @@ pub enum ObjectCommand {
         #[arg(long)]
         merge: bool,
         /// The format of the environment's first release
-        #[arg(long, value_parser = crate::format::parser())]
+        #[arg(long, value_parser = crate::format::object_parser())]
         format: Option<DocumentFormat>,
         #[command(flatten)]
         terms: change::Terms,
@@ -158,6 +169,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ObjectCommand::List(list) => return list::run(client, list, output).await,
         ObjectCommand::Try(asked) => return trial::run(client, asked, output).await,
         ObjectCommand::Create(create) => return create::run(client, create, output).await,
+        ObjectCommand::Ramp(asked) => return Box::pin(ramp::run(client, asked, output)).await,
         ObjectCommand::Copy(copy) => return copy::run(client, copy, output).await,
         ObjectCommand::Get(get) => return questions::get(client, get, output).await,
         ObjectCommand::Refs(refs) => return questions::refs(client, refs, output).await,
@@ -202,8 +214,22 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ObjectCommand::Delete(named) => (named, Change::Delete(true)),
         ObjectCommand::Rollback { named, to } => (named, Change::AsInVersion(to)),
     };
-    objects.changes = ids.into_iter().map(|id| ObjectChange { id, change: Some(change.clone()) }).collect();
-    change::send(client, &environment, objects, 0, terms, output).await
+    objects.changes =
+        ids.iter().map(|id| ObjectChange { id: id.clone(), change: Some(change.clone()) }).collect();
+    change::send(client, &environment, objects, 0, terms, output).await?;
+    if let ([id], Change::Enabled(true), true) = (&ids[..], change, output.is_text())
+        && ramp::Flag::read_newest(client, &environment, id).await.is_ok_and(|flag| flag.awaits_share())
+    {
+        note_ramp(&environment, id, output);
+    }
+    Ok(())
+}
+
+fn note_ramp(at: &EnvironmentName, id: &str, output: Output) {
+    let id = shell_word(id);
+    output.note(&clean(&format!(
+        "hint: no user gets it yet; `meridian flag ramp {at} {id} 10` gives it to 10 %"
+    )));
 }
 
 /// For an answer that does not tell of rollouts. A failure is left to the command's own call.

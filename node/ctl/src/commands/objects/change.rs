@@ -8,7 +8,7 @@ use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, Remedy, WhenBusy};
+use meridian_client::proto::admin_v2::{Mode, Objects, Options, Remedy, WhenBusy};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -45,12 +45,21 @@ pub struct Terms {
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
-    wait: WaitArgs,
+    pub(super) wait: WaitArgs,
     /// Check and show the difference, and change nothing
     #[arg(long, alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
-    validate_only: bool,
+    pub(super) validate_only: bool,
     #[command(flatten)]
     retry: Retry,
+}
+
+impl Terms {
+    pub(super) fn options(&self, based_on: u64) -> Options {
+        let mut options = self.overrides.options(self.message.clone());
+        options.based_on = based_on;
+        options.pace = self.now.then_some(Pace::Now(true));
+        options
+    }
 }
 
 /// `based_on` is the version that the operator has read, or 0.
@@ -62,11 +71,9 @@ pub(super) async fn send(
     terms: Terms,
     output: Output,
 ) -> Result<(), Exit> {
-    let Terms { message, now, queue, overrides, wait, validate_only, retry } = terms;
+    let mut options = terms.options(based_on);
+    let Terms { now, queue, wait, validate_only, retry, .. } = terms;
     let is_resume = objects.edits.iter().any(|edit| edit.resume);
-    let mut options = overrides.options(message);
-    options.based_on = based_on;
-    options.pace = now.then_some(Pace::Now(true));
     if queue {
         options.set_when_busy(WhenBusy::Queue);
     }
@@ -79,7 +86,7 @@ pub(super) async fn send(
     let response = with_details(client.write(request.clone())).await.map_err(|error| {
         let meets_rollout =
             matches!(&error.error, Error::Refused { reason, .. } if reason == reason::ROLLOUT_RUNNING);
-        let error = with_hint(*error, at, now, queue);
+        let error = with_hint(*error, at, now, queue).hint_if_missing(at);
         // The usual hint offers an abort, but the rollout may carry the correction.
         if is_resume && meets_rollout && !now { error.hint(RESUME_HINT) } else { error }
     })?;
@@ -112,7 +119,12 @@ pub(super) async fn send(
 }
 
 /// Replaces the advice that names options of `meridian publish`.
-fn with_hint(detailed: DetailedError, at: &EnvironmentName, is_now: bool, may_queue: bool) -> CommandError {
+pub(super) fn with_hint(
+    detailed: DetailedError,
+    at: &EnvironmentName,
+    is_now: bool,
+    may_queue: bool,
+) -> CommandError {
     let DetailedError { mut error, advice, .. } = detailed;
     if let Error::Refused { message, findings, .. } = &mut error
         && findings.first().is_some_and(|finding| finding.rule == rule::OBJECTS_RULES)
@@ -200,7 +212,9 @@ fn words(changed: &Changed) -> Vec<String> {
             [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
         Vec::from_iter(sides.map(|(side, words)| format!("  {id} {side} {words}")))
     };
-    let mut lines = sides(before, after);
+    let is_described = changed.description.ends_with(&format!(": {before} → {after}"))
+        || changed.description.ends_with(&format!(": added for {after}"));
+    let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
     if let Some(elsewhere) = elsewhere {
         lines.insert(0, "in the regions that the rollout has reached:".to_owned());
         lines.push("in the other regions:".to_owned());
@@ -227,6 +241,9 @@ impl Report {
         };
         let is_everywhere = arrival.as_ref().is_none_or(Arrival::is_on_all_nodes);
         let mut lines = lines(&change, switch, is_everywhere);
+        let described =
+            change.changed.iter().filter(|it| !it.description.is_empty() && it.elsewhere.is_none());
+        lines.extend(described.map(|it| format!("  {}", it.description)));
         let explains_all = change.validate_only || !objects.edits.is_empty();
         lines.extend(
             change.changed.iter().filter(|it| explains_all || it.elsewhere.is_some()).flat_map(words),

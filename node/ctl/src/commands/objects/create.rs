@@ -40,7 +40,7 @@ pub struct Create {
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     share: Option<f64>,
     /// The format of the environment's first release
-    #[arg(long, value_parser = crate::format::parser())]
+    #[arg(long, value_parser = crate::format::object_parser())]
     format: Option<DocumentFormat>,
     #[command(flatten)]
     terms: Terms,
@@ -56,12 +56,17 @@ pub(super) async fn run(client: &Client, create: Create, output: Output) -> Resu
     let flag = json!({"name": create.name, "description": or_empty(create.description), "targets": create.target, "rules": rules});
 
     let mut edit = Edit::default();
-    edit.id = create.name;
+    edit.id.clone_from(&create.name);
     edit.content = Some(edit::Content::Create(flag.to_string().into()));
     let mut objects = Objects::default();
     objects.edits = vec![edit];
     objects.format = or_empty(create.format);
-    change::send(client, &create.environment, objects, 0, create.terms, output).await
+    let awaits_share = share.is_none() && !create.terms.validate_only;
+    change::send(client, &create.environment, objects, 0, create.terms, output).await?;
+    if awaits_share {
+        super::note_ramp(&create.environment, &create.name, output);
+    }
+    Ok(())
 }
 
 /// The node knows the operators, and refuses an unknown one.
@@ -119,7 +124,7 @@ fn first_word(text: &str) -> (&str, &str) {
     text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
 }
 
-fn percent(text: &str) -> Result<f64, String> {
+pub(super) fn percent(text: &str) -> Result<f64, String> {
     let share = text.trim_end_matches(['%', ' ']).parse().ok().filter(|share| (0.0..=100.0).contains(share));
     share.ok_or_else(|| "write a number from 0 to 100, such as 12.5".to_owned())
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use clap::Args;
 use meridian_api::rollouts::DescribedRollout;
-use meridian_api::views::is_running;
+use meridian_api::views::{is_running, state_name};
+use meridian_client::proto::admin::ListRolloutsRequest;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, WriteRequest, WriteResponse};
 use meridian_client::proto::reason;
@@ -23,14 +24,12 @@ use crate::findings;
 use crate::flags;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
-use crate::shell::{self, Ended, Failure};
-use crate::text::{clean, millis, span};
+use crate::script::{self, Verdict};
+use crate::shell;
+use crate::text::clean;
 
 /// In the order of the command's arguments.
 const PLACEHOLDERS: [&str; 3] = ["{regions}", "{version}", "{stage}"];
-
-/// Fits into the bytes of a reason in any script.
-const MAX_LINE_CHARS: usize = 200;
 
 #[derive(Clone, Debug, Args)]
 pub struct CheckArgs {
@@ -41,7 +40,7 @@ pub struct CheckArgs {
     name: Name,
     /// The shell command. {regions} stands for the regions of the current stage, joined by commas, or @canary; {version} for the
     /// version that they get, and {stage} for the number of the stage
-    #[arg(long, value_name = "CMD", value_parser = command)]
+    #[arg(long, value_name = "CMD", value_parser = script::command)]
     run: String,
     /// The time between the end of a run and the next one. A run also begins when the bake time ends
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flags::up_to_an_hour)]
@@ -58,25 +57,64 @@ pub struct CheckArgs {
     /// Let a failure also abort a rollout that only stops flags or moves users toward their safe values
     #[arg(long)]
     abort_retreats: bool,
-}
-
-/// The shell ends an empty command with 0, so an unset variable would pass every stage.
-fn command(text: &str) -> Result<String, &'static str> {
-    if text.trim().is_empty() { Err("write a shell command") } else { Ok(text.to_owned()) }
+    /// Also check each later rollout that requires this check, until interrupted
+    #[arg(long, conflicts_with_all = ["version", "wait_for"])]
+    follow: bool,
 }
 
 pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Result<(), Exit> {
+    let checks = async {
+        if args.follow {
+            check_each(client, &args, output).await
+        } else {
+            check_one(client, &args, output).await
+        }
+    };
+    // Dropping a checker kills a run that is under way.
+    tokio::select! {
+        ended = checks => ended,
+        code = shell::interrupted() => Err(Exit::Code(code)),
+    }
+}
+
+/// Ends only for an error that would recur, such as a revoked token.
+async fn check_each(client: &Client, args: &CheckArgs, output: Output) -> Result<(), Exit> {
+    let at = &args.environment;
+    let (project, environment) = at.parts();
+    let request = ListRolloutsRequest { project, environment, running: true, version: 0 };
+    let mut checked = 0;
+    output.note(&format!("check {} waits for the rollouts of {at}", args.name));
+    loop {
+        let running = match client.describe_rollouts(request.clone()).await {
+            Ok(described) => DescribedRollout::all(&described).last(),
+            Err(error) if error.is_retryable() => {
+                output.note(&clean(&format!("still waiting: {error}")));
+                None
+            }
+            Err(error) => return Err(error.into()),
+        };
+        if let Some(rollout) = running.filter(|rollout| rollout.base.version != checked) {
+            checked = rollout.base.version;
+            let checker = Checker { client, args, version: checked, output };
+            match checker.must_be_required(&rollout) {
+                Ok(()) => checker.until_ended().await?,
+                Err(error) => output.warn(&error.message),
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn check_one(client: &Client, args: &CheckArgs, output: Output) -> Result<(), Exit> {
     let at = &args.environment;
     let mut wait = Wait { goal: Goal::Done, limit: args.wait_for };
     let Some(version) = wait.find_version(client, at, args.version, output).await? else {
         return wait::show_no_rollout(at, output);
     };
-    let checker = Checker { client, args: &args, version, output };
-    // Dropping the checker kills a run that is under way.
+    let checker = Checker { client, args, version, output };
     let waited = tokio::select! {
         waited = wait.follow(client, at, version, output) => waited?,
         Err(error) = checker.repeat() => return Err(error.into()),
-        code = shell::interrupted() => return Err(Exit::Code(code)),
     };
     // The checker has seen nothing if the rollout was done before it began.
     if waited.reached {
@@ -102,6 +140,26 @@ struct Run {
 }
 
 impl Checker<'_> {
+    /// Unlike a wait, it does not need all regions to confirm, because a lost region must not keep it from the next rollout.
+    async fn until_ended(&self) -> Result<(), CommandError> {
+        let at = &self.args.environment;
+        let ended = async {
+            loop {
+                match wait::poll(self.client, at, self.version).await {
+                    Ok(seen) if !is_running(seen.progress.state()) => return Ok(seen.progress.state()),
+                    Err(error) if !error.is_retryable() => return Err(error),
+                    Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
+                }
+            }
+        };
+        let state = tokio::select! {
+            state = ended => state?,
+            Err(error) = self.repeat() => return Err(error),
+        };
+        self.output.note(&format!("{at} version {}: {}", self.version, state_name(state)));
+        Ok(())
+    }
+
     /// Returns only an error that would recur. The wait notices the end of the rollout.
     async fn repeat(&self) -> Result<Infallible, CommandError> {
         let mut last: Option<Run> = None;
@@ -152,33 +210,18 @@ impl Checker<'_> {
         let note = |text: &str| {
             self.output.note(&clean(&format!("check {name} in stage {}: {text}", rollout.stage)))
         };
-        let Ended { status, last_line } =
-            match shell::run(name.as_str(), run, &PLACEHOLDERS, &arguments, *run_timeout).await {
-                Ok(ended) => ended,
-                Err(failure) => {
-                    note(&match failure {
-                        Failure::CannotRun(error) => format!("no result, because it cannot run: {error}"),
-                        Failure::TimedOut => {
-                            format!("no result within {}: see --run-timeout", span(millis(*run_timeout)))
-                        }
-                    });
-                    return Ok(());
-                }
-            };
-        let line = last_line
-            .map(|line| line.replace(char::is_control, " ").chars().take(MAX_LINE_CHARS).collect::<String>());
-        let said = line.map(|line| format!(": {line}")).unwrap_or_default();
+        let ended = shell::run(name.as_str(), run, &PLACEHOLDERS, &arguments, *run_timeout).await;
         let is_missing = additions.missing_checks.iter().any(|it| it == name.as_str());
-        match status.code() {
-            Some(0) if additions.has_baked && is_missing => {
+        match Verdict::of(ended, *run_timeout) {
+            Verdict::Passed if additions.has_baked && is_missing => {
                 if self.report(|| self.pass(rollout.stage)).await?.is_some() {
                     note("passed");
                 }
             }
-            Some(0) => note("fine so far"),
-            Some(1) => {
-                note(&format!("failed{said}"));
-                let reason = format!("check {name} failed{said}");
+            Verdict::Passed => note("fine so far"),
+            Verdict::Failed(why) => {
+                note(&why);
+                let reason = format!("check {name} {why}");
                 let answer = self.report(|| self.abort(&reason)).await?.unwrap_or_default();
                 if !answer.ignored.is_empty() {
                     note(&format!("no result, because {}", answer.ignored));
@@ -187,7 +230,7 @@ impl Checker<'_> {
                     self.output.note(&clean(&findings::line(&warning.into())));
                 }
             }
-            _ => note(&format!("no result, because it ended with {status}{said}")),
+            Verdict::NoResult(why) | Verdict::Broken(why) => note(&format!("no result, because it {why}")),
         }
         Ok(())
     }
@@ -232,7 +275,9 @@ impl Checker<'_> {
         let mut request = WriteRequest::default();
         (request.project, request.environment) = self.args.environment.parts();
         request.what = Some(What::Abort(abort));
-        reason.clone_into(&mut request.options.get_or_insert_default().reason);
+        let options = request.options.get_or_insert_default();
+        reason.clone_into(&mut options.reason);
+        options.automatic = true;
         self.client.write(request).await
     }
 }

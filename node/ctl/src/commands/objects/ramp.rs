@@ -1,0 +1,137 @@
+//! `meridian flag ramp`: sets the share of a flag, or raises it step by step while a check passes (ADR 0060).
+
+mod climb;
+mod flag;
+mod launch;
+mod share;
+mod start;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use clap::Args;
+use meridian_client::Client;
+use serde_json::json;
+
+use self::climb::{End, Plan};
+pub(super) use self::flag::Flag;
+use self::launch::OnCluster;
+use super::change::{self, Terms};
+use super::create::percent;
+use crate::error::{CommandError, Kind};
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::text::shell_word;
+use crate::view::line;
+use crate::{flags, script, shell};
+
+#[derive(Clone, Debug, Args)]
+pub struct Ramp {
+    /// The environment
+    #[arg(value_name = "PROJECT/ENV")]
+    environment: EnvironmentName,
+    /// TYPE/NAME, or a NAME that only one object has
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    id: String,
+    /// One percentage, or rising ones joined by commas
+    #[arg(value_name = "PERCENT", required = true, value_delimiter = ',', value_parser = percent)]
+    steps: Vec<f64>,
+    /// How long all regions serve a step before the check can pass it
+    #[arg(long, value_name = "TIME", requires = "run", value_parser = flags::bake_time)]
+    bake: Option<Duration>,
+    /// The shell command that checks the flag: 0 passes, 1 stops the flag, and any other exit code waits. {share} stands for
+    /// the served percentage, and {flag} for the name
+    #[arg(
+        long,
+        value_name = "CMD",
+        requires = "bake",
+        conflicts_with_all = ["queue", "wait", "request_id"],
+        value_parser = script::command
+    )]
+    run: Option<String>,
+    /// The time between the end of a run and the next one. A run also begins when the bake time ends
+    #[arg(long, value_name = "TIME", default_value = "30s", requires = "run", value_parser = flags::up_to_an_hour)]
+    every: Duration,
+    /// Kill a run after this time
+    #[arg(long, value_name = "TIME", default_value = "1m", requires = "run", value_parser = flags::up_to_a_day)]
+    run_timeout: Duration,
+    #[command(flatten)]
+    terms: Terms,
+}
+
+pub(super) async fn run(client: &Client, ramp: Ramp, output: Output) -> Result<(), Exit> {
+    let usage = |text: &str| Err(CommandError::new(Kind::Usage, text).into());
+    match (&ramp.steps[..], ramp.run.as_deref().zip(ramp.bake)) {
+        (&[share], None) => set(client, ramp, share, output).await,
+        (_, None) => {
+            usage("several steps need a check: add --bake TIME and --run CMD, or write one share, as 12.5")
+        }
+        (steps, Some(_)) if steps.contains(&0.0) || !steps.is_sorted_by(|lower, higher| lower < higher) => {
+            usage("the steps must be above 0, and rise: write them as 1,10,50,100")
+        }
+        // Dropping the ramp kills a run that is under way.
+        (_, Some((command, bake))) => tokio::select! {
+            ended = guard(client, &ramp, command, bake, output) => ended,
+            code = shell::interrupted() => Err(Exit::Code(code)),
+        },
+    }
+}
+
+async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<(), Exit> {
+    let at = &ramp.environment;
+    let flag = Flag::read_newest(client, at, &ramp.id).await?;
+    let objects = flag.with_share(at, share)?;
+    change::send(client, at, objects, flag.version, ramp.terms, output).await?;
+    if let Some(why) = flag.why_inactive(at) {
+        output.warn(&why);
+    }
+    Ok(())
+}
+
+async fn guard(
+    client: &Client,
+    ramp: &Ramp,
+    command: &str,
+    bake: Duration,
+    output: Output,
+) -> Result<(), Exit> {
+    let at = &ramp.environment;
+    let limit = ramp.terms.wait.requested().and_then(|wait| wait.limit);
+    let plan = Plan { steps: &ramp.steps, bake, every: ramp.every, limit };
+    let mut launch = OnCluster::new(client, ramp, command, output).await?;
+    let steps = start::check(&launch, &plan).await?;
+    let id = launch.flag.id.clone();
+    if ramp.terms.validate_only {
+        let text = format!("valid: {id} of {at} can be ramped and stopped");
+        let answer = json!({ "id": id, "steps": steps, "validate_only": true });
+        return output.show(&line(answer, |_, _| text.clone()));
+    }
+    let share = launch.flag.share(at)?.percent();
+    let end = climb::climb(&mut launch, &plan, share).await?;
+    let share = launch.flag.share(at)?.percent();
+    let flag = format!("{at} {}", shell_word(&id));
+    let error = match end {
+        End::Done => {
+            let answer = json!({ "id": id, "share": share, "version": launch.flag.version });
+            let text = format!("done: {id} of {at} is at {share} %, and has passed its check");
+            return output.show(&line(answer, |_, _| text.clone()));
+        }
+        End::NotBegun(why) => CommandError::local(format!("the ramp does not begin, because its check {why}")),
+        End::Stopped(why) => {
+            CommandError::new(Kind::RolloutEnded, format!("{id} is stopped, because at {share} % its check {why}"))
+                .reason("stopped")
+                .hint(format!(
+                    "after the correction, run `meridian flag ramp {flag} 0`, `meridian flag resume {flag}`, and this command"
+                ))
+        }
+        End::Overtaken => {
+            CommandError::new(Kind::RolloutEnded, format!("the ramp ends, because another write has changed {id}"))
+                .reason("superseded")
+                .hint(format!("`meridian flag history {flag}` shows it"))
+        }
+        End::Late => CommandError::new(Kind::NotInTime, format!("not in time: {id} stays at {share} %, without a check"))
+            .hint("the same command goes on from there"),
+    };
+    Err(error.into())
+}

@@ -8,6 +8,7 @@ mod verify;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures::future::BoxFuture;
@@ -19,7 +20,8 @@ use meridian_replication::offline::audit;
 pub enum Command {
     /// Show the newest records, oldest first
     #[command(after_help = "Example:\n  \
-        meridian audit tail --project shop --limit 50")]
+        meridian audit tail --project shop --limit 50\n  \
+        meridian audit tail --project shop --limit 0 --follow --cursor shop.cursor --run ./post.sh")]
     Tail(Tail),
     /// Verify the audit log on the disk of every node
     ///
@@ -32,8 +34,8 @@ pub enum Command {
 
 #[derive(Debug, Args)]
 pub struct Tail {
-    /// Number of records
-    #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    /// Number of records. With a saved cursor, all later ones follow instead
+    #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000))]
     limit: u32,
 
     /// Keep printing new records until interrupted
@@ -43,6 +45,19 @@ pub struct Tail {
     /// Show only the records of this project
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
+
+    /// Keep the position in this file, and go on from there
+    #[arg(long, value_name = "FILE")]
+    cursor: Option<PathBuf>,
+
+    /// Hand each change to this shell command, in order: as JSON on stdin, and as a message in {text}. The cursor moves on after
+    /// exit 0. With --follow, any other end is tried again
+    #[arg(long, value_name = "CMD", requires = "cursor", value_parser = meridian_ctl::script::command)]
+    run: Option<String>,
+
+    /// Kill a run after this time
+    #[arg(long, value_name = "TIME", default_value = "1m", requires = "run", value_parser = meridian_ctl::up_to_an_hour)]
+    run_timeout: Duration,
 }
 
 #[derive(Debug, Args)]
@@ -53,10 +68,14 @@ pub struct Verify {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
 enum AuditError {
+    #[error(transparent)]
     Cluster(#[from] Error),
+    #[error(transparent)]
     Output(#[from] io::Error),
+    /// Of the cursor or the script.
+    #[error("{0}")]
+    Local(String),
 }
 
 /// Prints the result and returns a code of [`meridian_ctl::exit`]. Fails only if output cannot be written.
@@ -67,13 +86,14 @@ pub fn run(global: Global, command: Command) -> BoxFuture<'static, io::Result<Ex
 async fn execute(global: Global, command: Command) -> io::Result<ExitCode> {
     let format = global.output;
     let ended = match command {
-        Command::Tail(tail) => tail::run(&global, tail).await.map(|()| exit::OK),
+        Command::Tail(tail) => tail::run(&global, tail).await,
         Command::Verify(Verify { data_dir: None }) => verify::run(&global).await,
         Command::Verify(Verify { data_dir: Some(data_dir) }) => return verify_stopped(&data_dir, format),
     };
     match ended {
         Ok(code) => Ok(code.into()),
         Err(AuditError::Cluster(error)) => Ok(meridian_ctl::tell(error, format)),
+        Err(AuditError::Local(message)) => Ok(meridian_ctl::tell_failure(&message, format)),
         // A consumer such as `head` has read enough.
         Err(AuditError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
         Err(AuditError::Output(error)) => Err(error),

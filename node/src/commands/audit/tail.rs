@@ -1,71 +1,222 @@
 //! `meridian audit tail`: prints the newest audit records, and optionally follows new ones.
+//!
+//! The cursor passes a change only after the script has taken it. So the script gets each one in order, and at least once.
 
-use std::io::{self, Write as _};
+mod change;
+mod cursor;
+
 use std::time::Duration;
 
 use meridian_client::{Client, Error};
-use meridian_ctl::{Global, OutputFormat};
-use meridian_proto::admin::{AuditRecord, ListAuditRequest};
+use meridian_ctl::{Global, OutputFormat, exit, interrupted, script, warn};
+use meridian_proto::admin::{AuditRecord, ListAuditRequest, ListAuditResponse};
 use meridian_replication::utc;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::time::sleep;
 
+use self::change::Change;
+use self::cursor::Cursor;
 use super::{AuditError, Tail, show};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The pause after a failed script doubles up to this, because chats limit their senders.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
 /// The largest page that a node returns.
 const PAGE_SIZE: u32 = 1_000;
 
-pub(super) async fn run(global: &Global, command: Tail) -> Result<(), AuditError> {
-    let client = global.client().await?;
-    let project = command.project.unwrap_or_default();
-    if global.output == OutputFormat::Text {
-        show(&heading())?;
+/// Returns the exit code.
+pub(super) async fn run(global: &Global, command: Tail) -> Result<u8, AuditError> {
+    let project = command.project.clone().unwrap_or_default();
+    let saved = command.cursor.as_deref().map(|path| Cursor::load(path, &project));
+    let saved = saved.transpose().map_err(AuditError::Local)?.flatten();
+    let reader = Reader { client: global.client().await?, command, project, format: global.output };
+    // Dropping the reader's future kills a script that is under way.
+    tokio::select! {
+        ended = reader.read(saved) => ended.map(|()| exit::OK),
+        code = interrupted(), if reader.command.run.is_some() => Ok(code),
     }
-    let newest = ListAuditRequest { limit: command.limit, after_sequence: None, project: project.clone() };
-    let mut after = page(&client, newest, 0, global.output).await?;
-    if !command.follow {
-        return Ok(());
-    }
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let next =
-            ListAuditRequest { limit: PAGE_SIZE, after_sequence: Some(after), project: project.clone() };
-        match page(&client, next, after, global.output).await {
-            Ok(seen) => after = seen,
-            // Keeps following while nodes restart.
-            Err(AuditError::Cluster(error)) if is_transient(&error) => {
-                let _ = writeln!(io::stderr(), "no records for now: {error}");
-            }
-            Err(end) => return Err(end),
+}
+
+struct Reader {
+    client: Client,
+    command: Tail,
+    project: String,
+    format: OutputFormat,
+}
+
+impl Reader {
+    async fn read(&self, saved: Option<Cursor>) -> Result<(), AuditError> {
+        if self.format == OutputFormat::Text {
+            show(&heading())?;
         }
+        if !self.command.follow && self.command.cursor.is_none() {
+            let (mut cursor, records) = self.newest().await?;
+            return self.handle(&records, &mut cursor).await;
+        }
+        let mut cursor = match saved {
+            Some(saved) => saved,
+            None => self.newest().await?.0,
+        };
+        // Before the first script, because a second start would otherwise begin at later records.
+        self.save(&cursor)?;
+        let mut scanned = None;
+        loop {
+            match self.catch_up(&mut cursor, scanned).await {
+                ended if !self.command.follow => return ended.map(drop),
+                Ok(last) => scanned = Some(last),
+                // Keeps following while nodes restart.
+                Err(AuditError::Cluster(error)) if is_transient(&error) => {
+                    scanned = None;
+                    warn(&format!("no records for now: {error}"), self.format);
+                }
+                Err(end) => return Err(end),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The newest records, and the position before them.
+    async fn newest(&self) -> Result<(Cursor, Vec<AuditRecord>), Error> {
+        let limit = self.command.limit;
+        let mut records = self.list(None, (limit + 1).min(PAGE_SIZE)).await?.records;
+        let cursor = match records.len() > limit as usize {
+            true => Cursor::after(&records.remove(0)),
+            false => records.first().map(Cursor::before).unwrap_or_default(),
+        };
+        Ok((cursor, records))
+    }
+
+    /// Handles all records after the cursor. Returns the number of the cluster's last record, which is the next `scanned`.
+    async fn catch_up(&self, cursor: &mut Cursor, scanned: Option<u64>) -> Result<u64, AuditError> {
+        // Spares the node a search through the records of other projects.
+        if let Some(scanned) = scanned {
+            let news = self.list(Some(scanned), 1).await?;
+            if news.last_sequence == scanned {
+                return Ok(scanned);
+            }
+        }
+        loop {
+            // The page begins with the cursor's own record, which shows that the node has the same history.
+            let overlap = usize::from(!cursor.hash.is_empty());
+            let page = self.list(Some(cursor.sequence.saturating_sub(overlap as u64)), PAGE_SIZE).await?;
+            if page.last_sequence < cursor.sequence {
+                // A node that only lags has no record from after the cursor's time.
+                if self
+                    .list(None, 1)
+                    .await?
+                    .records
+                    .iter()
+                    .all(|it| it.sequence >= cursor.sequence || it.time_ms <= cursor.time_ms)
+                {
+                    return Ok(page.last_sequence);
+                }
+            } else if overlap == 0 || page.records.first().is_some_and(|first| first.hash == cursor.hash) {
+                self.handle(&page.records[overlap..], cursor).await?;
+                if page.records.len() < PAGE_SIZE as usize {
+                    return Ok(page.last_sequence);
+                }
+                continue;
+            }
+            self.bridge_gap(cursor).await?;
+        }
+    }
+
+    /// Tells of a lost position, and moves the cursor to the last record before its time.
+    async fn bridge_gap(&self, cursor: &mut Cursor) -> Result<(), AuditError> {
+        let mut found = Cursor::default();
+        loop {
+            let page = self.list(Some(found.sequence), PAGE_SIZE).await?.records;
+            let Some(last) = page.iter().take_while(|record| record.time_ms < cursor.time_ms).last() else {
+                break;
+            };
+            found = Cursor::after(last);
+        }
+        let text = format!(
+            "changes may be missing or undone, because the audit log no longer has record {} of {}: the cluster has dropped \
+             old records, or was restored",
+            cursor.sequence,
+            utc(cursor.time_ms)
+        );
+        warn(&text, self.format);
+        let gap = AuditRecord {
+            sequence: cursor.sequence,
+            time_ms: cursor.time_ms,
+            action: "gap".to_owned(),
+            ..AuditRecord::default()
+        };
+        self.hand_over(&gap, &Change { descriptions: Vec::new(), summary: String::new(), text }).await?;
+        *cursor = found;
+        self.save(cursor)
+    }
+
+    async fn handle(&self, records: &[AuditRecord], cursor: &mut Cursor) -> Result<(), AuditError> {
+        let has_script = self.command.run.is_some();
+        let mut has_history = true;
+        for (count, record) in (1..).zip(records) {
+            let release = if has_history { change::release(&self.client, record).await } else { Ok(None) };
+            let release = match release {
+                Ok(release) => release,
+                Err(error) if has_script && is_transient(&error) => return Err(error.into()),
+                // The record matters more than its description.
+                Err(error) => {
+                    has_history = !is_transient(&error);
+                    None
+                }
+            };
+            let change = Change::of(record, release);
+            if let Some(change) = &change {
+                self.hand_over(record, change).await?;
+            }
+            show(&match (self.format, &change) {
+                (OutputFormat::Text, Some(change)) if !change.summary.is_empty() => {
+                    format!("{}  {}", line(record), escape(&change.summary))
+                }
+                (OutputFormat::Text, _) => line(record),
+                (OutputFormat::Json, Some(change)) => json_of_change(record, change),
+                (OutputFormat::Json, None) => json_line(record),
+            })?;
+            *cursor = Cursor::after(record);
+            if has_script && change.is_some() || count == records.len() {
+                self.save(cursor)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// No exit code skips a change, because most programs end with 1 when their peer is down.
+    async fn hand_over(&self, record: &AuditRecord, change: &Change) -> Result<(), AuditError> {
+        let Some(command) = &self.command.run else { return Ok(()) };
+        let text = escape(&change.text);
+        let json = json_of_change(record, change);
+        let mut pause = POLL_INTERVAL;
+        while let Err(why) = script::hand_over(command, &text, &json, self.command.run_timeout).await {
+            let message = format!("record {} waits, because the script {why}", record.sequence);
+            if !self.command.follow {
+                return Err(AuditError::Local(message));
+            }
+            warn(&message, self.format);
+            sleep(pause).await;
+            pause = MAX_PAUSE.min(2 * pause);
+        }
+        Ok(())
+    }
+
+    async fn list(&self, after_sequence: Option<u64>, limit: u32) -> Result<ListAuditResponse, Error> {
+        self.client
+            .list_audit(ListAuditRequest { limit, after_sequence, project: self.project.clone() })
+            .await
+    }
+
+    fn save(&self, cursor: &Cursor) -> Result<(), AuditError> {
+        let Some(path) = &self.command.cursor else { return Ok(()) };
+        cursor.save(path, &self.project).map_err(AuditError::Local)
     }
 }
 
 fn is_transient(error: &Error) -> bool {
     matches!(error, Error::Unavailable { .. } | Error::Busy { .. } | Error::Stale { .. })
-}
-
-/// Prints one page, and returns the sequence number after which the next page begins.
-async fn page(
-    client: &Client,
-    asked: ListAuditRequest,
-    after: u64,
-    format: OutputFormat,
-) -> Result<u64, AuditError> {
-    let limit = asked.limit as usize;
-    let answer = client.list_audit(asked).await?;
-    for record in &answer.records {
-        match format {
-            OutputFormat::Text => show(&line(record))?,
-            OutputFormat::Json => show(&json_line(record))?,
-        }
-    }
-    let shown = answer.records.last().map_or(after, |record| record.sequence);
-    // A short page means that the node scanned up to its newest record, including other projects. A lagging
-    // node must not move the position back.
-    let seen = if answer.records.len() < limit { answer.last_sequence } else { shown };
-    Ok(seen.max(after))
 }
 
 /// Uses fixed widths, because lines are printed as they arrive.
@@ -106,6 +257,17 @@ fn escape(text: &str) -> String {
 }
 
 pub(crate) fn json_line(record: &AuditRecord) -> String {
+    fields(record).to_string()
+}
+
+fn json_of_change(record: &AuditRecord, change: &Change) -> String {
+    let mut fields = fields(record);
+    fields["changes"] = json!(change.descriptions);
+    fields["text"] = escape(&change.text).into();
+    fields.to_string()
+}
+
+fn fields(record: &AuditRecord) -> Value {
     let AuditRecord { sequence, time_ms, actor, origin, action, project, subject, .. } = record;
     let AuditRecord { before_version, after_version, outcome, detail, request_id, hash, .. } = record;
     json!({
@@ -123,7 +285,6 @@ pub(crate) fn json_line(record: &AuditRecord) -> String {
         "request_id": request_id,
         "hash": hash,
     })
-    .to_string()
 }
 
 #[cfg(test)]

@@ -47,6 +47,9 @@ pub const TAKES_PATCH_METADATA: &str = "meridian-takes-patch";
 
 /// The gRPC metadata with which a client that reports opens a config stream. See `ReportConfig`.
 pub const CLIENT_ID_METADATA: &str = "meridian-client-id";
+
+/// `true` on a stream whose client answers each request for a report. Other clients prove that by their first report.
+pub const REPORTS_METADATA: &str = "meridian-reports";
 pub const RECONNECT_METADATA: &str = "meridian-reconnect";
 
 /// The gRPC metadata in a member's health check that names its history: the version at which the cluster has continued after
@@ -58,6 +61,12 @@ pub const MISSES_MEMBER_METADATA: &str = "meridian-misses-member";
 
 /// The gRPC metadata of a rejection by a client that cannot use the old version either.
 pub const OLD_TOO_METADATA: &str = "meridian-rejects-old-too";
+
+/// The gRPC metadata of a report that takes back the client's rejection of the same version.
+pub const RECOVERED_METADATA: &str = "meridian-recovered";
+
+/// The gRPC metadata in the response to a report that has not found its stream. The client repeats that report.
+pub const NOT_COUNTED_METADATA: &str = "meridian-not-counted";
 
 /// The `version` of a rejection that blames no version, but the client's machine. Older nodes revert nothing for it.
 pub const OBSTACLE_VERSION: u64 = 0;

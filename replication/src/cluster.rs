@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
+use futures::stream::{BoxStream, FuturesUnordered};
 use meridian_proto::admin::Vitals;
 use meridian_proto::admin::node::Service;
 use meridian_proto::raft as proto;
@@ -138,6 +139,23 @@ impl Handle {
         responses.await.into_iter().map(|(listed, response)| (listed, response.unwrap_or_default())).collect()
     }
 
+    /// Yields each answer as it comes, so that a silent member delays no report that another one has counted.
+    pub(crate) fn broadcast_reports(&self, reports: Vec<proto::ClientReport>) -> BoxStream<'_, Vec<u32>> {
+        let within = self.state.peers.detector.large_call_timeout();
+        let others = self.members().into_iter().filter(|listed| listed.node_id != self.node_id());
+        let calls = others.map(|listed| {
+            let mut client = self.state.peers.control(listed.node_id, &listed.member);
+            let request = proto::UptakeRequest { reports: reports.clone(), ..Default::default() };
+            async move {
+                match tokio::time::timeout(within, client.uptake(request)).await {
+                    Ok(Ok(response)) => response.into_inner().counted_reports,
+                    Ok(Err(_)) | Err(_) => Vec::new(),
+                }
+            }
+        });
+        Box::pin(FuturesUnordered::from_iter(calls))
+    }
+
     /// Sets the handler of [`Self::uptake`], once. It must do its work off Raft's thread.
     pub fn on_uptake(&self, handler: UptakeHandler) {
         let _ = self.state.daemon.on_uptake.set(handler);
@@ -183,6 +201,16 @@ impl Handle {
     /// Sets the whole validity of each certificate in this node's status, by setting.
     pub fn report_certificate_lives(&self, lives_ms: HashMap<String, u64>) {
         self.state.daemon.status.lock().certificate_lives_ms = lives_ms;
+    }
+
+    /// Sets how many scheduled backups have failed in a row.
+    pub fn report_failed_backups(&self, count: u64) {
+        self.state.daemon.status.lock().failed_backups = count;
+    }
+
+    /// `None` until the node has measured its disk.
+    pub fn disk_claim(&self) -> Option<crate::DiskClaim> {
+        self.state.store.disk_claim()
     }
 
     pub fn report_service_levels(&self, levels: ServiceLevelsResponse) {

@@ -9,8 +9,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use meridian_model::facts::Facts;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
+use meridian_proto::raft::ClientReport;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -456,6 +458,10 @@ impl Handle {
 }
 
 impl Replica for Handle {
+    fn pass_reports(&self, reports: Vec<ClientReport>) -> BoxStream<'_, Vec<u32>> {
+        self.broadcast_reports(reports)
+    }
+
     fn cluster_id(&self) -> &str {
         Handle::cluster_id(self)
     }

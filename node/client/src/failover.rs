@@ -94,6 +94,8 @@ pub(crate) struct Move {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
     Stale,
+    /// Another node has a later history.
+    Recovery,
     Failback,
 }
 
@@ -126,7 +128,7 @@ impl Failback {
             Reason::Stale if self.returned_at.take().is_some() => {
                 self.interval = (self.interval * FAILBACK_GROWTH).min(MAX_FAILBACK_INTERVAL);
             }
-            Reason::Stale => {}
+            Reason::Stale | Reason::Recovery => {}
         }
     }
 

@@ -1,13 +1,13 @@
 //! Tells the node of a watch whether the application could use a version.
 //!
-//! A rejection goes out at once, and "applied" only when the node asks. A failed report does not count
-//! against the node's health, because older nodes lack the call.
+//! A rejection goes out at once, and "applied" only when the node asks. A report is repeated until a node has
+//! counted it. A failure does not count against the node's health, because older nodes lack the call.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use meridian_proto::config::ReportConfigRequest;
-use meridian_proto::formats::{OBSTACLE_VERSION, OLD_TOO_METADATA};
+use meridian_proto::formats::{NOT_COUNTED_METADATA, OBSTACLE_VERSION, OLD_TOO_METADATA, RECOVERED_METADATA};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -20,8 +20,11 @@ use crate::peer::Peer;
 /// More than a node keeps, and far below its limit for a request.
 const MAX_REASON_BYTES: usize = 1_024;
 
-/// The mean pause after each failed attempt. The report is dropped after the last one.
-const RETRY_PAUSES_S: [f64; 5] = [1.0, 4.0, 16.0, 64.0, 0.0];
+/// The mean pause between attempts grows from this.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// Bounds the time from the end of a fault to the next attempt, and the load of a fleet that is never counted.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Reports what an application makes of a version, from [`Watch::manual_reports`](crate::Watch::manual_reports).
 ///
@@ -34,6 +37,8 @@ struct State {
     version: u64,
     rejected: Option<String>,
     rejects_old_too: bool,
+    /// The application has rejected the version, and has applied it since.
+    has_recovered: bool,
     /// Why the application cannot try the newest version.
     obstacle: Option<String>,
     /// The node of the stream.
@@ -46,6 +51,20 @@ impl Reporter {
     /// Reports that this version is in use, unless it was rejected.
     pub fn applied(&self, version: u64) {
         self.record(version, None, false);
+    }
+
+    /// Like [`Self::applied`], but also takes back a rejection of this version, because a later attempt has succeeded.
+    pub fn recovered(&self, version: u64) {
+        self.0.send_if_modified(|state| {
+            let was_rejected = state.version == version && state.rejected.take().is_some();
+            if was_rejected {
+                state.rejects_old_too = false;
+                state.has_recovered = true;
+                state.obstacle = None;
+            }
+            was_rejected
+        });
+        self.applied(version);
     }
 
     /// Reports that the application cannot use this version. Rejections can revert a running rollout.
@@ -72,6 +91,7 @@ impl Reporter {
             if is_new {
                 (state.version, state.rejected) = (version, rejected.map(str::to_owned));
                 state.rejects_old_too = rejects_old_too;
+                state.has_recovered = false;
                 state.obstacle = None;
             }
             // Outside a rollout, a push does not wake the task.
@@ -127,33 +147,48 @@ fn shortened(reason: &str) -> &str {
 
 /// Sends the report that is due in this state, if any.
 async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Option<()> {
-    let State { version, rejected, rejects_old_too, obstacle, peer, asked } = state;
+    let State { version, rejected, rejects_old_too, has_recovered, obstacle, peer, asked } = state;
     let report = if asked.is_some_and(|(asked, _)| version < asked) {
         ReportConfigRequest { version: OBSTACLE_VERSION, rejected: Some(obstacle?), ..subject }
     } else {
-        if rejected.is_none() {
+        if rejected.is_none() && !has_recovered {
             sleep_until(asked?.1).await;
         }
         ReportConfigRequest { version, rejected, ..subject }
     };
-    for pause_s in RETRY_PAUSES_S {
+    let mut pause = MIN_PAUSE;
+    loop {
         let peer = peer.upgrade()?;
         let attempt = async {
-            let stubs = caller.stubs(&peer).await.ok()?;
-            let mut request = stubs.request(report.clone());
-            if rejects_old_too {
-                request.metadata_mut().insert(OLD_TOO_METADATA, MetadataValue::from_static("true"));
+            if peer.pause().is_some() {
+                return Attempt::Failed;
             }
-            Some(
-                stubs.config().report_config(request).await.map_or_else(|status| status.code(), |_| Code::Ok),
-            )
+            let Ok(stubs) = caller.stubs(&peer).await else { return Attempt::Failed };
+            let mut request = stubs.request(report.clone());
+            for (name, is_set) in [(OLD_TOO_METADATA, rejects_old_too), (RECOVERED_METADATA, has_recovered)] {
+                if is_set {
+                    request.metadata_mut().insert(name, MetadataValue::from_static("true"));
+                }
+            }
+            match stubs.config().report_config(request).await {
+                Ok(response) if response.metadata().contains_key(NOT_COUNTED_METADATA) => Attempt::NotCounted,
+                Err(status) if status.code() != Code::Unimplemented => Attempt::Failed,
+                Ok(_) | Err(_) => Attempt::Done,
+            }
         };
-        if peer.pause().is_none()
-            && let Ok(Some(Code::Ok | Code::Unimplemented)) = timeout(caller.attempt_timeout, attempt).await
-        {
-            return Some(());
-        }
-        sleep(Duration::from_secs_f64(pause_s * (0.5 + fastrand::f64()))).await;
+        let growth = match timeout(caller.attempt_timeout, attempt).await {
+            Ok(Attempt::Done) => return Some(()),
+            // A proxy in front of edges gets 15 chances to choose the right one before the report is overdue.
+            Ok(Attempt::NotCounted) => 1.25,
+            Ok(Attempt::Failed) | Err(_) => 6.0,
+        };
+        pause = pause.mul_f64(growth).min(MAX_PAUSE);
+        sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
     }
-    None
+}
+
+enum Attempt {
+    Done,
+    NotCounted,
+    Failed,
 }

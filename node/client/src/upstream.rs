@@ -1,11 +1,13 @@
 //! The stream through which an edge or an agent copies all state that its credential may read.
 
+mod calls;
 mod survey;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meridian_proto::formats;
+use meridian_proto::relay::agent_call::Request as Call;
 use meridian_proto::relay::{
     FollowRequest, FollowResponse, PassEventsRequest, PassEventsResponse, ProveRequest, ProveResponse,
     ReportClientsRequest, ReportUptakeRequest, ReportUptakeResponse, SendEventsRequest,
@@ -14,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
+use self::calls::StreamCalls;
 use self::survey::Survey;
 use crate::call::{Caller, any_request, downcast};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
@@ -70,8 +73,11 @@ pub struct Upstream {
     role: Role,
     /// Shared with each [`FreshnessProver`].
     connected: Arc<Mutex<Option<Connected>>>,
+    calls: StreamCalls,
     stale_after: Duration,
     takes_patch: bool,
+    is_duplex: bool,
+    opened_streams: u64,
     /// The time of the stream's last message, or of its start.
     heard_at: Instant,
     check_at: Instant,
@@ -112,6 +118,7 @@ impl Role {
 
 struct Connected {
     peer: Arc<Peer>,
+    stream_number: u64,
     /// From the node's last proof.
     staleness: Duration,
 }
@@ -122,6 +129,7 @@ pub struct FreshnessProver {
     caller: Arc<Caller>,
     role: Role,
     connected: Arc<Mutex<Option<Connected>>>,
+    calls: StreamCalls,
 }
 
 impl Upstream {
@@ -131,8 +139,11 @@ impl Upstream {
             stream: ReconnectingStream::new(caller.clone(), probe(caller, role, held.clone())),
             role,
             connected: Arc::default(),
+            calls: StreamCalls::default(),
             stale_after: DEFAULT_STALE_AFTER,
             takes_patch: false,
+            is_duplex: false,
+            opened_streams: 0,
             heard_at: Instant::now(),
             check_at: Instant::now(),
             revision: None,
@@ -154,6 +165,13 @@ impl Upstream {
         self
     }
 
+    /// Sends an agent's proofs and reports on its stream, so that they reach the same node through any proxy. Their answers
+    /// then arrive only while [`Upstream::next`] is called.
+    pub fn duplex(mut self) -> Self {
+        self.is_duplex = true;
+        self
+    }
+
     /// Records the revision of the caller's copy, so that the upstream leaves the nodes of an earlier history.
     pub fn holds(&self, revision: u64) {
         self.held.raise(revision);
@@ -170,6 +188,7 @@ impl Upstream {
             caller: self.stream.caller.clone(),
             role: self.role,
             connected: self.connected.clone(),
+            calls: self.calls.clone(),
         }
     }
 
@@ -184,16 +203,21 @@ impl Upstream {
     /// after a pause, at the next node.
     pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<UpstreamEvent, Error> {
         let Self { role, takes_patch, .. } = *self;
-        let send = move |stubs: Stubs, request| async move {
+        let calls = self.is_duplex.then(|| self.calls.clone());
+        let send = move |stubs: Stubs, request: Request<FollowRequest>| {
             let mut request = role.introduce(request, formats::STATE);
             if takes_patch {
                 request
                     .metadata_mut()
                     .insert(formats::TAKES_PATCH_METADATA, MetadataValue::from_static("true"));
             }
-            match role {
-                Role::Edge => stubs.relay().follow(request).await,
-                Role::Agent { .. } => stubs.agent().follow(request).await,
+            let calls = calls.clone();
+            async move {
+                match (role, calls) {
+                    (Role::Edge, _) => stubs.relay().follow(request).await,
+                    (Role::Agent { .. }, Some(calls)) => calls.attach(stubs, request).await,
+                    (Role::Agent { .. }, None) => stubs.agent().follow(request).await,
+                }
             }
         };
         let mut ask = Some(ask);
@@ -206,7 +230,12 @@ impl Upstream {
             match step {
                 Ok(Step::Connected(peer)) => {
                     let endpoint = peer.endpoint.clone();
-                    *lock(&self.connected) = Some(Connected { peer, staleness: Duration::ZERO });
+                    self.opened_streams += 1;
+                    *lock(&self.connected) = Some(Connected {
+                        peer,
+                        stream_number: self.opened_streams,
+                        staleness: Duration::ZERO,
+                    });
                     self.heard_at = Instant::now();
                     self.revision = None;
                     if let Start::Unconnected = self.start {
@@ -214,6 +243,8 @@ impl Upstream {
                     }
                     return Ok(UpstreamEvent::Connected { endpoint });
                 }
+                // A node without a leader answers too, so an answer does not count as news.
+                Ok(Step::Message(FollowResponse { answer: Some(answer), .. })) => self.calls.answered(answer),
                 Ok(Step::Message(message)) => {
                     self.heard_at = Instant::now();
                     if self.revision.is_some() {
@@ -232,7 +263,15 @@ impl Upstream {
                 // Unlike a watch, an edge closes the old stream first. It serves from its copy meanwhile.
                 Ok(Step::Move(Move { to, reason })) => {
                     let why = match reason {
-                        Reason::Stale => format!("it is stale, and {} is fresh", to.label),
+                        Reason::Stale if !self.is_superseded() => {
+                            format!("it is stale, and {} is fresh", to.label)
+                        }
+                        Reason::Stale | Reason::Recovery => {
+                            format!(
+                                "the cluster was recovered or restored without it: moving to {}",
+                                to.label
+                            )
+                        }
                         Reason::Failback => "a node of a preferred region is back".to_owned(),
                     };
                     let closed = self.stream.close(AttemptError::Aged { why });
@@ -243,6 +282,7 @@ impl Upstream {
             }
         };
         *lock(&self.connected) = None;
+        self.calls.close();
         end.map(disconnected)
     }
 
@@ -257,11 +297,16 @@ impl Upstream {
         let own = self.stream.peer().upgrade()?;
         let revision = self.revision?.max(self.held.get());
         let to = self.survey.poll(&self.stream.caller, self.role, &own, revision)?;
-        Some(Move { to, reason: Reason::Stale })
+        Some(Move { to, reason: Reason::Recovery })
+    }
+
+    /// Whether the copy has a later history than the node.
+    fn is_superseded(&self) -> bool {
+        self.revision.is_some_and(|revision| self.held.check(revision).is_err())
     }
 
     fn is_stale(&self) -> bool {
-        if self.revision.is_some_and(|revision| self.held.check(revision).is_err()) {
+        if self.is_superseded() {
             return true;
         }
         let proved = lock(&self.connected).as_ref().map(|connected| connected.staleness);
@@ -272,7 +317,14 @@ impl Upstream {
     /// Closes the open stream, if any, and prefers other nodes for the next one.
     pub fn leave(&mut self, why: &str) -> Option<UpstreamEvent> {
         lock(&self.connected).take()?;
+        self.calls.close();
         self.stream.close(elsewhere(why)).ok().map(disconnected)
+    }
+}
+
+impl Drop for Upstream {
+    fn drop(&mut self) {
+        self.calls.close();
     }
 }
 
@@ -284,6 +336,11 @@ impl FreshnessProver {
     /// The connected node, if any.
     pub fn endpoint(&self) -> Option<Endpoint> {
         self.peer().map(|peer| peer.endpoint.clone())
+    }
+
+    /// Tells the open stream, if any, from earlier ones. Behind a balancer they all have one endpoint.
+    pub fn stream_number(&self) -> Option<u64> {
+        lock(&self.connected).as_ref().map(|connected| connected.stream_number)
     }
 
     /// Sends the edge's counts, without retries. A failure does not count against the node's health, because
@@ -299,8 +356,14 @@ impl FreshnessProver {
 
     /// Names an agent's clients, without retries.
     pub async fn report_clients(&self, report: ReportClientsRequest, timeout: Duration) -> Result<(), Error> {
-        let send = |stubs: Stubs, request| async move { stubs.agent().report_clients(request).await };
-        self.tell(report, timeout, send).await.map(drop)
+        let send = |stubs: Stubs, request: Request<ReportClientsRequest>| async move {
+            let sent = match self.calls.is_open() {
+                true => self.calls.call(Call::ReportClients(request.into_inner())).await.map(drop),
+                false => stubs.agent().report_clients(request).await.map(drop),
+            };
+            sent.map(Response::new)
+        };
+        self.tell(report, timeout, send).await
     }
 
     /// Passes on a batch that an agent has received, without retries.
@@ -359,12 +422,34 @@ impl FreshnessProver {
         timeout: Duration,
     ) -> Result<ProveResponse, Error> {
         let peer = self.peer().ok_or_else(not_connected)?;
-        let proof =
-            prove(&self.caller, &peer, self.role, state_version, confirm, timeout).await.map_err(public)?;
+        let proof = match self.calls.is_open() {
+            true => self.prove_on_stream(&peer, confirm, timeout).await,
+            false => prove(&self.caller, &peer, self.role, state_version, confirm, timeout).await,
+        };
+        let proof = proof.map_err(public)?;
         if let Some(connected) = lock(&self.connected).as_mut().filter(|now| Arc::ptr_eq(&now.peer, &peer)) {
             connected.staleness = Duration::from_millis(proof.staleness_ms);
         }
         Ok(proof)
+    }
+
+    /// Counts for the node's health like a call of its own.
+    async fn prove_on_stream(
+        &self,
+        peer: &Peer,
+        confirm: bool,
+        timeout: Duration,
+    ) -> Result<ProveResponse, AttemptError> {
+        let calls = self.calls.clone();
+        let send = move |_: Stubs, request: Request<ProveRequest>| {
+            let calls = calls.clone();
+            async move {
+                let answer = calls.call(Call::Prove(request.into_inner())).await?;
+                answer.proof.map(Response::new).ok_or_else(|| Status::internal("the answer has no proof"))
+            }
+        };
+        let request = any_request(ProveRequest { confirm }, send);
+        self.caller.attempt(peer, Instant::now() + timeout, &request).await.map(downcast)
     }
 
     fn peer(&self) -> Option<Arc<Peer>> {

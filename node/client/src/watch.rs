@@ -8,7 +8,7 @@ use meridian_proto::config::{
     Demand, Freshness, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, WatchConfigRequest,
     WatchConfigUpdate,
 };
-use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
+use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA, REPORTS_METADATA};
 use meridian_proto::reason;
 use tokio::time::Instant;
 use tonic::Request;
@@ -100,6 +100,8 @@ struct Progress {
     has_received: bool,
     /// Whether the node has shown that it sends heartbeats.
     has_heartbeats: bool,
+    /// Whether the node has an earlier history than the watch.
+    is_superseded: bool,
     /// The deadline for the next message.
     due: Option<Instant>,
     /// The time of the first message's bytes, as far as `due` includes it.
@@ -211,6 +213,7 @@ impl Watch {
         let (client_id, is_reconnect) = (self.client_id, self.report_task.is_some());
         let send = move |stubs: Stubs, mut request: Request<WatchConfigRequest>| async move {
             request.metadata_mut().insert(CLIENT_ID_METADATA, client_id.into());
+            request.metadata_mut().insert(REPORTS_METADATA, MetadataValue::from_static("true"));
             if is_reconnect {
                 request.metadata_mut().insert(RECONNECT_METADATA, MetadataValue::from_static("true"));
             }
@@ -229,7 +232,11 @@ impl Watch {
                 Step::Disconnected(disconnect) => break disconnect,
                 Step::Move(Move { to, reason }) => {
                     if let Some(own) = self.stream.peer().upgrade().filter(|_| reason == Reason::Stale) {
-                        tracing::warn!("{} is stale: moving to {}", own.label, to.label);
+                        let fault = match self.progress.is_superseded {
+                            true => "was left out when the cluster was recovered or restored",
+                            false => "is stale",
+                        };
+                        tracing::warn!("{} {fault}: moving to {}", own.label, to.label);
                     }
                     match self.stream.open(&to, self.message.clone(), &send).await {
                         Ok(()) => return Ok(self.connected(&to)),
@@ -267,8 +274,8 @@ impl Watch {
     fn take(&mut self, mut message: WatchConfigUpdate) -> Option<Update> {
         if let Some(freshness) = &message.freshness {
             self.held_revision.raise(freshness.revision);
-            let is_superseded = self.held_revision.check(freshness.revision).is_err();
-            self.stream.set_stale(is_superseded || !freshness.degraded.is_empty());
+            self.progress.is_superseded = self.held_revision.check(freshness.revision).is_err();
+            self.stream.set_stale(self.progress.is_superseded || !freshness.degraded.is_empty());
         }
         let progress = &mut self.progress;
         let is_heartbeat =

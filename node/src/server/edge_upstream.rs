@@ -91,7 +91,7 @@ pub(crate) async fn open(
     };
     let sync = UpstreamSync {
         new_token: Arc::default(),
-        upstream: upstream.stale_after(config.freshness.degraded_after).taking_patches(),
+        upstream: upstream.stale_after(config.freshness.degraded_after).taking_patches().duplex(),
         receiver,
         replica: replica.clone(),
         metrics,

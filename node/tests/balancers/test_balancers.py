@@ -24,7 +24,7 @@ def balancer(name, node, grpc, http):
         return started(["haproxy", "-db", "-f", "haproxy.cfg"], lambda: fetch(http, "/readyz"))
     if not STREAM_MODULE.exists():
         pytest.skip("libnginx-mod-stream is not installed")
-    config = example(PAGE, name, addresses | {r"(?m)^(stream|http) \{": rf"\g<0> proxy_bind {PROXY};"})
+    config = example(PAGE, name, addresses | {r"(?m)^(stream|http) \{": rf"\g<0> proxy_bind {PROXY};"}, "One region")
     return nginx(Path.cwd(), f"load_module {STREAM_MODULE}; master_process off;\n{config}", lambda: fetch(http, "/readyz"))
 
 

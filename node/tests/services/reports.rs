@@ -67,7 +67,7 @@ async fn report_is_taken_or_refused_with_its_cause() {
         (KEY, "7", APPLIED, 204, ""),
         (KEY, "7", "\u{feff}{\"version\":1,\"rejected\":null}\r\n", 204, ""),
         (OPERATOR, "8", APPLIED, 204, ""),
-        (KEY, "8", APPLIED, 409, "client 8 has no stream on this node"),
+        (KEY, "8", APPLIED, 409, "finds no stream of client 8"),
         (KEY, "0", APPLIED, 400, "meridian-client-id"),
         (KEY, "web-1", APPLIED, 400, "meridian-client-id"),
         (KEY, "7", r#"{"version":1,"reject":"why"}"#, 400, "unknown field `reject`"),

@@ -365,9 +365,10 @@ pub mod config_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Tells the node of a stream whether the client could use a version. Rejections can revert a rollout.
+        /// Tells any node whether the client could use a version. Rejections can revert a rollout.
         /// A client that reports opens its streams with a random number above 0 in the metadata `meridian-client-id`,
-        /// and all but the first with `meridian-reconnect: true`. A report without such a stream is ignored.
+        /// and all but the first with `meridian-reconnect: true`. If the node finds no such stream of the same key, its
+        /// response has the metadata `meridian-not-counted: true`, and the client repeats the report.
         pub async fn report_config(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportConfigRequest>,
@@ -438,9 +439,10 @@ pub mod config_service_server {
             tonic::Response<Self::WatchConfigStream>,
             tonic::Status,
         >;
-        /// Tells the node of a stream whether the client could use a version. Rejections can revert a rollout.
+        /// Tells any node whether the client could use a version. Rejections can revert a rollout.
         /// A client that reports opens its streams with a random number above 0 in the metadata `meridian-client-id`,
-        /// and all but the first with `meridian-reconnect: true`. A report without such a stream is ignored.
+        /// and all but the first with `meridian-reconnect: true`. If the node finds no such stream of the same key, its
+        /// response has the metadata `meridian-not-counted: true`, and the client repeats the report.
         async fn report_config(
             &self,
             request: tonic::Request<super::ReportConfigRequest>,

@@ -169,6 +169,9 @@ pub struct CreateKey {
     /// The number of a `KeyKind`.
     #[prost(uint32, tag = "8")]
     pub kind: u32,
+    /// From state version 7 on.
+    #[prost(bool, tag = "9")]
+    pub no_history: bool,
 }
 /// A new key with the same environment, label, targets and quota. The old one expires after the overlap.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1342,6 +1345,9 @@ pub struct KeyRow {
     /// From state version 5 on: the id of the key from whose rotation it came, or empty.
     #[prost(bytes = "bytes", tag = "9")]
     pub replaces: ::prost::bytes::Bytes,
+    /// From state version 7 on. An older edge or agent may ignore it, because it has no history.
+    #[prost(bool, tag = "10")]
+    pub no_history: bool,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2071,6 +2077,28 @@ pub struct StatusResponse {
     /// The voters that it has found, as the leader and in the last day, to lack entries which they had acknowledged.
     #[prost(uint64, repeated, tag = "81")]
     pub reverted_voters: ::prost::alloc::vec::Vec<u64>,
+    /// The authorities that it trusts, in the order of their files. Empty without TLS, and before 0.5.0.
+    #[prost(message, repeated, tag = "95")]
+    pub authorities: ::prost::alloc::vec::Vec<TrustedAuthority>,
+    /// As in `IdentifyResponse`. Absent before 0.5.0.
+    #[prost(message, optional, tag = "97")]
+    pub oldest_edge: ::core::option::Option<EdgeVersion>,
+    /// The scheduled backups that have failed in a row while it leads. Nodes before 0.5.0 send none.
+    #[prost(uint64, tag = "110")]
+    pub failed_backups: u64,
+}
+/// An authority of peer certificates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustedAuthority {
+    /// The beginning of the SHA-256 of its public key, in hex.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Whether it is in `peer_tls.learner_ca_file`.
+    #[prost(bool, tag = "2")]
+    pub is_for_learners: bool,
+    /// Whether it has signed the node's own certificate, and that is valid.
+    #[prost(bool, tag = "3")]
+    pub is_own: bool,
 }
 /// The free space of a disk, less the next snapshots and the reserve for emergencies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2251,6 +2279,12 @@ pub struct UptakeRequest {
     /// Asks for the `traffic` of the member and its edges.
     #[prost(bool, tag = "5")]
     pub with_traffic: bool,
+    /// Reports of clients whose streams may be at this member. Such a request asks for nothing else.
+    #[prost(message, repeated, tag = "20")]
+    pub reports: ::prost::alloc::vec::Vec<ClientReport>,
+    /// Asks for the `roster` of each version.
+    #[prost(bool, tag = "6")]
+    pub with_rosters: bool,
 }
 /// Nested message and enum types in `UptakeRequest`.
 pub mod uptake_request {
@@ -2287,6 +2321,23 @@ pub struct KeptCounts {
     #[prost(uint64, tag = "9")]
     pub uptime_ms: u64,
 }
+/// A `ReportConfigRequest` with its metadata.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientReport {
+    /// The id of the SDK key that the client has shown, as a big-endian number.
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    #[prost(fixed64, tag = "2")]
+    pub client_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    #[prost(string, optional, tag = "4")]
+    pub rejected: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "5")]
+    pub rejects_old_too: bool,
+    #[prost(bool, tag = "6")]
+    pub has_recovered: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UptakeResponse {
     #[prost(message, optional, tag = "1")]
@@ -2301,6 +2352,9 @@ pub struct UptakeResponse {
     pub holds: ::prost::alloc::vec::Vec<RolloutHold>,
     #[prost(message, repeated, tag = "5")]
     pub kept: ::prost::alloc::vec::Vec<KeptCounts>,
+    /// The indexes of the request's `reports` that have found their stream.
+    #[prost(uint32, repeated, tag = "20")]
+    pub counted_reports: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RolloutHold {

@@ -49,6 +49,20 @@ pub struct FollowResponse {
     /// Present in the last message of a change.
     #[prost(message, optional, tag = "4")]
     pub position: ::core::option::Option<Position>,
+    /// Only in `AgentService.Attach`. Such a message has no other field, and is not a part of a change.
+    #[prost(message, optional, tag = "5")]
+    pub answer: ::core::option::Option<AgentAnswer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AgentAnswer {
+    /// The id of the `AgentCall`.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Why the call has failed.
+    #[prost(string, optional, tag = "2")]
+    pub error: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub proof: ::core::option::Option<ProveResponse>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Beginning {
@@ -168,6 +182,9 @@ pub struct NodeUptake {
     /// Absent before 0.4.0, and in the report of an edge whose upstream is older or has no room for it.
     #[prost(message, optional, tag = "14")]
     pub traffic: ::core::option::Option<NodeTraffic>,
+    /// The environments without a rollout whose clients reject the served version.
+    #[prost(message, repeated, tag = "15")]
+    pub rejections: ::prost::alloc::vec::Vec<Rejection>,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
@@ -262,6 +279,139 @@ pub struct VersionUptake {
     /// Absent if the node does not know that rollout.
     #[prost(message, optional, tag = "12")]
     pub trial: ::core::option::Option<TrialCounts>,
+    /// Absent before 0.5.0, and unless it was asked for.
+    #[prost(message, optional, tag = "13")]
+    pub roster: ::core::option::Option<Roster>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rejection {
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint32, tag = "3")]
+    pub clients: u32,
+    /// The reason of one of them.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Which clients have come to a node, and which it has lost. A client is missing only if no other roster shows it later.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Roster {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<KeyRoster>,
+    /// Those of `updated` that have reported the version. The node has only sent it to the others.
+    #[prost(uint32, tag = "2")]
+    pub reported: u32,
+    /// Connected clients that lack the version, and have not objected to it.
+    #[prost(uint32, tag = "3")]
+    pub awaited: u32,
+    /// The node has lost streams or agents that it does not list.
+    #[prost(bool, tag = "4")]
+    pub has_overflowed: bool,
+    /// It does not list all pollers or refused clients.
+    #[prost(bool, tag = "5")]
+    pub is_crowded: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyRoster {
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub sightings: ::prost::alloc::vec::Vec<Sighting>,
+    #[prost(message, repeated, tag = "3")]
+    pub absences: ::prost::alloc::vec::Vec<Absence>,
+}
+/// The start of a stream, or the last poll of a poller.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sighting {
+    /// The client's id, or a hash of its session. 0: it has neither.
+    #[prost(fixed64, tag = "1")]
+    pub name: u64,
+    #[prost(fixed32, tag = "2")]
+    pub address_hash: u32,
+    #[prost(uint64, tag = "3")]
+    pub ago_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub is_poll: bool,
+    /// It is among the node's `clients`, and lacks the version.
+    #[prost(bool, tag = "5")]
+    pub lags: bool,
+}
+/// A client that is not among the node's `clients`, although it is not known to have left.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Absence {
+    /// As in `Sighting`.
+    #[prost(fixed64, tag = "1")]
+    pub name: u64,
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(enumeration = "absence::Cause", tag = "3")]
+    pub cause: i32,
+    /// When its stream began and ended. Both are the time of the last request if it had no stream.
+    #[prost(uint64, tag = "4")]
+    pub began_ago_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub ended_ago_ms: u64,
+    /// 0: unknown.
+    #[prost(uint64, tag = "6")]
+    pub has: u64,
+    /// Present for an agent: its open streams.
+    #[prost(uint32, optional, tag = "7")]
+    pub agent_streams: ::core::option::Option<u32>,
+}
+/// Nested message and enum types in `Absence`.
+pub mod absence {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        SentAway = 1,
+        Silent = 2,
+        Refused = 3,
+        /// A poller may have ended, so it holds no wait.
+        NoPoll = 4,
+        /// The address got the version, but a limit refuses other requests from it. That holds no wait either.
+        PartlyRefused = 5,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::SentAway => "CAUSE_SENT_AWAY",
+                Self::Silent => "CAUSE_SILENT",
+                Self::Refused => "CAUSE_REFUSED",
+                Self::NoPoll => "CAUSE_NO_POLL",
+                Self::PartlyRefused => "CAUSE_PARTLY_REFUSED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_SENT_AWAY" => Some(Self::SentAway),
+                "CAUSE_SILENT" => Some(Self::Silent),
+                "CAUSE_REFUSED" => Some(Self::Refused),
+                "CAUSE_NO_POLL" => Some(Self::NoPoll),
+                "CAUSE_PARTLY_REFUSED" => Some(Self::PartlyRefused),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrialCounts {
@@ -379,6 +529,9 @@ pub struct LaggingClient {
     /// Why it cannot confirm the version.
     #[prost(string, tag = "7")]
     pub obstacle: ::prost::alloc::string::String,
+    /// As in `Sighting`.
+    #[prost(fixed64, tag = "8")]
+    pub name: u64,
 }
 /// The streams that clients opened with one SDK key on one version. Only older leaders read this.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -975,6 +1128,27 @@ pub mod relay_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AgentCall {
+    /// Comes back in the answer.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(oneof = "agent_call::Request", tags = "2, 3, 4")]
+    pub request: ::core::option::Option<agent_call::Request>,
+}
+/// Nested message and enum types in `AgentCall`.
+pub mod agent_call {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        /// Only in the first message.
+        #[prost(message, tag = "2")]
+        Follow(super::FollowRequest),
+        #[prost(message, tag = "3")]
+        Prove(super::ProveRequest),
+        #[prost(message, tag = "4")]
+        ReportClients(super::ReportClientsRequest),
+    }
+}
 /// The upstream takes 16 of each kind.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportClientsRequest {
@@ -990,6 +1164,15 @@ pub struct ReportClientsRequest {
     /// The agent's clock, which counts milliseconds from its start.
     #[prost(uint64, tag = "4")]
     pub now_ms: u64,
+    /// The version that the agent serves. Absent before 0.5.0.
+    #[prost(uint64, optional, tag = "5")]
+    pub serves: ::core::option::Option<u64>,
+    /// It has clients that are not in `open`, because they are missing, too many, or agents.
+    #[prost(bool, tag = "6")]
+    pub has_unlisted: bool,
+    /// One of those may lack that version.
+    #[prost(bool, tag = "7")]
+    pub has_unlisted_laggard: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportClientsResponse {}
@@ -1028,6 +1211,12 @@ pub struct LocalStream {
     pub began_ms: u64,
     #[prost(uint64, tag = "12")]
     pub ended_ms: u64,
+    /// It has confirmed the version. Agents before 0.5.0 do not tell.
+    #[prost(bool, tag = "13")]
+    pub has_reported: bool,
+    /// Its newest document is still on its way.
+    #[prost(bool, tag = "14")]
+    pub is_unread: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LocalPoll {
@@ -1055,6 +1244,9 @@ pub struct SendEventsRequest {
     /// The agent's client has shown a public key, so its events count for no guard and no check.
     #[prost(bool, tag = "4")]
     pub is_of_public_key: bool,
+    /// `project/environment` for which the agent took the events. Agents before 0.5.0 send none.
+    #[prost(string, optional, tag = "5")]
+    pub environment: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SendEventsResponse {}
@@ -1176,6 +1368,32 @@ pub mod agent_service_client {
                 .insert(GrpcMethod::new("meridian.relay.v1.AgentService", "Follow"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// As `Follow`. The agent's `Prove` and `ReportClients` travel on this stream, because a proxy may choose another node
+        /// for each call. Nodes before 0.5.0 lack it.
+        pub async fn attach(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::AgentCall>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::FollowResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.relay.v1.AgentService/Attach",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.relay.v1.AgentService", "Attach"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// As `RelayService.Prove`. It also makes the agent's stream catch up with the returned revision.
         pub async fn prove(
             &mut self,
@@ -1227,6 +1445,7 @@ pub mod agent_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Passes on the body of a `POST /v1/log_event`.
+        /// PERMISSION_DENIED: the events are of another environment than the key.
         pub async fn send_events(
             &mut self,
             request: impl tonic::IntoRequest<super::SendEventsRequest>,
@@ -1279,6 +1498,18 @@ pub mod agent_service_server {
             &self,
             request: tonic::Request<super::FollowRequest>,
         ) -> std::result::Result<tonic::Response<Self::FollowStream>, tonic::Status>;
+        /// Server streaming response type for the Attach method.
+        type AttachStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::FollowResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// As `Follow`. The agent's `Prove` and `ReportClients` travel on this stream, because a proxy may choose another node
+        /// for each call. Nodes before 0.5.0 lack it.
+        async fn attach(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::AgentCall>>,
+        ) -> std::result::Result<tonic::Response<Self::AttachStream>, tonic::Status>;
         /// As `RelayService.Prove`. It also makes the agent's stream catch up with the returned revision.
         async fn prove(
             &self,
@@ -1294,6 +1525,7 @@ pub mod agent_service_server {
             tonic::Status,
         >;
         /// Passes on the body of a `POST /v1/log_event`.
+        /// PERMISSION_DENIED: the events are of another environment than the key.
         async fn send_events(
             &self,
             request: tonic::Request<super::SendEventsRequest>,
@@ -1420,6 +1652,52 @@ pub mod agent_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.relay.v1.AgentService/Attach" => {
+                    #[allow(non_camel_case_types)]
+                    struct AttachSvc<T: AgentService>(pub Arc<T>);
+                    impl<
+                        T: AgentService,
+                    > tonic::server::StreamingService<super::AgentCall>
+                    for AttachSvc<T> {
+                        type Response = super::FollowResponse;
+                        type ResponseStream = T::AttachStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::AgentCall>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AgentService>::attach(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AttachSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

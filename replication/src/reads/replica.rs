@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
 use meridian_model::{Document, Release};
+use meridian_proto::raft::ClientReport;
 
 use super::barrier::BarrierError;
 use super::catalog::Catalog;
@@ -46,4 +48,9 @@ pub trait Replica: Debug + Send + Sync {
     /// Waits until the view holds everything that was committed before this call, and returns its revision.
     /// Concurrent calls share one request, which the leader confirms with a majority.
     fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>>;
+
+    /// Sends reports to the other members. Yields the indexes that each one has counted. An edge has no such peers.
+    fn pass_reports(&self, _reports: Vec<ClientReport>) -> BoxStream<'_, Vec<u32>> {
+        Box::pin(stream::empty())
+    }
 }

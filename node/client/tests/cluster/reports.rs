@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use meridian_client::proto::config::WatchConfigResponse;
 use meridian_client::{Event, Watch};
+use tonic::Code;
 
 use super::support::{Act, Node, Push, client, pushed};
 
@@ -66,4 +67,22 @@ async fn subscription_rejects_new_mismatch_and_broken_document() {
     );
     stream.send(release(3, "{")).await.unwrap();
     expect(&node, &[1, 2, 3]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn report_is_repeated_until_it_is_counted() {
+    for (faults, within_s) in [(vec![Code::Ok; 10], 7), (vec![Code::Unavailable; 6], 175)] {
+        let node = Node::start(Act::Serve);
+        let stream = node.next_stream();
+        let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
+        let reporter = watch.manual_reports();
+        stream.send(release(1, "{}")).await.unwrap();
+        next_config(&mut watch).await;
+        node.loses_reports(faults);
+        reporter.rejected_like_old(1, "down");
+        tokio::time::sleep(Duration::from_secs(within_s)).await;
+        reporter.recovered(1);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(node.reports(), [(1, Some("down".to_owned())), (1, None)]);
+    }
 }

@@ -65,6 +65,8 @@ struct State {
     asked: Mutex<Vec<Asked>>,
     since: Mutex<Vec<u64>>,
     reports: Mutex<Vec<(u64, Option<String>)>>,
+    /// The answers to the next reports, last first. `Code::Ok` says that the report is not counted.
+    report_faults: Mutex<Vec<tonic::Code>>,
     last_publish: Mutex<Option<Request<PublishRequest>>>,
     warnings: Mutex<Vec<Finding>>,
     patch: Mutex<Bytes>,
@@ -110,6 +112,10 @@ impl Node {
     /// The reported versions, each with the reason of its rejection.
     pub(crate) fn reports(&self) -> Vec<(u64, Option<String>)> {
         self.state.reports.lock().unwrap().clone()
+    }
+
+    pub(crate) fn loses_reports(&self, faults: Vec<tonic::Code>) {
+        *self.state.report_faults.lock().unwrap() = faults;
     }
 
     pub(crate) fn in_region(&self, region: &str) -> Endpoint {
@@ -440,6 +446,11 @@ impl ConfigService for State {
         &self,
         request: Request<ReportConfigRequest>,
     ) -> Result<Response<ReportConfigResponse>, Status> {
+        if let Some(code) = self.report_faults.lock().unwrap().pop() {
+            let mut not_counted = Response::new(ReportConfigResponse {});
+            not_counted.metadata_mut().insert("meridian-not-counted", "true".parse().unwrap());
+            return if code == tonic::Code::Ok { Ok(not_counted) } else { Err(Status::new(code, "a fault")) };
+        }
         let report = request.into_inner();
         self.reports.lock().unwrap().push((report.version, report.rejected));
         Err(Status::unimplemented(""))

@@ -12,7 +12,7 @@ use meridian_proto::relay::agent_service_server::{AgentService, AgentServiceServ
 use meridian_proto::relay::*;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::proxy::Proxy;
 use super::support::{Act, Node, listen, pushed};
@@ -60,7 +60,7 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
     ] {
         let proxy = Proxy::thin(Relay(sizes).start(), bytes_per_s);
         let endpoints = [proxy.address.into(), Relay(&[DOCUMENT_BYTES]).start().into()];
-        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream();
+        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream().duplex();
         let prover = upstream.prover();
         let proving = async {
             loop {
@@ -102,6 +102,12 @@ impl Relay {
 #[tonic::async_trait]
 impl AgentService for Relay {
     type FollowStream = BoxStream<'static, Result<FollowResponse, Status>>;
+
+    type AttachStream = Self::FollowStream;
+
+    async fn attach(&self, _: Request<Streaming<AgentCall>>) -> Result<Response<Self::AttachStream>, Status> {
+        Err(Status::unimplemented("as before 0.5.0"))
+    }
 
     async fn follow(&self, _: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let change = |bytes: &usize| {

@@ -1,7 +1,9 @@
 //! `meridian.relay.v1.AgentService`: streams to an agent what its SDK key may read.
 //!
-//! Only `Follow` counts against the key's quota. The other calls are the upkeep of that stream, and a fleet of agents
+//! Only a stream counts against the key's quota. The other calls are the upkeep of that stream, and a fleet of agents
 //! would otherwise use up the quota of their applications.
+
+mod calls;
 
 use std::sync::Arc;
 
@@ -11,6 +13,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use meridian_model::patch::Patch;
 use meridian_model::{Document, KeyHash};
+use meridian_proto::reason;
 use meridian_proto::relay::{
     FollowRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse, SendEventsRequest,
     SendEventsResponse, agent_service_server,
@@ -20,8 +23,9 @@ use meridian_replication::reads::catalog::{Served, Subscription};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use tonic::Status;
+use tonic::{Code, Status};
 
+use self::calls::{Calls, Responder};
 use super::call::AuthError;
 use super::methods::read_body;
 use super::response::PREFIX_BYTES;
@@ -33,7 +37,6 @@ use crate::admission::BytePermit;
 use crate::auth::{self, Holder};
 use crate::events::Sender;
 use crate::events::batch::{BATCH_BYTES, BatchError};
-use crate::grpc::bodies::read_up_to;
 use crate::intake::Upload;
 use crate::lifecycle::StreamDeadline;
 use crate::reads::access::{Access, AccessError, Reader};
@@ -49,6 +52,7 @@ pub(super) const SERVICE: SdkService = SdkService {
     key_header: None,
     methods: &[
         ("Follow", Handler::Stream(|caller, body| Box::pin(follow(caller, body)))),
+        ("Attach", Handler::Duplex(|caller, body| Box::pin(attach(caller, body)))),
         ("Prove", Handler::Upkeep(|caller, body| Box::pin(prove(caller, body)))),
         ("ReportClients", Handler::Upkeep(|caller, body| Box::pin(report_clients(caller, body)))),
         ("SendEvents", Handler::Upkeep(|caller, body| Box::pin(send_events(caller, body)))),
@@ -61,14 +65,31 @@ const DOCUMENTS_FIELD: u32 = 3;
 type UnaryResult = Result<Response<GrpcFrame>, Status>;
 
 async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
-    let request: FollowRequest = decode(body)?;
-    let reader = caller.admit(&Consistency::default(), || sdk_key(caller, CallKind::Stream)).await?;
+    let request = decode(body)?;
+    Ok(Response::new(open(caller, admit(caller).await?, request)?.frames()))
+}
+
+async fn attach(caller: &Caller<'_>, body: Body) -> Result<Response<FrameStream>, Status> {
+    let reader = admit(caller).await?;
+    let mut calls = Calls::new(body);
+    let stream = open(caller, reader, calls.first().await?)?;
+    let answers = Responder::new(caller, &stream.reader, &stream.agent).answer_all(calls);
+    Ok(Response::new(futures::stream::select(stream.frames(), answers).boxed()))
+}
+
+async fn admit(caller: &Caller<'_>) -> Result<Reader, Status> {
+    caller.admit(&Consistency::default(), || sdk_key(caller, CallKind::Stream)).await
+}
+
+fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<AgentStream, Status> {
     let access = caller.access;
+    check_format(caller, &reader)?;
     let key = *reader.holder.hash();
     let open = access.open_stream(&reader, Some(caller.from))?;
     access.events.connected(&reader.environment, Some(caller.from));
     let agent = access.agents.join(key, ClientId::from_headers(caller.headers).id);
-    let stream = AgentStream {
+    agent.track(&reader, caller.from.ip(), access);
+    Ok(AgentStream {
         excerpts: Excerpts::new(access.replica.cluster_id(), key.id(), edge::digests(&request.held)?),
         takes_patch: edge::takes_patch(caller.headers),
         takes_public_keys: request.takes_public_keys,
@@ -83,12 +104,19 @@ async fn follow(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream
         agent,
         reader,
         open,
-    };
-    let frames = futures::stream::try_unfold(stream, |mut stream| async {
-        let frame = stream.next().await.inspect_err(|_| stream.agent.cut())?;
-        Ok(Some((frame, stream)))
-    });
-    Ok(Response::new(frames.boxed()))
+    })
+}
+
+/// An older agent leaves its stream at a release that it cannot read, and learns the reason when it returns.
+fn check_format(caller: &Caller<'_>, reader: &Reader) -> Result<(), Status> {
+    let view = caller.access.replica.catalog().view();
+    match view.served(&reader.environment).map(|served| served.release.format) {
+        Some(format) if format.state_version() > edge::state_version(caller.headers) => {
+            let text = format!("this agent's program does not know the format {format}: upgrade the agent");
+            Err(super::status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Also answers an agent without a stream, which looks for a fresh node.
@@ -107,24 +135,21 @@ async fn report_clients(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let report: ReportClientsRequest = decode(read_body(body).await?)?;
     let agent = agent(caller, &reader).ok_or_else(|| Status::not_found("this agent has no stream here"))?;
     let (visible, _) = caller.access.look_now(&reader, 0).await?;
-    agent.take_report(&report, caller.from.ip(), &reader, &visible, caller.access);
+    agent.take_report(&report, &reader, &visible, caller.access);
     Ok(respond(&ReportClientsResponse {}))
 }
 
 async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
-    let at = keeper(caller)?.environment;
+    let reader = keeper(caller)?;
+    let at = reader.environment.clone();
     let invalid = |error: BatchError| Status::invalid_argument(error.to_string());
-    let (mut body, mut bytes) = (tonic::body::Body::new(body), Vec::new());
-    read_up_to(PREFIX_BYTES, &mut body, &mut bytes).await?;
-    let length =
-        bytes.first_chunk::<PREFIX_BYTES>().map_or(0, |&[_, length @ ..]| u32::from_be_bytes(length));
-    if length as usize > BATCH_BYTES + MAX_SDK_REQUEST_BYTES {
-        return Err(invalid(BatchError::TooLarge { max_bytes: BATCH_BYTES }));
-    }
     let intake = &caller.access.intake;
-    let room = intake.reserve(&at.project, Sender::Server, length.into()).await?;
-    read_up_to(PREFIX_BYTES + length as usize + 1, &mut body, &mut bytes).await?;
-    let SendEventsRequest { body, coding, session_id, is_of_public_key } = decode(bytes.into())?;
+    let mut room = intake.reserve(reader.claimant(), Some(caller.from), Sender::Server);
+    let bytes = room.read(body, PREFIX_BYTES + BATCH_BYTES + MAX_SDK_REQUEST_BYTES).await?;
+    let SendEventsRequest { body, coding, session_id, is_of_public_key, environment } = decode(bytes)?;
+    if environment.is_some_and(|named| named != at.to_string()) {
+        return Err(Status::permission_denied(format!("this key sends only the events of {at}")));
+    }
     let upload = Upload {
         body,
         coding: Coding::named(&coding).map_err(invalid)?,
@@ -182,6 +207,14 @@ struct AgentStream {
 }
 
 impl AgentStream {
+    fn frames(self) -> FrameStream {
+        let frames = futures::stream::try_unfold(self, |mut stream| async {
+            let frame = stream.next().await.inspect_err(|_| stream.agent.cut())?;
+            Ok(Some((frame, stream)))
+        });
+        frames.boxed()
+    }
+
     async fn next(&mut self) -> Result<GrpcFrame, AccessError> {
         loop {
             if let Some(change) = &mut self.change
@@ -225,6 +258,7 @@ impl AgentStream {
         let key = directory.key(self.reader.holder.hash()).ok_or(AccessError::Revoked)?;
         let served = visible.served();
         let release = served.map(|served| &*served.release);
+        self.agent.sent(release.map_or(0, |release| release.version));
         let reads_list = |list: &_| visible.has_id_list(list);
         let excerpt =
             directory.excerpt(key, release, visible.awaited_digest(), self.takes_public_keys, reads_list);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, Request, Response, Version};
+use axum::http::{Extensions, HeaderMap, HeaderName, Request, Response, Version};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use http_body_util::Either as EitherBody;
@@ -151,7 +151,7 @@ impl AdmittedCall {
         let mut response = {
             let mut work = pin!(async {
                 let Some(handler) = method.handler else {
-                    let permit = calls.unauthenticated.permit(head.uri.path(), from.address.ip().into())?;
+                    let permit = calls.unauthenticated.permit(head.uri.path(), from.address)?;
                     answering.attach_to(&mut head.extensions);
                     head.extensions.insert(from);
                     let Ok(response) = calls.others.clone().call(Request::from_parts(head, body)).await;
@@ -166,6 +166,7 @@ impl AdmittedCall {
                 let caller = Caller {
                     access: &calls.access,
                     headers,
+                    extensions: &head.extensions,
                     from,
                     entry: &entry,
                     reader: reader.as_ref(),
@@ -213,6 +214,7 @@ fn is_from_browser<B>(request: &Request<B>) -> bool {
 pub struct Caller<'a> {
     pub(crate) access: &'a Arc<Access>,
     pub(crate) headers: &'a HeaderMap,
+    pub(super) extensions: &'a Extensions,
     pub(crate) from: SocketAddr,
     pub(super) entry: &'a Entry,
     /// Set if the headers have an SDK key, which is then already charged.

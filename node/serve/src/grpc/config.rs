@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderName, Response};
+use axum::body::Body;
+use axum::http::{HeaderName, HeaderValue, Response};
 use bytes::Bytes;
 use meridian_model::Version;
 use meridian_model::document::Encoding;
@@ -11,12 +12,14 @@ use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
     WatchConfigRequest, WatchConfigUpdate, config_service_server, watch_service_server,
 };
+use meridian_proto::formats::NOT_COUNTED_METADATA;
 use meridian_ratelimit::request::Purpose;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::Served;
 use prost::Message as _;
 use tonic::Status;
 
+use super::methods::read_body;
 use super::{
     CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, encoding, status,
     watch, wire,
@@ -39,7 +42,7 @@ pub(super) const SERVICE: SdkService = SdkService {
     methods: &[
         ("GetConfig", Handler::GetConfig),
         ("WatchConfig", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body)))),
-        ("ReportConfig", Handler::Unary(|caller, body| Box::pin(report_config(caller, body)))),
+        ("ReportConfig", Handler::Upkeep(|caller, body| Box::pin(report_config(caller, body)))),
     ],
 };
 
@@ -120,16 +123,19 @@ async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Frame
     watch::follow(caller, reader, &consistency, feed).await
 }
 
-async fn report_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
-    let report: ReportConfigRequest = decode(body)?;
-    let look_up = || caller.by_bearer(CallKind::Read, &report.project, &report.environment);
-    let reader = caller.admit(&Consistency::default(), look_up).await?;
-    caller.access.count_report(&reader, &report, caller.headers);
-    Ok(Response::new(GrpcFrame::new(
-        &ReportConfigResponse {},
-        SharedFields::default(),
-        BytePermit::default(),
-    )))
+/// Uses no quota, because the node asks for reports, and they must not keep a key's other clients from reading.
+async fn report_config(caller: &Caller<'_>, body: Body) -> Result<Response<GrpcFrame>, Status> {
+    let report: ReportConfigRequest = decode(read_body(body).await?)?;
+    let reader = caller.by_bearer(CallKind::Read, &report.project, &report.environment);
+    let reader = reader.map_err(|refused| caller.deny(refused))?;
+    let is_settled = caller.access.count_report(&reader, report, caller.headers).await;
+    let frame = GrpcFrame::new(&ReportConfigResponse {}, SharedFields::default(), BytePermit::default());
+    let mut response = Response::new(frame);
+    // Metadata, because a new field would break the applications that build the released message.
+    if !is_settled {
+        response.headers_mut().insert(NOT_COUNTED_METADATA, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 /// Responds to another node's availability probe with a constant document.

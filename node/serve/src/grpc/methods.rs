@@ -48,7 +48,9 @@ pub enum Handler {
     GetConfig,
     Unary(HandlerFn<GrpcFrame>),
     Stream(HandlerFn<FrameStream>),
-    /// A call by which an agent keeps its stream. It is admitted like one of an edge, and gets its body unread.
+    /// A stream on which the client goes on sending. It gets its body unread.
+    Duplex(HandlerFn<FrameStream, Body>),
+    /// A call that accompanies a stream. It is admitted like one of an edge, and gets its body unread.
     Upkeep(HandlerFn<GrpcFrame, Body>),
 }
 
@@ -59,7 +61,7 @@ impl Handler {
     fn class(self) -> Class {
         match self {
             Self::GetConfig | Self::Unary(_) => Class::Fetch,
-            Self::Stream(_) => Class::Stream,
+            Self::Stream(_) | Self::Duplex(_) => Class::Stream,
             Self::Upkeep(_) => Class::Edge,
         }
     }
@@ -73,6 +75,7 @@ impl Handler {
             Self::GetConfig => config::get_config(caller, read_body(body).await?).await?.map(SdkBody::from),
             Self::Unary(handler) => handler(caller, read_body(body).await?).await?.map(SdkBody::from),
             Self::Stream(handler) => handler(caller, read_body(body).await?).await?.map(SdkBody::from),
+            Self::Duplex(handler) => handler(caller, Body::new(body)).await?.map(SdkBody::from),
             Self::Upkeep(handler) => handler(caller, Body::new(body)).await?.map(SdkBody::from),
         };
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);

@@ -14,7 +14,7 @@ use std::error::Error;
 use std::fmt;
 
 use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, VARY};
+use axum::http::header::{CONTENT_TYPE, VARY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -79,6 +79,13 @@ static HEADERS: [(HeaderName, HeaderValue); 2] = [
     (CONTENT_TYPE, HeaderValue::from_static("application/json")),
 ];
 
+/// A text may be a page or a script, which a browser must not run with the node's origin.
+static OPAQUE_HEADERS: [(HeaderName, HeaderValue); 3] = [
+    (VARY, HeaderValue::from_static("accept-encoding, authorization")),
+    (CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8")),
+    (X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+];
+
 /// The conditions of a request, from its headers and query.
 #[derive(Clone, Debug)]
 struct Conditions {
@@ -88,7 +95,7 @@ struct Conditions {
 }
 
 async fn newest(call: &Call<'_>) -> Result<Response, Refusal> {
-    let (reader, consistency) = admit(call).await?;
+    let (reader, consistency) = admit(call, Purpose::Read).await?;
     let poll = Poll::from_query(call.head.uri.query().unwrap_or_default()).map_err(invalid_poll)?;
     let preconditions = Preconditions::from_headers(&call.head.headers);
     let conditions = Conditions { preconditions, poll, consistency };
@@ -103,7 +110,7 @@ async fn newest(call: &Call<'_>) -> Result<Response, Refusal> {
 }
 
 async fn events(call: &Call<'_>) -> Result<Response, Refusal> {
-    let (reader, consistency) = admit(call).await?;
+    let (reader, consistency) = admit(call, Purpose::Read).await?;
     let poll = Poll::from_query(call.head.uri.query().unwrap_or_default()).map_err(invalid_poll)?;
     let since = poll.resumed(&call.head.headers).map_err(invalid_poll)?.since.unwrap_or(0);
     call.context.events(reader, &consistency, since, call).await
@@ -111,7 +118,7 @@ async fn events(call: &Call<'_>) -> Result<Response, Refusal> {
 
 /// Serves a release up to the version that this region serves.
 async fn version(call: &Call<'_>) -> Result<Response, Refusal> {
-    let (reader, consistency) = admit(call).await?;
+    let (reader, consistency) = admit(call, Purpose::Read).await?;
     let access = &call.context.access;
     let at = &reader.environment;
     let (visible, _) = access.look(&consistency, &reader).await?;
@@ -124,6 +131,10 @@ async fn version(call: &Call<'_>) -> Result<Response, Refusal> {
     let Some(version) = version.parse::<Version>().ok().filter(is_shown) else {
         return Err(no_such_version(format_args!("there is no version {version:?} of {at}")));
     };
+    if visible.hides(version) {
+        let text = format_args!("version {version} of {at} has been replaced, and this key reads no history");
+        return Err(Refusal::new(StatusCode::FORBIDDEN, text, "read `config`, or use another key"));
+    }
     let not_kept = || no_such_version(format_args!("version {version} of {at} is not kept here"));
     let kept = visible.kept(version).await.map_err(AccessError::from)?.ok_or_else(not_kept)?;
     let release = kept.release();
@@ -157,7 +168,7 @@ async fn version(call: &Call<'_>) -> Result<Response, Refusal> {
 }
 
 /// Authorizes the request for the environment in its path, and charges its quotas.
-async fn admit(call: &Call<'_>) -> Result<(Reader, Consistency), Refusal> {
+async fn admit(call: &Call<'_>, purpose: Purpose) -> Result<(Reader, Consistency), Refusal> {
     let headers = &call.head.headers;
     let credential = auth::bearer(headers).ok_or_else(|| {
         let hint = "send an sdk key or an operator token as `authorization: Bearer …`";
@@ -169,7 +180,7 @@ async fn admit(call: &Call<'_>) -> Result<(Reader, Consistency), Refusal> {
         .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
     let consistency = Consistency::from_headers(headers).map_err(invalid_header)?;
     let reader = call.context.authorize(credential, environment, call).await?;
-    call.charge(&reader, Purpose::Read).await?;
+    call.charge(&reader, purpose).await?;
     Ok((reader, consistency))
 }
 
@@ -264,7 +275,8 @@ impl Conditions {
         }
         let coding = self.preconditions.accepted().choose(size_bytes).ok_or_else(Refusal::no_coding)?;
         let tag = Some(Tag { digest, coding });
-        let head = Head { status: StatusCode::OK, tag, coding, fixed: &HEADERS, ..not_modified };
+        let fixed = if release.format.is_opaque() { &OPAQUE_HEADERS[..] } else { &HEADERS[..] };
+        let head = Head { status: StatusCode::OK, tag, coding, fixed, ..not_modified };
         Ok(PollResponse { head, content: Content::Document { size_bytes } })
     }
 }

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Version;
 use meridian_proto::config::ReportConfigRequest;
 use meridian_proto::formats::without_byte_order_mark;
+use meridian_ratelimit::request::Purpose;
 use serde::Deserialize;
 use serde_json::Map;
 
@@ -30,7 +31,7 @@ struct Report {
 
 pub(super) async fn record(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let (context, headers) = (call.context, &call.head.headers);
-    let (reader, _) = admit(call).await?;
+    let (reader, _) = admit(call, Purpose::Other).await?;
     let client_id = ClientId::from_headers(headers).id;
     if client_id == 0 {
         let text = "meridian-client-id is missing, or is not a number above 0";
@@ -41,10 +42,10 @@ pub(super) async fn record(call: &Call<'_>, body: Body) -> Result<Response, Refu
     let (visible, _) = context.access.look_now(&reader, 0).await?;
     visible.served().ok_or_else(|| not_found(&visible))?;
     let report = ReportConfigRequest { client_id, version, rejected, ..ReportConfigRequest::default() };
-    let has_stream = context.access.count_report(&reader, &report, headers);
-    if !has_stream && reader.counted(visible.directory()).is_some() {
-        let text = format_args!("the report is not counted: client {client_id} has no stream on this node");
-        let hint = "open config/stream with the same key and meridian-client-id, and report to the same node";
+    drop(visible);
+    if !context.access.count_report(&reader, report, headers).await {
+        let text = format_args!("the report is not counted: this node finds no stream of client {client_id}");
+        let hint = "open config/stream with the same key and meridian-client-id, and repeat the report";
         return Err(Refusal::new(StatusCode::CONFLICT, text, hint));
     }
     Ok(StatusCode::NO_CONTENT.into_response())

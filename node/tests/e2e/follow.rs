@@ -107,6 +107,21 @@ fn follow_failed_reload_restores_old_file() {
 }
 
 #[test]
+fn follow_applies_and_confirms_a_version_when_its_service_is_back() {
+    let (at, mut follow) = following("healed", &["--reload", r#"! test -e "$(dirname {})/down""#]);
+    at.write("down", "");
+    publish_now(&at, "[2]");
+    assert!(follow.json_line()["reason"].as_str().unwrap().ends_with("it fails with the old file too"));
+    let wait = "rollout wait ENV --version 2 --until clients:100% --wait-for 1s";
+    until("the node has the rejection", || at.run(wait).stdout.contains("rejected version 2"));
+    fs::remove_file(at.path("down")).unwrap();
+    assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
+    assert_eq!(read(&at, FILE), "[2]");
+    until("the node counts the client", || at.run(wait).code == 0);
+    follow.kill();
+}
+
+#[test]
 fn follow_endless_check_is_killed_with_its_children() {
     let check = r#"sleep 600 & echo $! > "$(dirname {})/pid"; wait"#;
     let (at, mut follow) = following("endless", &["--check", check, "--check-timeout", "3s"]);

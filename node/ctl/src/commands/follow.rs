@@ -1,5 +1,6 @@
 //! `meridian follow`: keeps a file at the version that its region serves, and reports whether a program takes it.
 
+mod attempts;
 mod attributes;
 mod file;
 mod hook;
@@ -14,12 +15,14 @@ use clap::Args;
 use meridian_client::{Client, Config};
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::Instant;
 
 use crate::error::CommandError;
 use crate::flags::up_to_an_hour;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::line;
+use attempts::Attempts;
 use file::FollowedFile;
 use install::{InstallOutcome, Installer};
 use newest::Newest;
@@ -76,13 +79,17 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         output.note("warning: the check does not see the new version, because it has no {}");
     }
     let newest = Newest::start(client, &args.environment, file.path.exists(), output);
-    let mut follower = Follower { installer: Installer::new(&args, file, output), newest, judged: 0 };
+    let mut follower =
+        Follower { installer: Installer::new(&args, file, output), newest, attempts: Attempts::default() };
     loop {
         tokio::select! {
             biased;
             () = stop.requested() => return Ok(()),
             () = follower.newest.changed() => {}
-            _ = hangup.recv() => output.note(&format!("SIGHUP: looking at {name}")),
+            _ = hangup.recv() => {
+                output.note(&format!("SIGHUP: looking at {name}"));
+                follower.attempts.hurry(Instant::now());
+            }
             () = tokio::time::sleep(LOOK_INTERVAL) => {}
         }
         let pass = follower.pass(&mut stop).await;
@@ -103,25 +110,31 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         };
         let version = report.version;
         match &report.outcome {
-            InstallOutcome::Applied | InstallOutcome::Unchanged => reporter.applied(version),
-            InstallOutcome::Rejected(reason) => reporter.rejected(version, reason),
+            InstallOutcome::Applied | InstallOutcome::Unchanged => reporter.recovered(version),
+            InstallOutcome::Rejected(reason) | InstallOutcome::RejectedFirst(reason) => {
+                reporter.rejected(version, reason)
+            }
             InstallOutcome::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
         }
         output.show(&line(report, |report, _| match &report.outcome {
             InstallOutcome::Applied => format!("{name} has version {version}"),
             InstallOutcome::Unchanged => format!("{name} has version {version} already"),
-            InstallOutcome::Rejected(reason) | InstallOutcome::RejectedLikeOld(reason) => {
+            InstallOutcome::Rejected(reason)
+            | InstallOutcome::RejectedLikeOld(reason)
+            | InstallOutcome::RejectedFirst(reason) => {
                 format!("rejected version {version}: {reason}")
             }
         }))?;
+        if follower.attempts.will_retry() {
+            output.note(&format!("version {version} is tried again, because this host may be the cause"));
+        }
     }
 }
 
 struct Follower<'a> {
     installer: Installer<'a>,
     newest: Newest,
-    /// The version of the last outcome.
-    judged: u64,
+    attempts: Attempts,
 }
 
 enum Pass {
@@ -154,15 +167,15 @@ impl Follower<'_> {
                 continue;
             }
             let outcome = self.installer.carry_out(plan).await?;
-            self.judged = version;
-            return Ok(Pass::Judged(Report { version, outcome }));
+            let is_news = self.attempts.record(version, &outcome, Instant::now());
+            return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
         }
         Ok(Pass::Idle)
     }
 
-    /// The newest version, unless it has an outcome.
+    /// The newest version, if an attempt at it is due.
     fn pending(&self) -> Option<Config> {
-        self.newest.get().ok()?.filter(|config| config.release.version > self.judged)
+        self.newest.get().ok()?.filter(|config| self.attempts.is_due(config.release.version, Instant::now()))
     }
 }
 

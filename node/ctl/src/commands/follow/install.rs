@@ -21,6 +21,20 @@ pub(super) enum InstallOutcome {
     /// The same command fails with the old file, so the version is not the cause.
     #[serde(rename = "rejected")]
     RejectedLikeOld(String),
+    /// There is no old file, so nothing tells whether the version or the host is the cause.
+    #[serde(rename = "rejected")]
+    RejectedFirst(String),
+}
+
+impl InstallOutcome {
+    pub(super) fn rejection(&self) -> Option<&str> {
+        match self {
+            Self::Applied | Self::Unchanged => None,
+            Self::Rejected(reason) | Self::RejectedLikeOld(reason) | Self::RejectedFirst(reason) => {
+                Some(reason)
+            }
+        }
+    }
 }
 
 /// What is left to do for a version after its check.
@@ -74,6 +88,7 @@ impl<'a> Installer<'a> {
             None if old.is_none() && self.has_rejected => {
                 InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
             }
+            None if old.is_none() => InstallOutcome::RejectedFirst(reason),
             Some(_) | None => InstallOutcome::Rejected(reason),
         }))
     }
@@ -83,7 +98,7 @@ impl<'a> Installer<'a> {
         let outcome = match plan {
             Plan::Nothing => InstallOutcome::Unchanged,
             Plan::Reload { has_fallback } => match self.try_file(has_fallback).await? {
-                InstallOutcome::Rejected(reason) if !has_fallback && self.has_rejected => {
+                InstallOutcome::RejectedFirst(reason) if self.has_rejected => {
                     InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
                 }
                 outcome => outcome,
@@ -102,8 +117,7 @@ impl<'a> Installer<'a> {
                 outcome
             }
         };
-        self.has_rejected =
-            matches!(outcome, InstallOutcome::Rejected(_) | InstallOutcome::RejectedLikeOld(_));
+        self.has_rejected = outcome.rejection().is_some();
         self.left = self.file.read()?;
         Ok(outcome)
     }
@@ -140,12 +154,13 @@ impl<'a> Installer<'a> {
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.
     async fn try_file(&mut self, has_fallback: bool) -> io::Result<InstallOutcome> {
         let Err(mut reason) = self.reload().await? else { return Ok(InstallOutcome::Applied) };
-        if has_fallback {
-            if let Err(error) = self.file.restore() {
-                reason += &format!("; the old file cannot be restored: {error}");
-            } else if self.reload().await?.is_err() {
-                return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
-            }
+        if !has_fallback {
+            return Ok(InstallOutcome::RejectedFirst(reason));
+        }
+        if let Err(error) = self.file.restore() {
+            reason += &format!("; the old file cannot be restored: {error}");
+        } else if self.reload().await?.is_err() {
+            return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
         }
         Ok(InstallOutcome::Rejected(reason))
     }

@@ -1,0 +1,90 @@
+//! Decides when a version is tried again. A rejection is final only if the old file has worked in its place.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::install::InstallOutcome;
+
+/// The pause doubles between these, because each attempt may reload the program twice.
+const MIN_PAUSE: Duration = Duration::from_secs(5);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// The attempts at the version of the last outcome.
+#[derive(Default)]
+pub(super) struct Attempts {
+    version: u64,
+    is_rejected: bool,
+    /// The last attempt has failed, and the host may be the cause.
+    suspects_host: bool,
+    pause: Duration,
+    retry_at: Option<Instant>,
+}
+
+impl Attempts {
+    pub(super) fn is_due(&self, version: u64, now: Instant) -> bool {
+        version > self.version || self.retry_at.is_some_and(|at| at <= now)
+    }
+
+    pub(super) fn will_retry(&self) -> bool {
+        self.retry_at.is_some()
+    }
+
+    /// Makes a rejected version due, also after a final rejection.
+    pub(super) fn hurry(&mut self, now: Instant) {
+        self.retry_at = self.is_rejected.then_some(now);
+    }
+
+    /// Returns whether the outcome is worth a line: the first one and the last one of a version are.
+    pub(super) fn record(&mut self, version: u64, outcome: &InstallOutcome, now: Instant) -> bool {
+        let is_first = version > self.version;
+        let is_rejected = outcome.rejection().is_some();
+        let suspects_host = is_rejected && !matches!(outcome, InstallOutcome::Rejected(_));
+        // A host that comes back between the new file and the old one makes the version look bad.
+        let retries = suspects_host || is_rejected && self.suspects_host;
+        let pause = if is_first { MIN_PAUSE } else { (self.pause * 2).min(MAX_PAUSE) };
+        *self = Self { version, is_rejected, suspects_host, pause, retry_at: retries.then(|| now + pause) };
+        is_first || !retries
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The host fails its first commands, with any file. Returns the last outcome and the number of commands.
+    fn follow(failures: u32, has_old_file: bool, is_good: bool) -> (InstallOutcome, u32) {
+        let mut attempts = Attempts::default();
+        let mut now = Instant::now();
+        let mut commands = 0;
+        loop {
+            let mut works = || {
+                commands += 1;
+                commands > failures
+            };
+            let outcome = match works() && is_good {
+                true => InstallOutcome::Applied,
+                false if !has_old_file => InstallOutcome::RejectedFirst(String::new()),
+                false if works() => InstallOutcome::Rejected(String::new()),
+                false => InstallOutcome::RejectedLikeOld(String::new()),
+            };
+            attempts.record(1, &outcome, now);
+            assert!(!attempts.is_due(1, now) && attempts.is_due(2, now));
+            now += MAX_PAUSE;
+            if !attempts.is_due(1, now) {
+                return (outcome, commands);
+            }
+        }
+    }
+
+    #[test]
+    fn follow_applies_a_good_version_wherever_the_fault_of_its_host_ends() {
+        for failures in 2..40 {
+            for has_old_file in [true, false] {
+                assert!(follow(failures, has_old_file, true).0.rejection().is_none(), "{failures}");
+            }
+            assert!(follow(failures, true, false).1 <= failures + 4, "a bad version is given up");
+        }
+        assert_eq!(follow(0, true, false).1, 2, "a healthy host tries a bad version once");
+    }
+}

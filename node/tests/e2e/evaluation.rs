@@ -83,6 +83,10 @@ fn ask(node: &Node, what: &str, key: &str, header: &str, body: &str) -> Answer {
     Answer { status: head[9..12].parse().unwrap(), head: head.to_owned(), body }
 }
 
+fn tester_with_half_an_emoji() -> String {
+    user(TESTER).replace("}}", r#","title":"Sale \ud83d"}}"#)
+}
+
 fn user(email: &str) -> String {
     json!({"context": {"targetingKey": "7", "email": email}}).to_string()
 }
@@ -176,6 +180,7 @@ fn ofrep_answers_errors_and_events() {
     let path = empty.body["eventStreams"][0]["endpoint"]["requestUri"].as_str().unwrap();
     let event = |version: u32| format!(r#"data: {{"type":"refetchEvaluation","etag":"{version}"}}"#);
     let mut stream = events(node, path);
+    assert!(stream.next().unwrap().starts_with("retry: "));
     assert_eq!(stream.next(), Some(event(0)));
     publish(&cluster, "flagd", &flag_set());
     assert_eq!(stream.next(), Some(event(1)));
@@ -191,6 +196,7 @@ fn ofrep_answers_errors_and_events() {
         (&json!("GENERAL"), &expected)
     );
     assert_eq!(ask(node, &all, &key, &first.tag(), &user(TESTER)).status, 304);
+    assert_eq!(ask(node, &all, &key, &first.tag(), &tester_with_half_an_emoji()).status, 304);
     assert_eq!(ask(node, &all, &key, &first.tag(), &user("private")).body["flags"][1]["value"], false);
     assert_eq!(ask(node, &format!("{all}?flagConfigEtag=2"), &key, "", "").status, 412, "the node lags");
 
@@ -252,6 +258,10 @@ fn frontend_api_follows_the_user_and_takes_metrics() {
         let expected = json!({"name": "f0", "enabled": true, "variant": variant, "impressionData": false});
         assert_eq!((toggles.len(), &toggles[0]), (count, &expected));
         assert_eq!(ask(node, "POST /api/frontend", &key, &first.tag(), &user(TESTER)).status, 304);
+        assert_eq!(
+            ask(node, "POST /api/frontend", &key, &first.tag(), &tester_with_half_an_emoji()).status,
+            304
+        );
         let packed = ask(node, &tester, &key, "accept-encoding: gzip", "");
         assert_eq!((packed.head.contains("content-encoding: gzip"), packed.tag()), (count > 1, first.tag()));
     }

@@ -71,7 +71,9 @@ fn stream(node: &Node, key: &str, last_id: &str) -> impl Iterator<Item = String>
     )
     .unwrap();
     let lines = BufReader::new(socket).lines().map(Result::unwrap);
-    lines.skip_while(|line| !line.is_empty()).filter(|line| !line.is_empty())
+    let mut lines = lines.skip_while(|line| !line.is_empty()).filter(|line| !line.is_empty());
+    assert!(lines.next().unwrap().starts_with("retry: "));
+    lines
 }
 
 #[test]
@@ -181,6 +183,15 @@ fn unleash_delta_has_the_changes_if_the_base_is_known() {
 
     run(&cluster, "flag disable shop/flags web");
     assert_eq!([types(&delta(&first.tag).body), data.next().unwrap()], [["feature-updated"]; 2]);
+    large["features"][0]["enabled"] = false.into();
+    large["segments"][0]["name"] = "staff".into();
+    // Twice, because the first publish may spell the stopped feature in another way.
+    publish(&cluster, &large.to_string(), "");
+    data.next();
+    large["segments"][0]["name"] = "team".into();
+    publish(&cluster, &large.to_string(), "");
+    assert_eq!(data.next().unwrap(), ["segment-updated", "feature-updated"], "the stop is repeated");
+    large["features"][0]["enabled"] = true.into();
     for round in 0..5 {
         large["features"][0]["description"] = round.to_string().into();
         publish(&cluster, &large.to_string(), "");

@@ -18,6 +18,9 @@ FLAGS = [Flag("feature", f"feature-{number}") for number in range(FEATURES)]
 # It has the number of the last change in its variant, so that the check knows when an SDK has that change.
 COUNTER = Flag("feature", "counter")
 MAX_CHANGE_BYTES = 2_000
+REPEATED_RELEASES = 4
+# A stream also gets all features now and then.
+ATTEMPTS = 4
 
 
 class Project:
@@ -93,11 +96,15 @@ def run(matrix):
                 check(sdk.evaluate(FLAGS, USERS) == fresh.evaluate(FLAGS, USERS), f"{transport} has other values")
 
     def count_bytes(client):
-        for sdk, _, transport, relay in followers[client]:
+        for sdk, _, _, relay in followers[client]:
             catch_up(sdk, project)
+            sizes[relay].append(relay.sent_bytes)
+
+    def check_bytes(client):
+        for _, _, transport, relay in followers[client]:
             # A poller's unchanged polls count too.
             most_bytes = MAX_CHANGE_BYTES * (1 if transport == "streaming" else 4)
-            check(relay.sent_bytes < most_bytes, f"a change takes {relay.sent_bytes} bytes over {transport}")
+            check(min(sizes[relay]) < most_bytes, f"changes take {sizes[relay]} bytes over {transport}")
 
     publish()
     with ExitStack() as stack:
@@ -110,9 +117,16 @@ def run(matrix):
         for _ in range(matrix.count // 10):
             project.change()
             publish()
+        # A delta repeats the stops of the releases before it.
+        for _ in range(REPEATED_RELEASES):
+            project.changes += 1
+            publish()
         matrix.each(clients, compare)
-        for *_, relay in (follower for of_client in followers.values() for follower in of_client):
-            relay.sent_bytes = 0
-        project.changes += 1
-        publish()
-        matrix.each(clients, count_bytes)
+        sizes = {relay: [] for of_client in followers.values() for *_, relay in of_client}
+        for _ in range(ATTEMPTS):
+            for relay in sizes:
+                relay.sent_bytes = 0
+            project.changes += 1
+            publish()
+            matrix.each(clients, count_bytes)
+        matrix.each(clients, check_bytes)

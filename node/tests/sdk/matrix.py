@@ -12,6 +12,7 @@ from importlib import import_module
 from pathlib import Path
 
 import countries
+import lookups
 import table
 from clients import CLIENTS
 from driver import HERE
@@ -30,13 +31,14 @@ CHECKS = [
     "id_lists",
     "client_keys",
     "initialize",
+    "lookups",
     "specifications",
     "following",
     "counting",
     "gzip_streams",
     "deltas",
 ]
-CHECKS_OF_PROOF = [*CHECKS, "odd_documents"]
+CHECKS_OF_PROOF = [*CHECKS, "odd_documents", "stream_ends"]
 CHECKS_OF_DOCUMENTS = ["equivalence", "targets"]
 NEED_TRIALS = ["agreement", "stops", "words"]
 
@@ -129,18 +131,20 @@ def main():
     options = parse()
     chosen = choose(options)
     installed = options.directory / "installed"
+    names = options.checks or (CHECKS_OF_PROOF if options.proof else CHECKS)
     if options.install:
         installed.write_text(" ".join(install(chosen)))
+        if "lookups" in names and (samples := lookups.install()).returncode:
+            skip("lookups", samples.stdout.strip())
         return
     clients = [client for client in chosen if client.name in installed.read_text().split()]
-    names = options.checks or (CHECKS_OF_PROOF if options.proof else CHECKS)
     if not TRIALS.exists():
         skip(", ".join(NEED_TRIALS), f"{TRIALS} is missing (cargo build --workspace --example trials)")
         names = [name for name in names if name not in NEED_TRIALS]
     checks = {name: import_module(name).run for name in names} | ({} if options.checks else {"own checks": run_own_checks})
     print(f"{len(clients)} clients, seeds {options.seeds}")
     country_file = options.directory / "countries.mmdb"
-    country_file.write_bytes(countries.table())
+    country_file.write_bytes(countries.table({"country": {"iso_code": "NZ"}}))
     node = demo_node(options.binary, countries={"file": str(country_file)})
     with node as node, closing(Matrix(options, clients, node)) as matrix:
         failed = [name for name, run in checks.items() if not passes(matrix, name, run)]

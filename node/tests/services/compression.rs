@@ -134,7 +134,8 @@ async fn unleash_stream_in_gzip_shows_each_event_and_ends_whole() {
         String::from_utf8(std::mem::take(decoder.get_mut())).unwrap()
     };
     let connected = next_event().await;
-    assert!(connected.starts_with("event: unleash-connected\n") && connected.contains(r#""first""#));
+    assert!(connected.starts_with("retry: "));
+    assert!(connected.contains("\nevent: unleash-connected\n") && connected.contains(r#""first""#));
     node.publish_unleash(document("second")).await;
     let updated = next_event().await;
     assert!(updated.starts_with("event: unleash-updated\n") && updated.contains(r#""second""#));

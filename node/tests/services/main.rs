@@ -27,6 +27,7 @@ mod forward_proxy;
 mod forwarding;
 mod freshness;
 mod full_node;
+mod healing;
 mod history;
 mod http;
 mod let_go;
@@ -41,6 +42,8 @@ mod reports;
 mod review;
 mod roles;
 mod slo;
+#[cfg(debug_assertions)]
+mod stalls;
 mod statsig;
 mod statsig_http;
 mod stopping;

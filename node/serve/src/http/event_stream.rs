@@ -1,4 +1,7 @@
 //! The response that carries server-sent events.
+//!
+//! Each stream begins with `retry:`. Without it, Unleash's SDKs for Go and Node double their pause after each end of a stream,
+//! up to minutes.
 
 use std::convert::Infallible;
 
@@ -17,7 +20,20 @@ use crate::render::streamed::Streamed;
 /// The range of seconds after which a refused `EventSource` comes back.
 const RETRY_AFTER_S: std::ops::Range<u32> = 5..20;
 
+/// The range of the pause after a stream. It spreads the clients of a lost node.
+const RECONNECT_AFTER_MS: std::ops::Range<u32> = 1_000..3_000;
+
 pub(crate) fn response(events: Body) -> Response {
+    let retry = stream::iter([Ok(Bytes::from(retry_field()))]);
+    with_headers(Body::from_stream(retry.chain(events.into_data_stream())))
+}
+
+/// A line of the event that follows it.
+pub(crate) fn retry_field() -> String {
+    format!("retry: {}\n", fastrand::u32(RECONNECT_AFTER_MS))
+}
+
+fn with_headers(events: Body) -> Response {
     // The last one turns off nginx's response buffering.
     let headers =
         [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
@@ -36,7 +52,9 @@ pub(crate) struct Event {
 pub(crate) fn coded(events: impl Stream<Item = Event> + Send + 'static, coding: Coding) -> Response {
     let is_gzip = coding == Coding::Gzip;
     let mut writer = is_gzip.then(gzip::Writer::new);
-    let events_and_end = events.map(Some).chain(stream::iter([None]));
+    let retry =
+        Event { fields: retry_field().into(), data: Streamed::default(), permit: BytePermit::default() };
+    let events_and_end = stream::iter([retry]).chain(events).map(Some).chain(stream::iter([None]));
     let body = events_and_end.flat_map(move |event| {
         let (pieces, permit) = match event {
             Some(Event { fields, data, permit }) => (pieces(writer.as_mut(), fields, data), permit),
@@ -49,7 +67,7 @@ pub(crate) fn coded(events: impl Stream<Item = Event> + Send + 'static, coding: 
             Ok::<_, Infallible>(piece)
         })
     });
-    let mut response = response(Body::from_stream(body));
+    let mut response = with_headers(Body::from_stream(body));
     if is_gzip {
         response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     }
@@ -75,6 +93,6 @@ fn pieces(writer: Option<&mut gzip::Writer>, fields: Bytes, data: Streamed) -> V
 pub(super) fn for_event_source(answer: Response) -> Response {
     match answer.status() {
         StatusCode::OK | StatusCode::METHOD_NOT_ALLOWED => answer,
-        status => response(format!(": {status}\nretry: {}000\n\n", fastrand::u32(RETRY_AFTER_S)).into()),
+        status => with_headers(format!(": {status}\nretry: {}000\n\n", fastrand::u32(RETRY_AFTER_S)).into()),
     }
 }

@@ -26,6 +26,7 @@ mod features;
 mod frontend;
 mod metrics;
 mod position;
+mod refresh;
 mod render;
 mod stream;
 mod tokens;

@@ -18,6 +18,7 @@ pub struct Visible<'a> {
     view: Arc<View>,
     at: &'a EnvironmentRef,
     kind: KeyKind,
+    reads_history: bool,
     /// The release that this node serves to the reader: a payload if the key is bound.
     served: Option<Arc<Served>>,
     /// `None` for a reader of whole documents.
@@ -41,7 +42,7 @@ pub(crate) enum PastRelease {
 
 impl<'a> Visible<'a> {
     pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef, kind: KeyKind) -> Self {
-        Self { served: view.served_to(at, kind).cloned(), view, at, kind, bound: None }
+        Self { served: view.served_to(at, kind).cloned(), view, at, kind, reads_history: true, bound: None }
     }
 
     pub(super) async fn bound(
@@ -61,9 +62,27 @@ impl<'a> Visible<'a> {
             view,
             at,
             kind,
+            reads_history: true,
             served: payload.as_ref().map(|payload| payload.served.clone()),
             bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })),
         })
+    }
+
+    pub(super) fn with_history(self, reads_history: bool) -> Self {
+        Self { reads_history, ..self }
+    }
+
+    /// Whether the reader's key has no right to this version. The release that a running rollout replaces is not
+    /// history yet, because regions and bundles still have it.
+    pub(crate) fn hides(&self, version: Version) -> bool {
+        let staged = || self.directory().environment(self.at)?.staged;
+        !self.reads_history
+            && self.served().is_none_or(|served| version < served.release.version)
+            && staged().is_none_or(|staged| version != staged.from)
+    }
+
+    fn release(&self, version: Version) -> Option<&Arc<Release>> {
+        self.directory().release(self.at, version).filter(|_| !self.hides(version))
     }
 
     pub(crate) fn environment(&self) -> &'a EnvironmentRef {
@@ -156,19 +175,20 @@ impl<'a> Visible<'a> {
     /// A release that this node has just replaced, as the reader sees it, if the client `holds` its digest. A bound key
     /// finds only its own payloads, so that no patch or delta tells of other objects.
     pub(crate) fn replaced(&self, catalog: &Catalog, holds: impl Fn(&Digest) -> bool) -> Option<Arc<Served>> {
-        let mut replaced = catalog.replaced(self.at).into_iter().filter_map(|whole| match &self.bound {
+        self.all_replaced(catalog).find(|served| holds(&served.release.digest))
+    }
+
+    pub(crate) fn all_replaced(&self, catalog: &Catalog) -> impl Iterator<Item = Arc<Served>> {
+        catalog.replaced(self.at).into_iter().filter_map(|whole| match &self.bound {
             None => Some(whole),
             Some(bound) => Some(bound.payloads.cached(&bound.audience, &whole.release)?.served.clone()),
-        });
-        replaced.find(|served| holds(&served.release.digest))
+        })
     }
 
     /// A release of the history. `None` if this node does not keep it.
     pub(crate) async fn kept(&self, version: Version) -> Result<Option<PastRelease>, PayloadError> {
         let at_hand = self.at_hand(version);
-        let (None, Some(bound), Some(release)) =
-            (&at_hand, &self.bound, self.directory().release(self.at, version))
-        else {
+        let (None, Some(bound), Some(release)) = (&at_hand, &self.bound, self.release(version)) else {
             return Ok(at_hand);
         };
         let payload = Box::pin(bound.payloads.of_kept(&bound.audience, release)).await?;
@@ -180,7 +200,7 @@ impl<'a> Visible<'a> {
         if let Some(served) = self.served().filter(|served| served.release.version == version) {
             return Some(PastRelease::InMemory(served.clone()));
         }
-        let release = self.directory().release(self.at, version)?;
+        let release = self.release(version)?;
         Some(match &self.bound {
             None => PastRelease::Whole(release.clone()),
             Some(bound) => {

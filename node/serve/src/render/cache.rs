@@ -55,7 +55,7 @@ struct Inner {
 enum Key {
     Plain(Digest),
     Packed(Digest, Coding),
-    Event(Digest),
+    Event(Digest, Format),
     Foreign { digest: Digest, format: Format, time_ms: u64, variant: Variant, coding: Coding },
 }
 
@@ -66,6 +66,8 @@ pub(crate) enum Variant {
     Environment(EnvironmentRef),
     /// The digests of the `flagSetId`s in a flagd document.
     FlagSetIds,
+    /// One byte that says whether a flagd document reads the clock.
+    ReadsClock,
     /// The flags whose `flagSetId` has this digest.
     FlagSet(EnvironmentRef, Digest),
     /// The digest of all that the client asks for, such as its filters.
@@ -74,7 +76,7 @@ pub(crate) enum Variant {
 
 fn charge(key: &Key, rendering: &Bytes) -> Charge {
     let owner = match *key {
-        Key::Plain(digest) | Key::Packed(digest, _) | Key::Event(digest) => Owner::Document(digest),
+        Key::Plain(digest) | Key::Packed(digest, _) | Key::Event(digest, _) => Owner::Document(digest),
         Key::Foreign { digest, time_ms, .. } => Owner::Release(ReleaseId { digest, time_ms }),
     };
     let is_chosen = matches!(key, Key::Foreign { variant: Variant::Request(_), .. });
@@ -189,8 +191,9 @@ impl Renderings {
     /// The document as the data of a server-sent event.
     pub async fn event(&self, served: &Served) -> Result<Bytes, Error> {
         let document = served.document.clone();
-        let make = run_sized(document.size_bytes, move || Ok(event::render(&document.open()?)));
-        self.get(Key::Event(served.release.digest), make).await
+        let render = if document.format.is_opaque() { event::render_quoted } else { event::render };
+        let make = run_sized(document.size_bytes, move || Ok(render(&document.open()?)));
+        self.get(Key::Event(served.release.digest, served.release.format), make).await
     }
 
     /// Like [`Self::coded`], for a document in memory.

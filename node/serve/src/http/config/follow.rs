@@ -31,9 +31,6 @@ use crate::uptake::ClientId;
 /// Proxies close a connection after a minute of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 
-/// The jittered reconnect delay.
-const RETRY_AFTER_MS: std::ops::Range<u64> = 1_000..3_000;
-
 impl Context {
     /// Waits up to `wait` for a newer release. The caller then takes a new view.
     pub(super) async fn wait(
@@ -73,7 +70,7 @@ impl Context {
         let open = self.open(&reader, from)?;
         let (_, stamp) = self.access.look(consistency, &reader).await?;
         self.access.events.connected(&reader.environment, from);
-        let feed = Events { position: Position::after(since), has_begun: false };
+        let feed = Events { position: Position::after(since) };
         let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed)
             .tracked(from, ClientId::from_headers(&call.head.headers));
         let sent = stream::try_unfold(watch, |mut watch| async {
@@ -141,7 +138,6 @@ impl From<Bytes> for Message {
 
 struct Events {
     position: Position,
-    has_begun: bool,
 }
 
 impl Feed for Events {
@@ -161,22 +157,16 @@ impl Feed for Events {
         access: &Access,
     ) -> Result<Option<(Message, Bytes)>, Refusal> {
         let served = visible.update_for(Held::Version(self.position.version));
-        let mut text = String::new();
-        if !std::mem::replace(&mut self.has_begun, true) {
-            text += &format!("retry: {}\n", fastrand::u64(RETRY_AFTER_MS));
-        }
-        let data = match (self.position.step(served.map(|served| served.release.version)), served) {
-            (Step::Wait, _) => return Ok(None),
+        Ok(match (self.position.step(served.map(|served| served.release.version)), served) {
+            (Step::Wait, _) => None,
             (Step::Send, Some(served)) => {
-                text += &format!("id: {}\n", served.release.version);
-                access.renderings.event(served).await?
+                let id = Bytes::from(format!("id: {}\n", served.release.version));
+                Some((id.into(), access.renderings.event(served).await?))
             }
             (Step::Send | Step::UpToDate, _) => {
-                text.push_str(": nothing is newer\n\n");
-                Bytes::new()
+                Some((Bytes::from(": nothing is newer\n\n").into(), Bytes::new()))
             }
-        };
-        Ok(Some((Bytes::from(text).into(), data)))
+        })
     }
 
     fn ask_for_report(message: &mut Message, within_ms: u32) {
@@ -198,5 +188,5 @@ impl Feed for Events {
 /// Always has a retry delay: a client that may not return learns that when it reconnects.
 fn end_event(refusal: &Refusal) -> Bytes {
     let why = json!({ "error": refusal.to_string() });
-    format!("retry: {}\nevent: end\ndata: {why}\n\n", fastrand::u64(RETRY_AFTER_MS)).into()
+    format!("{}event: end\ndata: {why}\n\n", event_stream::retry_field()).into()
 }

@@ -1,9 +1,11 @@
 //! The events of Unleash's delta API, which streams and `GET /api/client/delta` share. An SDK applies all events of one
 //! message together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
+use meridian_flags::objects::STOP_RECORD;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::render::Feature;
@@ -50,9 +52,26 @@ pub(super) fn hydration(Contents { features, segments }: &Contents<'_>) -> serde
     })
 }
 
+/// The texts of the features that are stopped in `new`, and were different in `old`.
+///
+/// A document does not tell a stopped feature from one that was never on, and all of those may be half of its bytes.
+pub(super) fn stopped_since<'a>(old: &[Box<RawValue>], new: &'a [Box<RawValue>]) -> Vec<&'a str> {
+    let old: HashSet<&str> = old.iter().map(|text| text.get()).collect();
+    let is_stopped = |feature: Value| feature["enabled"] == false || feature.get(STOP_RECORD).is_some();
+    let changed = new.iter().map(|text| text.get()).filter(|text| !old.contains(text));
+    changed.filter(|text| serde_json::from_str(text).is_ok_and(is_stopped)).collect()
+}
+
 /// The message that leads from `old` to `new`. `None` if a name or an id stands twice, because SDKs then disagree on
 /// which one an event replaces.
-pub(super) fn changes(old: &Contents<'_>, new: &Contents<'_>, id: u32) -> Option<Vec<u8>> {
+///
+/// It also has the `repeated` features, because an SDK that fails to apply a message still names its id.
+pub(super) fn changes(
+    old: &Contents<'_>,
+    new: &Contents<'_>,
+    repeated: &HashSet<&str>,
+    id: u32,
+) -> Option<Vec<u8>> {
     let (old_features, new_features) = (by_name(old.features)?, by_name(new.features)?);
     let (old_segments, new_segments) = (by_id(old.segments)?, by_id(new.segments)?);
     let mut changes = Vec::new();
@@ -62,7 +81,9 @@ pub(super) fn changes(old: &Contents<'_>, new: &Contents<'_>, id: u32) -> Option
         }
     }
     for (name, Named { text, .. }) in &new_features {
-        if old_features.get(name).is_none_or(|old| old.text.get() != text.get()) {
+        if old_features.get(name).is_none_or(|old| old.text.get() != text.get())
+            || repeated.contains(text.get())
+        {
             changes.push(Change::FeatureUpdated { feature: text });
         }
     }

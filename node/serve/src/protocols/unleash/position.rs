@@ -5,14 +5,13 @@
 //! position therefore counts only for the same environment, key and shape.
 
 use std::hash::BuildHasher as _;
-use std::sync::Arc;
 
 use axum::http::HeaderValue;
 use foldhash::quality::FixedState;
 use meridian_model::{Digest, Format, Release};
-use meridian_replication::reads::catalog::{Catalog, Served};
+use meridian_replication::reads::catalog::Catalog;
 
-use super::render::Shape;
+use super::render::{Base, Shape};
 use crate::reads::access::Reader;
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
@@ -63,16 +62,21 @@ impl Position {
     }
 
     /// The release that the SDK has, if this node has just served it in this format.
-    pub(super) fn base(self, visible: &Visible<'_>, catalog: &Catalog) -> Option<Arc<Served>> {
-        let base = visible.replaced(catalog, |digest| content(digest) == self.content);
-        base.filter(|base| base.release.format == Format::Unleash)
+    pub(super) fn base(self, visible: &Visible<'_>, catalog: &Catalog) -> Option<Base> {
+        let replaced = visible.all_replaced(catalog).filter(|it| it.release.format == Format::Unleash);
+        let mut others = Vec::from_iter(replaced);
+        let held = others.swap_remove(others.iter().position(|it| self.has_content_of(&it.release))?);
+        Some(Base { held, others })
+    }
+
+    pub(super) fn has_content_of(self, release: &Release) -> bool {
+        self.content == content(&release.digest)
     }
 
     /// Whether the SDK has the served release, a newer one, or the same payload.
     pub(super) fn is_current(self, visible: &Visible<'_>, served: &Release) -> bool {
-        let has_content = self.content == content(&served.digest);
         self.time_ms > served.time_ms
-            || has_content && visible.update_for(Held::TimeMs(self.time_ms)).is_none()
+            || self.has_content_of(served) && visible.update_for(Held::TimeMs(self.time_ms)).is_none()
     }
 }
 

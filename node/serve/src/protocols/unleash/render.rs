@@ -1,7 +1,8 @@
 //! Renders a document as an SDK asks for it. Most SDKs get the published bytes.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
@@ -42,6 +43,13 @@ pub(super) enum Form {
     /// One feature, without a document around it.
     Feature,
     FeatureWithoutSegments,
+}
+
+/// The release that an SDK names, and the others that the node has just served.
+#[derive(Clone)]
+pub(super) struct Base {
+    pub(super) held: Arc<Served>,
+    pub(super) others: Vec<Arc<Served>>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -119,24 +127,40 @@ impl Shape {
     pub(super) async fn cached_changes(
         &self,
         renderings: &Renderings,
-        base: &Served,
+        base: &Base,
         served: &Served,
         coding: Coding,
     ) -> Result<Bytes, Refusal> {
         // Versions exceed the 31 bits of an event's id after a restore.
         let id = (served.release.version % (1 << 31)) as u32;
         let variant = Variant::Request(Digest::of(
-            json!([self, base.release.digest.to_string(), id]).to_string().as_bytes(),
+            json!([self, base.held.release.digest.to_string(), id]).to_string().as_bytes(),
         ));
         let shape = self.clone();
-        let base = base.document.clone();
-        let render = move |document: &Bytes| Ok(shape.render_changes(&base.open()?, document, id)?);
+        let Base { held, others } = base.clone();
+        let render = move |document: &Bytes| {
+            let others = others.iter().filter_map(|other| other.document.open().ok());
+            Ok(shape.render_changes(&held.document.open()?, others, document, id)?)
+        };
         Ok(renderings.foreign(served, variant, coding, render).await?)
     }
 
-    fn render_changes(&self, base: &[u8], document: &[u8], id: u32) -> serde_json::Result<Bytes> {
+    fn render_changes(
+        &self,
+        base: &[u8],
+        others: impl IntoIterator<Item = Bytes>,
+        document: &[u8],
+        id: u32,
+    ) -> serde_json::Result<Bytes> {
         let (old, new) = (self.select(base)?, self.select(document)?);
-        let changes = delta::changes(&old.contents(), &new.contents(), id);
+        let mut repeated = HashSet::new();
+        for other in others {
+            repeated.extend(delta::stopped_since(
+                &serde_json::from_slice::<Document<'_>>(&other)?.features,
+                &new.features,
+            ));
+        }
+        let changes = delta::changes(&old.contents(), &new.contents(), &repeated, id);
         Ok(changes
             .filter(|changes| changes.len() < document.len())
             .map(|it| self.frame(it))
@@ -270,7 +294,7 @@ mod tests {
         let changes = |old: &Value, new: &Value| {
             let shape = Shape::new(Form::Delta, &"/?project=web".parse().unwrap());
             shape
-                .render_changes(old.to_string().as_bytes(), format!("{new}{:999}", "").as_bytes(), 7)
+                .render_changes(old.to_string().as_bytes(), [], format!("{new}{:999}", "").as_bytes(), 7)
                 .unwrap()
         };
         let old = json!({

@@ -3,17 +3,17 @@
 //! A stream ends without an event, because the Node SDK counts one named `end` as a second failure, and polls for
 //! good after five in a minute.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use meridian_ratelimit::request::Purpose;
-use meridian_replication::reads::catalog::Served;
+use tokio::time::Instant;
 
 use super::position::{Position, Scope};
-use super::render::{Form, Shape};
+use super::refresh::Refresh;
+use super::render::{Base, Form, Shape};
 use super::{identify, served};
 use crate::http::event_stream::{self, Event};
 use crate::http::negotiation::Accepted;
@@ -44,9 +44,17 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let scope = Scope::new(&reader, &shape);
     let held = Position::read(scope, call.head.headers.get("last-event-id"));
     let coding = Accepted::from_headers(&call.head.headers).choose_for_stream();
-    let feed = Events { shape, scope, held, changes: None, has_begun: false, coding };
+    let feed = Events {
+        shape,
+        scope,
+        held,
+        next: Next::Nothing,
+        refresh: Refresh::default(),
+        has_begun: false,
+        coding,
+    };
     let watch = Watch::new(access.clone(), reader, call.from, open, &Consistency::default(), feed)
-        .tracked(call.from, ClientId::default());
+        .tracked(call.from, ClientId::of_session(&call.head.headers));
     let updates = stream::unfold(watch, |mut watch| async { Some((watch.next().await.ok()?, watch)) });
     let events =
         updates.map(|Update { message, document, permit }| Event { fields: message, data: document, permit });
@@ -57,23 +65,47 @@ struct Events {
     shape: Shape,
     scope: Scope,
     held: Option<Position>,
-    /// Set if the prepared update can come as changes.
-    changes: Option<Changes>,
+    next: Next,
+    refresh: Refresh,
     has_begun: bool,
     coding: Coding,
 }
 
-struct Changes {
-    base: Arc<Served>,
-    size_bytes: u64,
+/// What the prepared view has for the SDK.
+enum Next {
+    Nothing,
+    Changes {
+        base: Base,
+        size_bytes: u64,
+    },
+    AllFeatures,
+    /// All features of the release that it names.
+    Refresh,
 }
 
 impl Events {
-    /// A release of another format is no update.
-    fn update<'a>(&self, visible: &'a Visible<'_>) -> Option<&'a Arc<Served>> {
-        served(visible)
-            .ok()
-            .filter(|served| self.held.is_none_or(|held| !held.is_current(visible, &served.release)))
+    async fn choose(&self, visible: &Visible<'_>, access: &Access) -> Result<Next, Refusal> {
+        // A release of another format is no update.
+        let Ok(served) = served(visible) else { return Ok(Next::Nothing) };
+        let Some(held) = self.held else { return Ok(Next::AllFeatures) };
+        let is_due = self.refresh.is_due(Instant::now());
+        if held.is_current(visible, &served.release) {
+            // A lagging node must not take the SDK back.
+            return Ok(if is_due && held.has_content_of(&served.release) {
+                Next::Refresh
+            } else {
+                Next::Nothing
+            });
+        }
+        let Some(base) = held.base(visible, access.replica.catalog()).filter(|_| !is_due) else {
+            return Ok(Next::AllFeatures);
+        };
+        let text = self.shape.cached_changes(&access.renderings, &base, served, Coding::Identity).await?;
+        Ok(if text.is_empty() {
+            Next::AllFeatures
+        } else {
+            Next::Changes { base, size_bytes: text.len() as u64 }
+        })
     }
 }
 
@@ -84,19 +116,18 @@ impl Feed for Events {
     type Error = Refusal;
 
     async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Refusal> {
-        self.changes = None;
-        if let Some(served) = self.update(visible)
-            && let Some(base) = self.held.and_then(|held| held.base(visible, access.replica.catalog()))
-        {
-            let text = self.shape.cached_changes(&access.renderings, &base, served, Coding::Identity).await?;
-            self.changes = (!text.is_empty()).then_some(Changes { base, size_bytes: text.len() as u64 });
-        }
+        self.next = self.choose(visible, access).await?;
         Ok(())
     }
 
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
-        let whole = || self.update(visible).map_or(0, |served| served.release.size_bytes);
-        self.changes.as_ref().map_or_else(whole, |changes| changes.size_bytes)
+        match self.next {
+            Next::Nothing => 0,
+            Next::Changes { size_bytes, .. } => size_bytes,
+            Next::AllFeatures | Next::Refresh => {
+                visible.served().map_or(0, |served| served.release.size_bytes)
+            }
+        }
     }
 
     async fn next(
@@ -106,20 +137,37 @@ impl Feed for Events {
         access: &Access,
     ) -> Result<Option<(Bytes, Streamed)>, Refusal> {
         let is_first = !std::mem::replace(&mut self.has_begun, true);
-        let Some(served) = self.update(visible) else {
-            return Ok(is_first.then(|| (COMMENT.into(), Streamed::default())));
-        };
-        let position = Position::new(self.scope, &served.release);
+        let now = Instant::now();
+        // An idle stream must not keep old releases alive.
+        let next = std::mem::replace(&mut self.next, Next::Nothing);
+        if matches!(next, Next::Nothing) {
+            // A refresh that this node cannot give has taken the place of a heartbeat.
+            let needs_comment = is_first || self.refresh.is_due(now);
+            if needs_comment {
+                self.refresh.done();
+                self.refresh.schedule(now);
+            }
+            return Ok(needs_comment.then(|| (COMMENT.into(), Streamed::default())));
+        }
+        let is_refresh = matches!(next, Next::Refresh);
+        if !matches!(next, Next::Changes { .. }) {
+            self.refresh.done();
+        }
+        if self.held.is_some() && !is_refresh {
+            self.refresh.schedule(now);
+        }
+        let served = served(visible)?;
+        let position = self.held.filter(|_| is_refresh).unwrap_or(Position::new(self.scope, &served.release));
         // The Python SDK is ready only after the first of these names.
         let name =
             if self.held.replace(position).is_none() { "unleash-connected" } else { "unleash-updated" };
         let renderings = &access.renderings;
-        let data = match self.changes.take() {
-            Some(Changes { base, .. }) => {
+        let data = match next {
+            Next::Changes { base, .. } => {
                 let render = |coding| self.shape.cached_changes(renderings, &base, served, coding);
                 Streamed::render(renderings, self.coding, render).await?
             }
-            None => {
+            Next::Nothing | Next::AllFeatures | Next::Refresh => {
                 Streamed::render(renderings, self.coding, |coding| {
                     self.shape.cached(renderings, served, coding)
                 })
@@ -129,11 +177,16 @@ impl Feed for Events {
         Ok(Some((format!("event: {name}\nid: {}\n", position.written()).into(), data)))
     }
 
+    fn repeats(&self) -> bool {
+        matches!(self.next, Next::Refresh)
+    }
+
     fn heartbeat_interval(&self) -> Option<Duration> {
         Some(HEARTBEAT_INTERVAL)
     }
 
+    /// Without a heartbeat, the watch looks at the view again.
     fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
-        Some(COMMENT.into())
+        (!self.refresh.is_due(Instant::now())).then(|| COMMENT.into())
     }
 }

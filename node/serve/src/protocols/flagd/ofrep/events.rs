@@ -4,6 +4,7 @@
 //! It gives only the numbers of versions, and ends with its key.
 
 use std::convert::Infallible;
+use std::ops::Range;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,8 +12,9 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
-use meridian_model::{Digest, KeyHash};
+use meridian_model::{Digest, Format, KeyHash};
 use meridian_ratelimit::request::Purpose;
+use meridian_replication::reads::catalog::Served;
 
 use crate::auth::{DeniedError, Holder};
 use crate::http::{Call, Refusal, event_stream};
@@ -20,9 +22,15 @@ use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Watch};
+use crate::render::cache::Variant;
+use crate::render::coding::Coding;
 
 /// Many balancers close a connection after 30 s of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
+
+/// A page asks again this often while a rule reads the clock, because a provider with a stream does not poll. Each stream
+/// draws its own interval, which spreads the evaluations.
+const CLOCK_INTERVAL_MS: Range<u64> = 10_000..19_000;
 
 /// Events are spread over this time for each stream of their key, because each causes an evaluation of all flags.
 const SPREAD_PER_STREAM: Duration = Duration::from_millis(1);
@@ -56,12 +64,14 @@ pub(super) async fn answer(call: &Call<'_>) -> Result<Response, Refusal> {
     let streams = access.streams.clone();
     let own = reader.clone();
     let streams_of_key = move || streams.claimed_by(own.claimant());
-    let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::NotBegun);
+    let watch = Watch::new(access, reader, call.from, open, &Consistency::default(), Changes::default());
     let state = (watch, streams_of_key, Reminder::default());
     let events = stream::unfold(state, |(mut watch, streams_of_key, mut reminder)| async move {
         let is_first = reminder.event.is_none();
-        let event = reminder.pass(watch.next().await.ok()?.message);
-        if !is_first && event != COMMENT {
+        let message = watch.next().await.ok()?.message;
+        let is_tick = matches!(message, Message::Tick);
+        let event = reminder.pass(message);
+        if !is_first && !is_tick && event != COMMENT {
             let spread = SPREAD_PER_STREAM.mul_f64(streams_of_key() as f64 * fastrand::f64());
             tokio::time::sleep(spread).await;
         }
@@ -87,27 +97,60 @@ struct Reminder {
 }
 
 impl Reminder {
-    fn pass(&mut self, message: Bytes) -> Bytes {
-        if message != COMMENT {
-            *self = Self { event: Some(message.clone()), heartbeats: 0 };
-            return message;
-        }
-        self.heartbeats += 1;
-        let is_due = self.heartbeats == 4_u64.pow(self.heartbeats.ilog(4));
-        self.event.clone().filter(|_| is_due).unwrap_or(message)
+    fn pass(&mut self, message: Message) -> Bytes {
+        let is_due = match message {
+            Message::Change(event) => {
+                *self = Self { event: Some(event), heartbeats: 0 };
+                true
+            }
+            Message::Tick => true,
+            Message::Heartbeat => {
+                self.heartbeats += 1;
+                self.heartbeats == 4_u64.pow(self.heartbeats.ilog(4))
+            }
+        };
+        self.event.clone().filter(|_| is_due).unwrap_or(COMMENT.into())
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Changes {
+enum Message {
+    Change(Bytes),
+    /// Time has passed, and a rule reads the clock.
+    Tick,
+    Heartbeat,
+}
+
+#[derive(Default)]
+struct Changes {
+    announced: Announced,
+    /// Set while the announced release reads the clock.
+    tick_interval: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Announced {
     /// The first event follows at once, because the provider would miss what has changed while it had no stream.
-    NotBegun,
+    #[default]
+    Nothing,
     NoRelease,
-    Announced(Digest),
+    Release(Digest),
+}
+
+/// Searches each release once. In doubt it says yes, because that costs only evaluations.
+async fn reads_clock(served: &Served, access: &Access) -> bool {
+    let search = |document: &Bytes| Ok(Bytes::from(vec![u8::from(names_clock(document))]));
+    let found = access.renderings.foreign(served, Variant::ReadsClock, Coding::Identity, search).await;
+    !found.is_ok_and(|found| found[..] == [0])
+}
+
+/// A rule may also take the whole of `$flagd`, or name the path as a list.
+fn names_clock(document: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(document);
+    text.contains("flagd.timestamp") || text.contains(r#""$flagd""#)
 }
 
 impl Feed for Changes {
-    type Message = Bytes;
+    type Message = Message;
     type Document = Bytes;
     type Error = Refusal;
 
@@ -119,24 +162,30 @@ impl Feed for Changes {
         &mut self,
         visible: &Visible<'_>,
         _: &Stamp,
-        _: &Access,
-    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+        access: &Access,
+    ) -> Result<Option<(Message, Bytes)>, Refusal> {
         let release = visible.served().map(|served| &served.release);
-        let now = release.map_or(Self::NoRelease, |release| Self::Announced(release.digest));
-        if std::mem::replace(self, now) == now {
+        let now = release.map_or(Announced::NoRelease, |release| Announced::Release(release.digest));
+        if std::mem::replace(&mut self.announced, now) == now {
             return Ok(None);
+        }
+        self.tick_interval = None;
+        if let Some(served) = visible.served_as(Format::Flagd)
+            && reads_clock(served, access).await
+        {
+            self.tick_interval = Some(Duration::from_millis(fastrand::u64(CLOCK_INTERVAL_MS)));
         }
         let version = release.map_or(0, |release| release.version);
         let event = format!("data: {{\"type\":\"refetchEvaluation\",\"etag\":\"{version}\"}}\n\n");
-        Ok(Some((event.into(), Bytes::new())))
+        Ok(Some((Message::Change(event.into()), Bytes::new())))
     }
 
     fn heartbeat_interval(&self) -> Option<Duration> {
-        Some(HEARTBEAT_INTERVAL)
+        Some(self.tick_interval.unwrap_or(HEARTBEAT_INTERVAL))
     }
 
-    fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
-        Some(COMMENT.into())
+    fn heartbeat(&self, _: &Stamp) -> Option<Message> {
+        Some(if self.tick_interval.is_some() { Message::Tick } else { Message::Heartbeat })
     }
 }
 
@@ -148,9 +197,22 @@ mod tests {
     fn each_event_is_repeated_at_growing_intervals() {
         let mut reminder = Reminder::default();
         for event in ["first", "second"] {
-            assert_eq!(reminder.pass(event.into()), event);
-            let repeats = Vec::from_iter((1..=100).filter(|_| reminder.pass(COMMENT.into()) == event));
+            assert_eq!(reminder.pass(Message::Change(event.into())), event);
+            let repeats = Vec::from_iter((1..=100).filter(|_| reminder.pass(Message::Heartbeat) == event));
             assert_eq!(repeats, [1, 4, 16, 64]);
+            assert!((1..=100).all(|_| reminder.pass(Message::Tick) == event));
+        }
+    }
+
+    #[test]
+    fn only_rules_with_the_time_read_the_clock() {
+        for (rule, expected) in [
+            (r#"{"var":"$flagd.timestamp"}"#, true),
+            (r#"{"var":"\u0024flagd.timestamp"}"#, true),
+            (r#"{"val":["$flagd","timestamp"]}"#, true),
+            (r#"{"cat":[{"var":"$flagd.flagKey"},{"var":"timestamp"}]}"#, false),
+        ] {
+            assert_eq!(names_clock(rule.as_bytes()), expected, "{rule}");
         }
     }
 }

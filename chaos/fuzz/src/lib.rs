@@ -7,13 +7,17 @@
 //! |---|---|
 //! | [`documents`] | publishers |
 //! | [`evaluation`] | publishers, and visitors with a public key |
+//! | [`context`] | visitors with a public key |
 //! | [`config`] | operators |
 //! | [`state`] | the log and snapshots |
 //! | [`wire`] | peers, readers, and SDKs that send events |
 
 pub mod config;
+pub mod context;
 pub mod documents;
 pub mod evaluation;
+#[cfg(test)]
+mod mutations;
 #[cfg(test)]
 mod seeds;
 pub mod state;
@@ -36,7 +40,7 @@ pub fn hide_caught_panics() {
 pub type Target = fn(&[u8]);
 
 /// All targets by name.
-pub const TARGETS: [(&str, Target); 17] = [
+pub const TARGETS: [(&str, Target); 18] = [
     ("publish_json", documents::publish_json),
     ("publish_statsig", documents::publish_statsig),
     ("publish_flagd", documents::publish_flagd),
@@ -54,6 +58,7 @@ pub const TARGETS: [(&str, Target); 17] = [
     ("reader_headers", wire::reader_headers),
     ("sent_events", wire::sent_events),
     ("statsig_user", wire::statsig_user),
+    ("user_context", context::read),
 ];
 
 /// Splits the input into parts with a two-byte length prefix. The last part may be truncated.

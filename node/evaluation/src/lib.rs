@@ -7,6 +7,7 @@
 //! does. No error quotes a context, because a context is personal data.
 
 mod budget;
+mod context;
 mod engine;
 pub mod flagd;
 mod guard;
@@ -17,6 +18,7 @@ pub mod trial;
 pub mod unleash;
 
 pub use budget::Budget;
+pub use context::read_context;
 pub use guard::holds_context;
 pub use review::{Fault, Review};
 

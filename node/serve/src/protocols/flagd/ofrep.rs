@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use meridian_evaluation::flagd::{Engine, Failure, Flag, Resolution, User};
-use meridian_evaluation::{Context, Unreadable};
+use meridian_evaluation::{Context, Unreadable, read_context};
 use meridian_model::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -188,8 +188,8 @@ async fn engine(
 }
 
 fn user(body: &[u8]) -> Result<User, ContextError> {
-    let request = if body.is_empty() { Ok(Request::default()) } else { serde_json::from_slice(body) };
-    let Request { context } = request.map_err(|_| ContextError::Malformed)?;
+    let request = if body.is_empty() { Some(Request::default()) } else { read_context(body) };
+    let Request { context } = request.ok_or(ContextError::Malformed)?;
     Ok(User::new(context.unwrap_or_default(), now_ms() / 1_000))
 }
 

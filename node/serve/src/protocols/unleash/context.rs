@@ -1,6 +1,6 @@
 //! Reads the context of a request to the frontend API, as Unleash's server does.
 
-use meridian_evaluation::Context;
+use meridian_evaluation::{Context, read_context};
 use serde_json::Value;
 
 use crate::http::evaluation::ContextError;
@@ -30,7 +30,7 @@ pub(super) fn of_body(body: &[u8]) -> Result<Context, ContextError> {
     if body.is_empty() {
         return Ok(Context::new());
     }
-    let mut body: Context = serde_json::from_slice(body).map_err(|_| ContextError::Malformed)?;
+    let mut body: Context = read_context(body).ok_or(ContextError::Malformed)?;
     let mut top = match body.remove("context") {
         None => body,
         Some(Value::Object(context)) => context,

@@ -16,6 +16,8 @@ pub struct Budget {
     spent: usize,
     /// What each flag may take, however much the earlier ones have taken.
     reserved: usize,
+    /// The number of users whose flags it pays for.
+    users: usize,
     is_exceeded: bool,
 }
 
@@ -40,7 +42,12 @@ impl Budget {
     }
 
     pub fn new(steps: usize) -> Self {
-        Self { total: steps, spent: 0, reserved: 0, is_exceeded: false }
+        Self { total: steps, spent: 0, reserved: 0, users: 1, is_exceeded: false }
+    }
+
+    /// Keeps a request for several users within the bound of a request for one.
+    pub fn share_among(&mut self, users: usize) {
+        self.users = users;
     }
 
     pub fn is_quick(&self) -> bool {
@@ -58,7 +65,7 @@ impl Budget {
 
     /// Promises each flag an equal part of a further half, so that costly flags cannot starve the others.
     pub(crate) fn reserve_for(&mut self, flags: usize) {
-        self.reserved = self.total / 2 / flags.max(1);
+        self.reserved = self.total / 2 / (flags * self.users).max(1);
     }
 
     /// Gives one flag half of what is left.

@@ -10,6 +10,7 @@ use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
 mod answer;
 mod condition;
+mod device;
 mod disputes;
 mod flaw;
 mod name;
@@ -23,9 +24,10 @@ mod user_agent;
 mod walk;
 
 pub use answer::{Answer, Question};
+pub use device::Device;
 pub use name::NameHash;
 use project::Project;
-pub use user::{Device, User, Visit};
+pub use user::{CountryOf, UnknownCountry, User, Visit};
 
 /// A compiled project.
 pub struct Engine {

@@ -1,5 +1,7 @@
 //! Statsig's `initialize`. `node/tests/sdk/initialize.py` compares its values with Server Core's.
 
+mod sdks;
+
 use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};

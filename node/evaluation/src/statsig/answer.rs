@@ -7,9 +7,10 @@ use meridian_model::Targets;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use super::device::Device;
 use super::name::NameHash;
 use super::project::{Project, Spec, SpecId, Store};
-use super::user::{Device, User, Visit, Visitor};
+use super::user::{User, Visit, Visitor};
 use super::walk::{Evaluated, Exposure, Failure, Walk};
 use crate::Budget;
 use crate::budget::{Meter, text_steps};

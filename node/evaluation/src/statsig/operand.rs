@@ -47,12 +47,9 @@ pub(super) fn number(value: &Value) -> Option<f64> {
 pub(super) fn time_ms(value: &Value) -> Option<i64> {
     /// A smaller number counts seconds.
     const FIRST_MS: u64 = 10_000_000_000;
-    /// Server Core reads no date with fractions of a second or with an offset.
-    const MAX_DATE_BYTES: usize = 20;
     let time = match value {
-        Value::String(text) => {
-            text.parse().ok().or_else(|| date_ms(text).filter(|_| text.len() <= MAX_DATE_BYTES))?
-        }
+        // Server Core reads no date with a fraction or an offset. Pages write such dates, and `statsig-node` reads them.
+        Value::String(text) => text.parse().ok().or_else(|| date_ms(text))?,
         other => {
             other.as_i64().or_else(|| other.as_f64().filter(|it| it.fract() == 0.0).map(|it| it as i64))?
         }

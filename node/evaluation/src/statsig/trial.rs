@@ -9,10 +9,11 @@ use meridian_flags::rules::Flag;
 use serde_json::{Map, Value};
 
 use super::condition::{Check, Comparison, Source, Test};
+use super::device::Device;
 use super::disputes;
 use super::operator::Operator;
 use super::project::{ConditionId, Project, Rule, SpecId};
-use super::user::{Device, Field, MEMBERS, USER_ID, User, Visit, Visitor};
+use super::user::{Field, MEMBERS, USER_ID, User, Visit, Visitor};
 use super::walk::{Evaluated, Failure, Step, Verdict, Walk};
 use crate::Unreadable;
 use crate::budget::Meter;
@@ -56,14 +57,14 @@ impl Subject {
             unvisited.extend(project.dependencies(id));
             let has_share = |rule: &&Rule| rule.pass_percentage != 0.0 && rule.pass_percentage != 100.0;
             let shares = project.specs[id].rules.iter().filter(has_share);
-            let mut read = Vec::from_iter(shares.map(|rule| (id_attribute(&rule.id_type), Some(Kind::Id))));
+            let mut read = Vec::from_iter(shares.map(|rule| (id_attributes(&rule.id_type), Some(Kind::Id))));
             for comparison in project.conditions_of(id).filter_map(|it| it.comparison()) {
-                read.extend(attribute(&comparison.source).map(|name| (name, kind(comparison))));
+                read.push((attributes_of(&comparison.source), kind(comparison)));
                 attributes.sources.extend(looked_up_from(&comparison.source));
             }
-            for (name, kind) in read {
-                attributes.add(&name, kind);
-                names.push(name);
+            for (spellings, kind) in read {
+                attributes.add_spellings(&spellings, kind);
+                names.extend(spellings);
             }
         }
         names.extend(attributes.sources.iter().chain([&USER_ID]).map(|name| (*name).to_owned()));
@@ -162,6 +163,9 @@ impl From<Failure<'_>> for Unknown {
         match failure {
             Failure::Flaw(flaw) => Self(flaw.to_string()),
             Failure::UnknownCountry => Self("SDKs look up country from ip: give country".to_owned()),
+            Failure::AmbiguousVersion => {
+                Self("the version of the system is unclear: give os_version".to_owned())
+            }
             Failure::Exceeded => Self::too_costly(),
         }
     }
@@ -186,7 +190,7 @@ impl Narrator<'_> {
                     let rules = &self.project.specs[spec].rules;
                     let rule = &rules[rules.partition_point(|rule| rule.index < index)];
                     if bucket.is_some() {
-                        self.check_id(&id_attribute(&rule.id_type))?;
+                        self.check_id(&self.spelling(&id_attributes(&rule.id_type)))?;
                     }
                     if spec == subject {
                         outcomes.resize(index, switched_off());
@@ -207,7 +211,7 @@ impl Narrator<'_> {
             return if verdict == Verdict::OutsideShare { outcome.empty_share() } else { outcome };
         };
         let mut outcome = outcome.at((bucket + 1) as f64 / 100.0, verdict == Verdict::Passes);
-        let id = id_attribute(&rule.id_type);
+        let id = self.spelling(&id_attributes(&rule.id_type));
         if self.given.get(&id).is_none() {
             outcome.because += &format!(", like all users without {}", short(&id));
             outcome = outcome.without_id(Some(&id));
@@ -257,7 +261,7 @@ impl Narrator<'_> {
 
     /// Says which value the walk has found.
     fn found(&self, source: &Source, value: &Value) -> Result<String, Unknown> {
-        let name = attribute(source).unwrap_or_default();
+        let name = self.spelling(&attributes_of(source));
         let is_given = self.given.get(&name).is_some();
         match source {
             Source::Now => Ok(format!("it is now {}", self.surroundings.now())),
@@ -282,6 +286,12 @@ impl Narrator<'_> {
         }
     }
 
+    /// The spelling that the operator has used, or else the usual one.
+    fn spelling(&self, spellings: &[String]) -> String {
+        let used = spellings.iter().find(|name| self.given.get(name).is_some());
+        used.or(spellings.first()).cloned().unwrap_or_default()
+    }
+
     /// SDKs make different texts of an id that is not a text.
     fn check_id(&self, name: &str) -> Result<(), Unknown> {
         if self.given.get(name).is_none_or(Value::is_string) {
@@ -295,20 +305,23 @@ fn switched_off() -> RuleOutcome {
     RuleOutcome::not_reached(&Resolution::switched_off().because)
 }
 
-/// The name under which an operator gives what a condition reads.
-fn attribute(source: &Source) -> Option<String> {
+/// The names under which an operator can give what a condition reads. The usual one comes first.
+fn attributes_of(source: &Source) -> Vec<String> {
     match source {
         Source::User(field) | Source::Address(field) | Source::UserAgent(field) => {
-            Some(field.member.unwrap_or(&field.name).to_owned())
+            field.member.into_iter().chain(field.spellings()).map(str::to_owned).collect()
         }
-        Source::Environment(field) => Some(format!("environment.{}", field.name)),
-        Source::UnitId(id_type) | Source::Bucket { id_type, .. } => Some(id_attribute(id_type)),
-        Source::Now | Source::TargetApp | Source::Group(_) => None,
+        Source::Environment(field) => vec![format!("environment.{}", field.name)],
+        Source::UnitId(id_type) | Source::Bucket { id_type, .. } => id_attributes(id_type),
+        Source::Now | Source::TargetApp | Source::Group(_) => Vec::new(),
     }
 }
 
-fn id_attribute(id_type: &Field) -> String {
-    if id_type.is_user_id() { USER_ID.to_owned() } else { format!("customIDs.{}", id_type.name) }
+fn id_attributes(id_type: &Field) -> Vec<String> {
+    if id_type.is_user_id() {
+        return vec![USER_ID.to_owned()];
+    }
+    id_type.spellings().map(|name| format!("customIDs.{name}")).into()
 }
 
 /// The attribute from which SDKs look up a missing one.

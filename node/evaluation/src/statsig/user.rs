@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::device::Device;
 use super::operand::text;
 use super::user_agent::UserAgent;
 
@@ -30,20 +31,8 @@ pub(super) struct Field {
 #[serde(transparent)]
 pub struct User(pub(super) Map<String, Value>);
 
-/// The members of `statsigMetadata` that describe the device.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Device {
-    #[serde(rename = "stableID")]
-    stable_id: Value,
-    app_version: Value,
-    locale: Value,
-    /// Phones send one of these pairs.
-    system_name: Value,
-    system_version: Value,
-    #[serde(rename = "deviceOS")]
-    device_os: Value,
-}
+/// Gives `None` for an address in no country.
+pub type CountryOf<'a> = &'a dyn Fn(IpAddr) -> Result<Option<String>, UnknownCountry>;
 
 /// What a node knows of a request's sender.
 #[derive(Clone, Copy, Default)]
@@ -53,7 +42,7 @@ pub struct Visit<'a> {
     /// What a trusted proxy says of the sender.
     pub country: Option<&'a str>,
     /// The operator's table of countries.
-    pub country_of: Option<&'a dyn Fn(IpAddr) -> Option<String>>,
+    pub country_of: Option<CountryOf<'a>>,
 }
 
 /// The user with all that can be inferred. Each lookup happens once.
@@ -67,7 +56,7 @@ pub(super) struct Visitor<'a> {
 
 /// The node has no source for the country of the user's address.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct UnknownCountry;
+pub struct UnknownCountry;
 
 impl Field {
     pub(super) fn new(name: String) -> Self {
@@ -92,8 +81,13 @@ impl Field {
         self.name == "country"
     }
 
+    /// The names under which it is found among a user's own attributes or ids, in their order.
+    pub(super) fn spellings(&self) -> [&str; 2] {
+        [&self.name, &self.lower_case]
+    }
+
     fn find_in<'a>(&self, map: Option<&'a Value>) -> Option<&'a Value> {
-        map?.get(&self.name).or_else(|| map?.get(&self.lower_case))
+        self.spellings().into_iter().find_map(|name| map?.get(name))
     }
 }
 
@@ -125,11 +119,17 @@ impl<'a> Visitor<'a> {
 
     /// The user's own value comes first.
     pub(super) fn field(&self, field: &Field) -> Option<Value> {
-        let inferred = || match field.member? {
+        let inferred = || match field.member.unwrap_or(&field.lower_case) {
             "appVersion" => Some(self.device.app_version.clone()),
             "locale" => Some(self.device.locale.clone()),
-            "ip" => Some(self.visit.address?.to_string().into()),
+            "ip" => Some(self.visit.address?.to_canonical().to_string().into()),
             "userAgent" => Some(self.visit.user_agent?.into()),
+            // Statsig's manual lets the user of a client SDK have these three members.
+            "device_model" | "devicemodel" => {
+                Some(self.user.member("deviceModel").unwrap_or(&self.device.model).clone())
+            }
+            "os_name" | "osname" => self.user.member("deviceOS").cloned(),
+            "browser_name" | "browsername" => self.user.member("browserName").cloned(),
             _ => None,
         };
         self.user.get(field).cloned().or_else(inferred)
@@ -160,24 +160,32 @@ impl<'a> Visitor<'a> {
         own.unwrap_or(if field.lower_case == "tier" { default_tier } else { &Value::Null })
     }
 
-    /// A phone names its system itself, because its user agent is that of a library.
+    /// An app names its system itself, because its user agent is that of a library.
+    fn is_app(&self) -> bool {
+        self.device.system_name().is_some() && self.user.get_member("userAgent").is_none()
+    }
+
+    /// A second value that Statsig's service may take for what [`Self::of_user_agent`] gives.
+    pub(super) fn other_reading(&self, field: &Field) -> Option<Value> {
+        let is_version = matches!(&*field.lower_case, "os_version" | "osversion");
+        if !is_version || !self.is_app() || self.user.get(field).is_some() {
+            return None;
+        }
+        self.device.other_system_version().map(Value::from)
+    }
+
     pub(super) fn of_user_agent(&self, field: &Field) -> Value {
-        let Device { system_name, system_version, device_os, .. } = self.device;
-        let is_phone = system_version.is_string() && self.user.get_member("userAgent").is_none();
         let parsed = || {
             let parse = || UserAgent::parse(&text(&self.field(&Field::new("userAgent".to_owned()))?)?);
             self.user_agent.get_or_init(parse).as_ref()
         };
         match &*field.lower_case {
-            // An iPad names its system `iPadOS`, and its `deviceOS` is `iOS`.
-            "os_name" | "osname" if is_phone => {
-                if device_os.is_string() { device_os } else { system_name }.clone()
-            }
-            "os_version" | "osversion" if is_phone => system_version.clone(),
-            "os_name" | "osname" => parsed().map(|it| &*it.os_name).into(),
-            "os_version" | "osversion" => parsed().map(|it| &*it.os_version).into(),
-            "browser_name" | "browsername" => parsed().map(|it| &*it.browser_name).into(),
-            "browser_version" | "browserversion" => parsed().map(|it| &*it.browser_version).into(),
+            "os_name" | "osname" if self.is_app() => self.device.system_name().into(),
+            "os_version" | "osversion" if self.is_app() => self.device.system_version().into(),
+            "os_name" | "osname" => parsed().map(|it| &*it.system.name).into(),
+            "os_version" | "osversion" => parsed().map(|it| &*it.system.version).into(),
+            "browser_name" | "browsername" => parsed().map(|it| &*it.browser.name).into(),
+            "browser_version" | "browserversion" => parsed().map(|it| &*it.browser.version).into(),
             _ => Value::Null,
         }
     }
@@ -191,7 +199,7 @@ impl<'a> Visitor<'a> {
                 (Some(named), _) => named.as_str().and_then(|named| named.parse().ok()),
             };
             let Some(address) = address else { return Ok(Value::Null) };
-            Ok(self.visit.country_of.ok_or(UnknownCountry)?(address).into())
+            Ok(self.visit.country_of.ok_or(UnknownCountry)?(address)?.into())
         };
         self.country.get_or_init(look_up).clone()
     }

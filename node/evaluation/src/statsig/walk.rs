@@ -78,6 +78,8 @@ struct GateResult<'a> {
 pub(super) enum Failure<'a> {
     Flaw(&'a Flaw),
     UnknownCountry,
+    /// The version of an app's system has two readings, and a condition holds for only one.
+    AmbiguousVersion,
     Exceeded,
 }
 
@@ -280,7 +282,7 @@ impl<'a> Walk<'a> {
         Ok(verdict)
     }
 
-    /// Tests all conditions, because each gate among them is an exposure. An unknown country matters only if the
+    /// Tests all conditions, because each gate among them is an exposure. An unknown value matters only if the
     /// others hold.
     fn holds(
         &mut self,
@@ -290,7 +292,7 @@ impl<'a> Walk<'a> {
     ) -> Walked<'a, bool> {
         meter.charge(1 + rule.conditions.len())?;
         let mut all_hold = true;
-        let mut lacks_country = false;
+        let mut unknown = None;
         for &id in &rule.conditions {
             all_hold &= match &self.project.conditions[id].test {
                 Test::Everyone => true,
@@ -301,15 +303,15 @@ impl<'a> Walk<'a> {
                     is_on == *is_wanted
                 }
                 Test::Value(comparison) => match self.compare(id, comparison, meter) {
-                    Err(Failure::UnknownCountry) => {
-                        lacks_country = true;
+                    Err(failure @ (Failure::UnknownCountry | Failure::AmbiguousVersion)) => {
+                        unknown = Some(failure);
                         true
                     }
                     other => other?,
                 },
             };
         }
-        if all_hold && lacks_country { Err(Failure::UnknownCountry) } else { Ok(all_hold) }
+        unknown.filter(|_| all_hold).map_or(Ok(all_hold), Err)
     }
 
     fn gate(&mut self, id: SpecId, exposures: &mut Vec<Exposure<'a>>, meter: &mut Meter) -> Walked<'a, bool> {
@@ -337,26 +339,36 @@ impl<'a> Walk<'a> {
             return Ok(holds);
         }
         let value = self.value(&comparison.source, meter)?;
-        let is_met = match &comparison.check {
-            Check::Operator(operator) => {
-                meter.charge(operator.steps(&value, &comparison.target, comparison.target_bytes))?;
-                operator.holds(&value, &comparison.target)
-            }
-            Check::Listed(list) => {
-                meter.charge(HASH_STEPS + LOOKUP_STEPS + operand::size_bytes(&value))?;
-                let entry = text(&value).map(|id| STANDARD.encode(&Sha256::digest(&*id)[..6]));
-                entry.and_then(|entry| (self.surroundings.id_list)(list, &entry)).unwrap_or_default()
-            }
-            Check::Matches { .. } => {
-                let pattern = comparison.check.pattern().ok_or(Failure::Flaw(&Flaw::Pattern))?;
-                meter.charge(operand::size_bytes(&value))?;
-                text(&value).map_or(Ok(false), |text| pattern.is_match(&text, meter))?
-            }
-        };
+        let is_met = self.is_met(comparison, &value, meter)?;
+        if let Source::UserAgent(field) = &comparison.source
+            && let Some(other) = self.visitor.other_reading(field)
+            && self.is_met(comparison, &other, meter)? != is_met
+        {
+            return Err(Failure::AmbiguousVersion);
+        }
         let holds = is_met != comparison.is_negated;
         self.comparisons[id] = Some(holds);
         self.record(|| Step::Condition { id, value, holds });
         Ok(holds)
+    }
+
+    fn is_met(&self, comparison: &Comparison, value: &Value, meter: &mut Meter) -> Walked<'a, bool> {
+        Ok(match &comparison.check {
+            Check::Operator(operator) => {
+                meter.charge(operator.steps(value, &comparison.target, comparison.target_bytes))?;
+                operator.holds(value, &comparison.target)
+            }
+            Check::Listed(list) => {
+                meter.charge(HASH_STEPS + LOOKUP_STEPS + operand::size_bytes(value))?;
+                let entry = text(value).map(|id| STANDARD.encode(&Sha256::digest(&*id)[..6]));
+                entry.and_then(|entry| (self.surroundings.id_list)(list, &entry)).unwrap_or_default()
+            }
+            Check::Matches { .. } => {
+                let pattern = comparison.check.pattern().ok_or(Failure::Flaw(&Flaw::Pattern))?;
+                meter.charge(operand::size_bytes(value))?;
+                text(value).map_or(Ok(false), |text| pattern.is_match(&text, meter))?
+            }
+        })
     }
 
     fn value(&mut self, source: &'a Source, meter: &mut Meter) -> Walked<'a, Value> {

@@ -18,6 +18,8 @@ const MAX_ATTRIBUTES: usize = 200;
 pub(crate) struct Attributes {
     /// `None` while the rules only ask whether the attribute is there.
     kinds: BTreeMap<String, Option<Kind>>,
+    /// The usual name for each further spelling that an engine finds.
+    usual_names: BTreeMap<String, String>,
     /// Those from which SDKs look up others. A form does not ask for them, because a node looks up nothing.
     pub(crate) sources: BTreeSet<&'static str>,
 }
@@ -36,6 +38,13 @@ impl Attributes {
             (Some(known), Some(kind)) if known != kind => Some(Kind::Text),
             (known, kind) => known.or(kind),
         };
+    }
+
+    /// A form asks only for the first spelling.
+    pub(crate) fn add_spellings(&mut self, spellings: &[String], kind: Option<Kind>) {
+        let Some((usual, others)) = spellings.split_first() else { return };
+        self.add(usual, kind);
+        self.usual_names.extend(others.iter().map(|other| (other.clone(), usual.clone())));
     }
 
     /// Ids come first.
@@ -66,7 +75,7 @@ impl User {
                 let parts = format!("{name}.");
                 value.is_object() && read.kinds.keys().any(|read| read.starts_with(&parts))
             };
-            let kind = read.kinds.get(name).copied();
+            let kind = read.kinds.get(name).or_else(|| read.kinds.get(read.usual_names.get(name)?)).copied();
             let is_id = name == "id" || name == id_attribute;
             if kind.is_none() && !is_id && !read.sources.contains(&**name) && !is_part_read() {
                 user.unread.push(name.clone());

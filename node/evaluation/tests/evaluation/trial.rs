@@ -63,6 +63,28 @@ fn shop() -> Value {
 }
 
 #[test]
+fn trial_finds_an_attribute_in_each_spelling_that_the_engine_finds() {
+    let company = json!({"type": "unit_id", "idType": "companyID", "operator": "any", "targetValue": ["7"]});
+    let plan = |field| condition("user_field", field, "any", json!(["pro"]));
+    for (condition, user, expected, unread) in [
+        (plan("Plan"), json!({"plan": "pro"}), "on", 0),
+        (plan("Plan"), json!({"plan": "pro", "Plan": "free"}), "off", 0),
+        (plan("plan"), json!({"Plan": "pro"}), "off", 1),
+        (plan("appVersion"), json!({"appversion": "pro"}), "on", 0),
+        (plan("app_version"), json!({"app_version": "pro"}), "how a condition spells", 0),
+        (condition("user_field", "isNew", "eq", json!(true)), json!({"isnew": "true"}), "on", 0),
+        (company.clone(), json!({"customIDs.companyid": "7"}), "on", 0),
+        (company, json!({"customIDs": {"companyid": "7"}}), "on", 0),
+    ] {
+        let project =
+            json!({"feature_gates": {"g": gate(&[rule(&["c"], 100.0)])}, "condition_map": {"c": condition}});
+        let trial = attempt(Format::Statsig, &project, "gate/g", &user).unwrap();
+        assert_gets(&trial, expected);
+        assert_eq!((trial.attributes.len(), trial.unread.len()), (1, unread), "{trial}");
+    }
+}
+
+#[test]
 fn trial_explains_each_rule_and_names_what_no_rule_reads() {
     let user = json!({"id": "u-17", "country": "de", "ip": "192.0.2.1", "email": "", "contry": "DE"});
     let trial = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();

@@ -12,7 +12,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use foldhash::quality::FixedState;
 use meridian_evaluation::Unreadable;
-use meridian_evaluation::statsig::{Engine, Question, Visit};
+use meridian_evaluation::statsig::{Engine, Question, User, Visit};
 use meridian_evaluation::trial::Surroundings;
 use meridian_model::Format;
 use meridian_ratelimit::request::Purpose;
@@ -60,7 +60,8 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let reader = evaluation::evaluator(access, call.entry, &key(call).ok_or_else(no_key)?).await?;
     call.charge(&reader, Purpose::Read).await?;
     let body = evaluation::read(body, MAX_BODY_BYTES).await.map_err(refuse)?;
-    let is_encoded = parameter(call.head, "se").is_some_and(|value| value == "1");
+    let is_encoded = parameter(call.head, "se").is_some_and(|value| value == "1")
+        || call.head.headers.get("statsig-encoded").is_some_and(|value| value == "1");
     let request = Request::read(&body, is_encoded).map_err(refuse)?;
 
     let mut visible = access.look_now(&reader, 0).await?.0;
@@ -97,7 +98,8 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let country = access.evaluations.countries().of_proxy(&call.head.headers).filter(|_| call.is_forwarded);
     let at = reader.environment.clone();
     let access = access.clone();
-    evaluation::respond(call, &reader, body, engine.is_quick(), move |_, budget| {
+    let is_quick = engine.is_quick() && request.prefetched.is_empty();
+    evaluation::respond(call, &reader, body, is_quick, move |_, budget| {
         let evaluations = &access.evaluations;
         let country_of =
             evaluations.countries().table().map(|table| move |address| table.country_of(address));
@@ -107,22 +109,30 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
             country: country.as_deref(),
             country_of: country_of.as_ref().map(|it| it as _),
         };
-        let question = Question {
-            user: &request.user,
-            device: &request.device,
-            visit,
-            hash: request.hash,
-            targets: targets.as_ref(),
-        };
         let id_list =
             |name: &str, entry: &str| evaluations.id_sets.contains(&view.directory, &at, name, entry);
-        let answer =
-            engine.answer(&question, &Surroundings { now_ms: crate::now_ms(), id_list: &id_list }, budget);
+        let surroundings = Surroundings { now_ms: crate::now_ms(), id_list: &id_list };
+        budget.share_among(1 + request.prefetched.len());
+        let mut left_out = 0;
+        let mut members_of = |user: &User| {
+            let question = Question {
+                user,
+                device: &request.device,
+                visit,
+                hash: request.hash,
+                targets: targets.as_ref(),
+            };
+            let answer = engine.answer(&question, &surroundings, budget);
+            left_out += answer.left_out;
+            answer.members
+        };
+        let mut members = members_of(&request.user);
+        push_prefetched(&mut members, &request, time_ms, members_of);
         // A quick attempt that runs out of steps is repeated.
         if !budget.is_quick() || !budget.is_exceeded() {
-            evaluations.count_left_out(answer.left_out);
+            evaluations.count_left_out(left_out);
         }
-        Ok(written(&answer.members, time_ms, request.checksum.as_deref()))
+        Ok(written(&members, time_ms, request.checksum.as_deref()))
     })
     .await
 }
@@ -132,6 +142,26 @@ fn newest_ms(visible: &Visible<'_>) -> u64 {
     let environment = visible.awaited().and_then(|_| visible.directory().environment(visible.environment()));
     let served_ms = visible.served().map(|served| served.release.time_ms);
     environment.map(|it| it.last_time_ms).or(served_ms).unwrap_or(EMPTY_TIME_MS)
+}
+
+fn push_prefetched(
+    json: &mut Vec<u8>,
+    request: &Request,
+    time_ms: u64,
+    mut members_of: impl FnMut(&User) -> Vec<u8>,
+) {
+    if request.prefetched.is_empty() {
+        return;
+    }
+    json.extend_from_slice(br#","prefetched_user_values":"#);
+    for (index, (key, user)) in request.prefetched.iter().enumerate() {
+        json.push(if index == 0 { b'{' } else { b',' });
+        write!(json, r#"{}:{{"has_updates":true,"time":{time_ms},"#, serde_json::json!(key))
+            .expect("writing to memory does not fail");
+        json.extend(members_of(user));
+        json.push(b'}');
+    }
+    json.push(b'}');
 }
 
 /// The checksum covers the time, so that a client always learns of the newest release. A build with another hash

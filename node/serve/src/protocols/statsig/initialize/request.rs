@@ -1,6 +1,9 @@
 //! Reads the body of `initialize`. No error quotes it, because it holds personal data.
 
+use std::collections::BTreeMap;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use meridian_evaluation::read_context;
 use meridian_evaluation::statsig::{Device, NameHash, User};
 use serde::{Deserialize, Deserializer};
 
@@ -8,6 +11,9 @@ use crate::http::evaluation::{ContextError, MAX_CONTEXT_BYTES};
 
 /// Fits the largest context of the other protocols in base64, and the SDK's metadata.
 pub const MAX_BODY_BYTES: usize = 2 * MAX_CONTEXT_BYTES;
+
+/// `statsig-js` sends no more.
+const MAX_PREFETCHED_USERS: usize = 5;
 
 /// SDKs write `null` for what they lack.
 #[derive(Debug, Deserialize)]
@@ -26,19 +32,23 @@ pub struct Request {
     /// The time of the values that it holds for the same ids, whatever their attributes.
     #[serde(default, deserialize_with = "or_default", rename = "partialUserMatchSinceTime")]
     same_ids_since_ms: u64,
+    /// Further users, by their key in the cache of `statsig-js`. It does not ask for them again, so it would keep their
+    /// old values if an answer lacked them.
+    #[serde(default, deserialize_with = "or_default", rename = "prefetchUsers")]
+    pub(super) prefetched: BTreeMap<String, User>,
 }
 
 impl Request {
     /// A browser encodes its body as reversed base64 of Latin-1.
     pub fn read(body: &[u8], is_encoded: bool) -> Result<Self, ContextError> {
-        let request = if is_encoded {
+        let request: Option<Self> = if is_encoded {
             let reversed = Vec::from_iter(body.iter().rev().copied());
             let latin_1 = BASE64_STANDARD.decode(reversed).map_err(|_| ContextError::Malformed)?;
-            serde_json::from_str(&String::from_iter(latin_1.into_iter().map(char::from)))
+            read_context(String::from_iter(latin_1.into_iter().map(char::from)).as_bytes())
         } else {
-            serde_json::from_slice(body)
+            read_context(body)
         };
-        request.map_err(|_| ContextError::Malformed)
+        request.filter(|it| it.prefetched.len() <= MAX_PREFETCHED_USERS).ok_or(ContextError::Malformed)
     }
 
     pub(super) fn since_ms(&self) -> u64 {

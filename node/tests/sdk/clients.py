@@ -23,7 +23,7 @@ def python(kind, *packages, **traits):
 
 def javascript(name, runtime, installer, kind, packages, **traits):
     package, version = packages[0].rsplit("@", 1)
-    command = ("env", f"NODE_PATH={TARGET}/sdk-{name}/node_modules", "node", DRIVERS / "node/main.js")
+    command = ("env", f"NODE_PATH={TARGET}/sdk-{name}/node_modules", f"SDK_PACKAGE={package}", "node", DRIVERS / "node/main.js")
     return Client(name, f"{runtime}: `{package}`", version, ((INSTALL, installer, name, *packages),), kind, command, **traits)
 
 
@@ -49,6 +49,13 @@ def java(kind, artifact, **traits):
     return Client(f"{kind}-java", f"Java: `{artifact}`", version, ((INSTALL, "java"),), kind, command, **traits)
 
 
+def php(name, title, **traits):
+    command = ("php", DRIVERS / "php/main.php")
+    return Client(
+        name, f"PHP: {title}", PHP_UNLEASH, ((INSTALL, "php", PHP_UNLEASH),), "unleash", command, is_costly=True, **traits
+    )
+
+
 STATSIG = {"transports": ("http", "grpc"), "tls": ("tls", "mtls")}
 FLAGD = {"transports": ("grpc",), "tls": ("tls",)}
 OFREP = {"keeps_flags": False, "has_public_key": True}
@@ -56,6 +63,11 @@ UNLEASH = {"transports": ("http", "streaming")}
 OPENFEATURE_PYTHON = "openfeature-sdk==0.11.0"
 OPENFEATURE_NODE = "@openfeature/server-sdk@1.23.0"
 DEBIAN_RUBY_UNLEASH = "3.2.5"
+RUBY_STATSIG = "2.8.4"
+PHP_UNLEASH = "2.10.1"
+ON_DEVICE = {"operators": lambda name: not name.endswith("id_list"), "note": "It has no ID lists, so its random flags use none."}
+NO_SEGMENTS = "It gets no segments and no holdouts, so the test compares none."
+ESBUILD = "esbuild@0.25.11"
 
 CLIENTS = [
     python("statsig", "statsig-python-core==0.24.2", **STATSIG),
@@ -63,20 +75,29 @@ CLIENTS = [
     java("statsig", "com.statsig:javacore", note="It [loses changes of an ID list](id-lists.md#sdks), so the test changes none."),
     python("statsig-legacy", "statsig==0.72.1", **STATSIG),
     node("statsig-legacy", "statsig-node@6.5.2"),
+    javascript("statsig-lite-node", "Node", "npm", "statsig-legacy", ["statsig-node-lite@0.5.3"]),
     go("statsig-legacy", "statsig-io/go-sdk"),
     java("statsig-legacy", "com.statsig:serversdk", transports=("http", "grpc")),
-    node(
-        "statsig-device",
-        "@statsig/js-on-device-eval-client@3.33.5",
-        operators=lambda name: not name.endswith("id_list"),
-        note="It has no ID lists, so its random flags use none.",
+    Client(
+        name="statsig-legacy-ruby",
+        title="Ruby: `statsig`",
+        version=RUBY_STATSIG,
+        installs=((INSTALL, "ruby-statsig", RUBY_STATSIG),),
+        kind="statsig-legacy",
+        command=("ruby", DRIVERS / "ruby/main.rb"),
+        is_singleton=True,
+        is_costly=True,
+        note="It runs only if its gem is installed. It ignores the default of a segment, so a stop cannot turn a segment on.",
     ),
+    node("statsig-device", "@statsig/js-on-device-eval-client@3.33.5", **ON_DEVICE),
+    javascript("statsig-serverless-node", "Node", "npm", "statsig-device", ["@statsig/serverless-client@3.33.5"], **ON_DEVICE),
     browser(
         "statsig-browser",
-        *("@statsig/js-client@3.33.5", "@statsig/react-bindings@3.33.5", "react@19.2.0", "react-dom@19.2.0", "esbuild@0.25.11"),
+        *("@statsig/js-client@3.33.5", "@statsig/react-bindings@3.33.5", "react@19.2.0", "react-dom@19.2.0", ESBUILD),
         transports=("http", "react"),
-        note="It gets no segments and no holdouts, so the test compares none.",
+        note=NO_SEGMENTS,
     ),
+    browser("statsig-js-browser", "statsig-js@5.1.0", ESBUILD, transports=("http", "prefetch"), note=NO_SEGMENTS),
     python("flagd", "openfeature-provider-flagd==0.6.1", OPENFEATURE_PYTHON, **FLAGD, fractional_hash="cbor"),
     node("flagd", "@openfeature/flagd-provider@0.16.1", OPENFEATURE_NODE, "@grpc/grpc-js@1.14.7", **FLAGD),
     go("flagd", "go-sdk-contrib/providers/flagd", **FLAGD, fractional_hash="cbor"),
@@ -116,6 +137,17 @@ CLIENTS = [
         has_variants=False,
         note="""This is Debian's old version. Its random flags have no variants, and only the operators `IN` and `NOT_IN`.
         It raises an error for a missing property, so the test gives an empty one.""",
+    ),
+    php(
+        "unleash-php",
+        "`unleash/client`",
+        operators=lambda name: name not in ("matches", "version_at_least", "version_at_most"),
+        quirks=(quirks.missing_is_zero,),
+        note="""It runs only if `UNLEASH_PHP` holds the path of its `autoload.php`.
+        It lacks `REGEX`, `SEMVER_GTE` and `SEMVER_LTE`, so its random flags use none of them.""",
+    ),
+    php(
+        "unleash-frontend-php", "`unleash/client` in proxy mode", transports=("frontend",), keeps_flags=False, has_public_key=True
     ),
     browser("unleash-browser", "unleash-proxy-client@3.8.2", transports=("get", "post")),
 ]

@@ -12,7 +12,7 @@ from testbed import Environment
 BAKE = "10s"
 
 # These poll without the id of a session.
-ANONYMOUS = {"statsig-device-node", "unleash-ruby"}
+ANONYMOUS = {"statsig-device-node", "statsig-serverless-node", "unleash-php", "unleash-ruby"}
 
 
 def is_counted(client):

@@ -2,7 +2,7 @@
 
 from ipaddress import IPv4Network
 
-NETWORK, COUNTRY = IPv4Network("203.0.113.0/24"), "NZ"
+NETWORK = IPv4Network("203.0.113.0/24")
 
 
 def encode(value):
@@ -13,7 +13,7 @@ def encode(value):
     return value
 
 
-def table():
+def table(record):
     nodes = NETWORK.prefixlen
     tree = b""
     for depth in range(nodes):
@@ -29,4 +29,4 @@ def table():
         "database_type": "Test-Country",
         "description": {},
     }
-    return tree + bytes(16) + encode({"country": {"iso_code": COUNTRY}}) + b"\xab\xcd\xefMaxMind.com" + encode(metadata)
+    return tree + bytes(16) + encode(record) + b"\xab\xcd\xefMaxMind.com" + encode(metadata)

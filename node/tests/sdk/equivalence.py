@@ -21,6 +21,8 @@ REFERENCES = {
     "statsig-legacy-node": "statsig-node",
     "statsig-legacy-go": "statsig-node",
     "statsig-device-node": "statsig-node",
+    "statsig-lite-node": "statsig-node",
+    "statsig-serverless-node": "statsig-node",
 }
 
 
@@ -86,7 +88,8 @@ def run(matrix):
     threading.Thread(target=files.serve_forever, daemon=True).start()
     for number, (name, published, original) in enumerate(given or samples()):
         file = folder / f"secret-{number}.json"
-        file.write_text(json.dumps(original))
+        # The SDK for Ruby drops a document that names another key.
+        file.write_text(json.dumps({key: value for key, value in original.items() if key != "hashed_sdk_key_used"}))
         source = Source(file.stem, http=f"127.0.0.1:{files.server_port}", file=str(file))
         compare(matrix, Project.with_users(name, published), source)
     files.shutdown()

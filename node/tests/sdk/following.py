@@ -171,10 +171,8 @@ class Scene:
         statuses = {"unleash-browser": {202, 304}, "ofrep-browser": {304}, "statsig-browser": {202, 204}}.get(client.kind)
         if statuses and not client.proxy:
             wait_for(lambda: statuses & set(sdk.call("statuses")), statuses, "the statuses that the page got")
-        if client.kind == "statsig-browser":
-            wait_for(
-                lambda: self.sink.has("statsig::gate_exposure", "checkout", "javascript-client"), True, "the exposure at the sink"
-            )
+        if sdk_type := {"statsig-browser": "javascript-client", "statsig-js-browser": "js-client"}.get(client.kind):
+            wait_for(lambda: self.sink.has("statsig::gate_exposure", "checkout", sdk_type), True, "the exposure at the sink")
         if client.kind == "unleash" and not client.proxy:
             wait_for(
                 lambda: "feature/checkout" in self.cluster.meridian("events", "tail", "unleash"), True, "metrics among the events"

@@ -38,7 +38,7 @@ def change(matrix, environment, command, ids):
 
 def expect(sdk, command, expected):
     # statsig-node keeps a deleted list, as the manual says. It asks for lists only every 30 s.
-    is_statsig_node = sdk.client.name == "statsig-legacy-node"
+    is_statsig_node = sdk.client.name in ("statsig-legacy-node", "statsig-lite-node")
     if is_statsig_node and command == "delete":
         return
 

@@ -10,11 +10,9 @@ import json
 import os
 import random
 
-import countries
 from harness import Failed, check, request, until
 from projects import Project, public_projects
-from samples import StatsigProject, rule
-from statsig_projects import USER_AGENTS, RandomProject, random_user
+from statsig_projects import RandomProject, random_user
 
 MAPS = ["feature_gates", "dynamic_configs", "layer_configs", "param_stores"]
 FLAGS_OF_PROJECT = 54
@@ -75,40 +73,6 @@ def compare(client, matrix, project, target=None):
     return count
 
 
-def check_lookups(client, matrix):
-    """Server Core has a parser of its own. A group's name tells what each of them has found."""
-    project = StatsigProject()
-    versions = ["0.0.0", "10", "10.15", "10.15.7", "14", "17.5", "25.0", "121.0", "126.0.0.0", "128.0", "14541.0.0"]
-    systems = ["Windows", "Mac OS X", "Linux", "Ubuntu", "Chrome OS", "Android", "iOS", "Other"]
-    browsers = ["Chrome", "Chrome Mobile", "Chrome Mobile iOS", "Chrome Mobile WebView", "HeadlessChrome", "Edge"]
-    browsers += ["Firefox", "Firefox Mobile", "Firefox iOS", "Safari", "Mobile Safari", "Mobile Safari UI/WKWebView"]
-    fields = {
-        "os_name": systems,
-        "browser_name": [*browsers, "Samsung Internet"],
-        "os_version": versions,
-        "browser_version": versions,
-    }
-    for field, values in fields.items():
-        rules = [rule(value, [project.condition("ua_based", [value], "any", field)], True) for value in values]
-        project.add("feature_gates", field, False, rules)
-    country = project.condition("ip_based", [countries.COUNTRY], "any", "country")
-    project.add("feature_gates", "country", False, [rule("there", [country], True)])
-    environment = matrix.publish(Project("lookups", "statsig", project.document))
-
-    differences = []
-    with matrix.start(client, environment.secret) as sdk:
-        for user in ({"userID": "ann", "userAgent": text} for text in USER_AGENTS):
-            answers = [ours(environment.public, user), sdk.call("start_values", user=user, name_hash="none", key=None)]
-            got, expected = ([answer["feature_gates"][field]["rule_id"] for field in fields] for answer in answers)
-            if got != expected:
-                differences.append(f"{user['userAgent']}: {got}, expected {expected}")
-    check(not differences, "\n  ".join(["user agents:", *differences]))
-    found = [
-        ours(environment.public, {"ip": ip})["feature_gates"]["country"]["value"] for ip in [str(countries.NETWORK[9]), "::1"]
-    ]
-    check(found == [True, False], f"the table gives {found}")
-
-
 def compare_all(client, matrix):
     count = 0
     if directory := os.environ.get("PUBLIC_FLAGS"):
@@ -125,7 +89,6 @@ def compare_all(client, matrix):
             users = [random_user(dice) for _ in range(30 + matrix.count // FLAGS_OF_PROJECT // 3)]
             count += compare(client, matrix, Project(f"seed {seed}", "statsig", RandomProject(dice).document, users), target)
     print(f"{count} evaluations of `initialize` are equal")
-    check_lookups(client, matrix)
 
 
 def run(matrix):

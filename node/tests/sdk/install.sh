@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs SDKs and builds their driver below target/: install.sh pip|npm|browser NAME PACKAGE…, or install.sh go|java|ruby|rust
+# Installs SDKs and builds their driver below target/: install.sh pip|npm|browser NAME PACKAGE…, or install.sh go|java|rust
+# Checks an SDK that the machine must have: install.sh ruby|ruby-statsig|php VERSION
 #
 # Exit code 3 says that this machine lacks a tool or a package. A driver that does not compile is a failure.
 # shellcheck source=node/tests/harness.sh
@@ -39,6 +40,14 @@ case $1 in
         install_java
         ;;
     ruby) ruby -e "gem 'unleash', '$2'" 2>/dev/null || skip "the gem unleash $2 is not installed (apt-get install ruby-unleash)" ;;
+    ruby-statsig)
+        ruby -rstatsig -e "exit Statsig.get_statsig_metadata['sdkVersion'] == '$2'" 2>/dev/null ||
+            skip "the gem statsig $2 is not installed (gem install statsig --version $2)"
+        ;;
+    php)
+        [ "$(php -r 'require getenv("UNLEASH_PHP"); echo Unleash\Client\Unleash::SDK_VERSION;' 2>/dev/null)" = "$2" ] ||
+            skip "set UNLEASH_PHP to the vendor/autoload.php of: composer require unleash/client:~$2 guzzlehttp/guzzle symfony/cache"
+        ;;
     rust)
         require cargo
         or_skip cargo fetch --locked --manifest-path "$here/drivers/rust/Cargo.toml"

@@ -14,8 +14,12 @@ if has go; then
 fi
 # javac lints while it compiles.
 "$here/run.sh" - --install flagd-java
-if has ruby; then
-    said=$(ruby -wc ruby/main.rb 2>&1) && [ "$said" = "Syntax OK" ] || fail "$said"
+if has rubocop; then
+    rubocop --cache false --format quiet ruby
+fi
+if has phpcs; then
+    for file in php/*.php; do said=$(php -l "$file") || fail "$said"; done
+    phpcs -q --standard=PSR12 php
 fi
 if has cargo; then
     cargo fmt --check --manifest-path rust/Cargo.toml

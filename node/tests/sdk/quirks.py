@@ -68,3 +68,9 @@ def variants_of_later_strategy(project):
     """A user whose first matching strategy has no variants gets those of a later matching strategy."""
     for feature in project.document["features"]:
         feature["strategies"].sort(key=lambda strategy: not strategy.get("variants"))
+
+
+def missing_is_zero(project):
+    """It takes a missing number or version for 0."""
+    for user in project.users:
+        user["properties"] = {"age": "0", "build": "0.0.0"} | user["properties"]

@@ -27,7 +27,7 @@ IPHONE = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_5 like Mac OS X) AppleWebKit/605
 MAC = "Mozilla/5.0 (Macintosh; Intel Mac OS X 10_15_7)"
 WINDOWS = f"Mozilla/5.0 (Windows NT 10.0; Win64; x64) {WEBKIT} Chrome/126.0.0.0 Safari/537.36"
 ANDROID = f"Mozilla/5.0 (Linux; Android 14; Pixel 8) {WEBKIT}"
-# Two are left out. Server Core takes Edge on Android for Chrome, and cuts off the version of Opera.
+# lookups.py adds real traffic, which has few apps and no robots.
 USER_AGENTS = [
     WINDOWS,
     f"{WINDOWS} Edg/126.0.2592.87",
@@ -41,7 +41,13 @@ USER_AGENTS = [
     f"Mozilla/5.0 (X11; CrOS x86_64 14541.0.0) {WEBKIT} Chrome/126.0.0.0 Safari/537.36",
     f"{ANDROID} Chrome/126.0.0.0 Mobile Safari/537.36",
     f"{ANDROID} Chrome/126.0.0.0 Safari/537.36",
-    f"{ANDROID} Version/4.0 Chrome/126.0.6478.71 Mobile Safari/537.36",
+    f"{ANDROID} Chrome/126.0.0.0 Mobile Safari/537.36 EdgA/126.0.0.0",
+    f"{ANDROID} Chrome/126.0.0.0 Mobile Safari/537.36 (compatible; Googlebot/2.1; +http://www.google.com/bot.html)",
+    f"{WINDOWS} OPR/112.0.0.0",
+    "Dalvik/2.1.0 (Linux; U; Android 14; Pixel 8 Build/AP2A)",
+    "Dart/3.5 (dart:io)",
+    "Shop/2.1 CFNetwork/1496.0.7 Darwin/23.5.0",
+    f"Mozilla/5.0 (Linux; Android 14; Pixel 8; wv) {WEBKIT} Version/4.0 Chrome/126.0.6478.71 Mobile Safari/537.36",
     f"{ANDROID} SamsungBrowser/25.0 Chrome/121.0.0.0 Mobile Safari/537.36",
     "Mozilla/5.0 (Android 14; Mobile; rv:128.0) Gecko/128.0 Firefox/128.0",
     f"{IPHONE} Version/17.5 Mobile/15E148 Safari/604.1",

@@ -64,6 +64,9 @@ def stop_all(matrix, project, later, clients):
     def compare(client):
         answers = matrix.ask(client, environment.source(client), project)
         for name, of_flag in zip(project.ids, answers, strict=True):
+            # Its note in clients.py says so.
+            if client.name == "statsig-legacy-ruby" and name.startswith("gate/segment:") and stated[name]:
+                continue
             wrong = [answer for answer in of_flag if answer.value != stated[name] and client.gets(project, name)]
             check(not wrong, f"{project.name}: {name} should give {stated[name]}, but {len(wrong)} users get {wrong[:1]}")
 

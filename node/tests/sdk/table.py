@@ -7,7 +7,14 @@ BEGIN = "<!-- node/tests/sdk/table.py writes from here -->\n"
 END = "<!-- to here -->\n"
 STEPS = ["start", "change", "stop", "outage", "counted", "gzip"]
 PROTOCOLS = {"statsig": "Statsig", "flagd": "flagd", "ofrep": "OFREP", "unleash": "Unleash"}
-TRANSPORTS = {"grpc": "gRPC", "streaming": "event stream", "react": "React bindings", "mtls": "mutual TLS"}
+TRANSPORTS = {
+    "grpc": "gRPC",
+    "streaming": "event stream",
+    "react": "React bindings",
+    "mtls": "mutual TLS",
+    "prefetch": "prefetched users",
+    "frontend": "frontend API",
+}
 
 
 def protocol(client):

@@ -1,9 +1,10 @@
-const { StatsigOnDeviceEvalClient } = require("@statsig/js-on-device-eval-client");
+// Drives the on-device client, and the serverless client that extends it.
+const { StatsigOnDeviceEvalClient, StatsigServerlessClient } = require(process.env.SDK_PACKAGE);
 
 const GET = { gate: "getFeatureGate", config: "getDynamicConfig", layer: "getLayer" };
 
 module.exports = async (start) => {
-  const sdk = new StatsigOnDeviceEvalClient(start.key, {
+  const sdk = new (StatsigServerlessClient ?? StatsigOnDeviceEvalClient)(start.key, {
     networkConfig: { api: `http://${start.address}/v1`, networkTimeoutMs: start.timeout_ms },
     environment: { tier: "staging" },
     loggingEnabled: start.event_coding ? "always" : "disabled",

@@ -1,4 +1,5 @@
-const { StatsigServer } = require("statsig-node");
+// Drives statsig-node and statsig-node-lite.
+const { StatsigServer } = require(process.env.SDK_PACKAGE);
 
 const GET = { gate: "getFeatureGateSync", config: "getConfigSync", layer: "getLayerSync" };
 

@@ -3,7 +3,7 @@ const inBrowser = require("./browser.js");
 module.exports = inBrowser({ "unleash-proxy-client": "/unleash-proxy-client/build/main.esm.js" }, async (start) => {
   const { UnleashClient } = await import("unleash-proxy-client");
   const client = new UnleashClient({
-    url: `http://${start.address}/api/frontend`,
+    url: `http://${start.address}/${start.transport === "proxy" ? "proxy" : "api/frontend"}`,
     clientKey: start.key,
     appName: "shop",
     usePOSTrequests: start.transport === "post",

@@ -105,6 +105,11 @@ pub(crate) async fn change(
     let mut overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
     check_certificates(cluster, &lock.roster, &goal).await?;
     overridden.extend(check_settings(cluster, &lock.roster, &goal, force).await?);
+    if !goal.never_joined.is_empty() && !validate_only {
+        let retire = Mutation::Retire { nodes: goal.never_joined.iter().copied().collect() };
+        let left = deadline.saturating_duration_since(Instant::now());
+        cluster.raft.commit(&by.actor, &by.origin, retire, left).await.map_err(|_| ChangeError::Unknown)?;
+    }
     let changes = changes(&lock.roster, &goal);
     if changes.is_empty() || validate_only {
         return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });

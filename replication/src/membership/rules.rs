@@ -14,6 +14,8 @@ use super::roster::{Lag, Roster};
 pub(crate) struct Goal {
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) leaving: BTreeSet<u64>,
+    /// Ids to retire, because a certificate may name them.
+    pub(crate) never_joined: BTreeSet<u64>,
     /// Learners that must not be promoted automatically.
     pub(crate) stay_learners: BTreeSet<u64>,
 }
@@ -28,6 +30,8 @@ pub(crate) enum RuleError {
          lost node, follow `meridian help replace-a-lost-node`"
     )]
     NotJoined { node: u64 },
+    #[error("node {node} is not a member: members are {}, and a removal retires its id for good", list_ids(.members))]
+    NeverJoined { node: u64, members: Vec<u64> },
     #[error("node {node} is removed already: give node {new} a vote with `meridian member promote {new}`")]
     AlreadyRemoved { node: u64, new: u64 },
     #[error("no voter would remain: promote another node first")]
@@ -64,7 +68,8 @@ pub(crate) enum RuleError {
 impl RuleError {
     pub(crate) fn can_be_forced(&self) -> bool {
         match self {
-            Self::RegionMajority { .. }
+            Self::NeverJoined { .. }
+            | Self::RegionMajority { .. }
             | Self::EvenCount { .. }
             | Self::EvenCountByRemoval { .. }
             | Self::NoQuorum { .. } => true,
@@ -113,9 +118,8 @@ pub(crate) fn goal(
             goal.stay_learners.extend(nodes);
         }
         MembershipChange::Remove(nodes) => {
-            problems = strangers(nodes);
-            problems
-                .retain(|problem| !matches!(problem, RuleError::UnknownNode { node, .. } if retired(*node)));
+            goal.never_joined =
+                nodes.iter().copied().filter(|node| !known(*node) && !retired(*node)).collect();
             goal.voters.retain(|node| !nodes.contains(node));
             goal.leaving = nodes.iter().copied().filter(|node| known(*node)).collect();
         }
@@ -143,7 +147,11 @@ pub(crate) fn goal(
 
 pub(crate) fn violations(roster: &Roster, goal: &Goal) -> Vec<RuleError> {
     let before = roster.voters();
-    let mut violations = Vec::new();
+    let never_joined = |node: &u64| RuleError::NeverJoined {
+        node: *node,
+        members: roster.members.keys().copied().collect(),
+    };
+    let mut violations = Vec::from_iter(goal.never_joined.iter().map(never_joined));
     if goal.voters == before {
         return violations;
     }

@@ -340,6 +340,17 @@ async fn last_voter_cannot_be_removed() {
     cluster.members(&[1], &[]).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn id_that_never_joined_is_retired_only_by_force() {
+    let cluster = Cluster::started(1).await;
+    let refused = refusal(cluster.change(Remove(vec![7]), false).await);
+    assert!(refused.ends_with("retires its id for good (can be forced)"), "{refused}");
+    assert_eq!(cluster.change(Remove(vec![7]), true).await.unwrap().overridden.len(), 1);
+    assert!(cluster.journal(1).iter().any(|line| line.contains("7 left the cluster for good")));
+    cluster.change(Remove(vec![7]), false).await.unwrap();
+    cluster.members(&[1], &[]).await;
+}
+
 /// Covers a learner and the only voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changed_address_reaches_membership() {

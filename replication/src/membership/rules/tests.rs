@@ -38,6 +38,7 @@ fn rules_require_odd_voters_spread_over_regions() {
     check("abcaa", "", Demote(vec![2, 4]), &["RegionMajority"]);
     check("abc", "", Remove(vec![3]), &["EvenCountByRemoval"]);
     check("abc", "", Remove(vec![2, 3]), &[]);
+    check("abc", "a", Remove(vec![7]), &["NeverJoined"]);
     check("abc", "c", Replace { old: 3, new: 4 }, &[]);
     check("abc", "a", Replace { old: 3, new: 4 }, &["RegionMajority"]);
     // Only one region remains, so votes cannot be spread.
@@ -60,7 +61,6 @@ fn invalid_change_cannot_be_forced() {
         ("a", "", Remove(vec![1]), "NoVoters"),
         ("abc", "", Demote(vec![1, 2, 3]), "NoVoters"),
         ("abc", "a", Promote(vec![4, 7]), "NotJoined"),
-        ("abc", "a", Remove(vec![7]), "UnknownNode"),
         ("abc", "a", Promote(vec![99]), "UnknownNode"),
         ("abc", "ab", Replace { old: 4, new: 5 }, "NoVoteToGive"),
         ("abc", "a", Replace { old: 99, new: 4 }, "AlreadyRemoved"),

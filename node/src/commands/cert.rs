@@ -50,7 +50,7 @@ pub enum Command {
 
     /// Renew all certificates in a cluster's directory, with the names and lifetimes that they have
     ///
-    /// Covers nodes, edges and clients, and keeps the authority. Public certificates also get the names in
+    /// Covers nodes, edges and clients, and keeps the authority. Those of nodes also get the names in
     /// DIR/public-names.txt. Running nodes load the new files within seconds, without a restart.
     ///
     /// With --dir, --cluster-id and --node it renews only these nodes and the client certificate, with exactly the

@@ -62,6 +62,10 @@ pub struct Init {
     #[arg(long, value_enum, conflicts_with = "nodes")]
     role: Option<add::Role>,
 
+    /// The secrets of the cluster that an added edge gets [default: none]
+    #[arg(long, value_enum, value_name = "SECRET,…", value_delimiter = ',', conflicts_with = "nodes")]
+    with_secrets: Vec<add::Secret>,
+
     /// A file with the join token, so that the added node needs no `meridian member add`
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
     join_token_file: Option<PathBuf>,

@@ -141,7 +141,7 @@ fn lines_that_init_prints_work_with_a_space_in_the_path() {
     let renewed = String::from_utf8(pasted.stdout).unwrap();
     for line in [
         "node-1/public.pem  365   127.0.0.1, localhost, ::1, flags.example.com\n",
-        "edge-1/public.pem  90    127.0.0.1, localhost, ::1, flags.example.com\n",
+        "edge-1/public.pem  90    127.0.0.1, localhost, ::1\n",
         "edge-1/client.pem  90\n",
     ] {
         assert!(renewed.contains(line), "{renewed}");

@@ -7,7 +7,7 @@
 //! node-1/peer.pem, peer-key.pem
 //! node-1/ca.pem
 //! edge-1/public.pem, public-key.pem, and client.pem where nodes require one
-//! public-names.txt               further names for every public certificate
+//! public-names.txt               further names for the public certificate of every node
 //! ```
 //!
 //! Each file is replaced atomically, a key before its certificate. A node that reads in between finds a

@@ -31,6 +31,8 @@ pub(super) struct Renewed {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Public,
+    /// Gets no further names, because an edge could pose as the cluster under them.
+    PublicOfEdge,
     /// With the node's id.
     Peer(u64),
     Client,
@@ -73,7 +75,7 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
 
     for Renewed { files, names, days, kind } in &certificates {
         let purpose = match kind {
-            Kind::Public => Purpose::Public(names),
+            Kind::Public | Kind::PublicOfEdge => Purpose::Public(names),
             Kind::Peer(node_id) => Purpose::Peer(*node_id),
             Kind::Client => Purpose::Client,
         };
@@ -124,7 +126,7 @@ fn candidates(folder: &CertificateDir) -> Result<Vec<(Pair, Kind)>> {
         candidates.extend([(files.public, Kind::Public), (files.peer, Kind::Peer(node_id))]);
     }
     for (_, directory) in numbered(folder.path(), "edge-")? {
-        candidates.push((NodeFiles::within(&directory).public, Kind::Public));
+        candidates.push((NodeFiles::within(&directory).public, Kind::PublicOfEdge));
         candidates.push((CertificateDir::at(directory).client(), Kind::Client));
     }
     candidates.push((folder.client(), Kind::Client));

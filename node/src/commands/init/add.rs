@@ -19,12 +19,14 @@ use crate::commands::token;
 use crate::config::{self, Sources};
 
 mod known;
+mod secrets;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod view;
 
 use known::KnownNode;
+pub(super) use secrets::Secret;
 
 const EDGE_FILE: &str = "edge.toml";
 
@@ -70,11 +72,20 @@ pub(super) fn run(args: &Init, site: &Site, as_json: bool) -> anyhow::Result<Str
     };
     let mut warnings = addition.check()?;
     let unfinished = TempDir::with_prefix_in(".meridian-init-", &root).with_context(|| cannot_use(&root))?;
-    warnings.extend(addition.write(unfinished.path())?);
+    let mut settings = match role {
+        Role::Edge => settings::of_edge(&addition)?,
+        Role::Learner | Role::Voter => settings::of_node(&addition)?,
+    };
+    let left_out = if role == Role::Edge { addition.leave_out(&mut settings)? } else { Vec::new() };
+    warnings.extend(addition.write(unfinished.path(), settings)?);
     fs::rename(unfinished.path(), &addition.directory).with_context(|| cannot_use(&addition.directory))?;
     // Only after the rename, because a failure must not leave private keys behind.
     let _ = unfinished.keep();
-    Ok(if as_json { view::json(&addition, &warnings) } else { view::text(&addition, &warnings) })
+    Ok(if as_json {
+        view::json(&addition, &warnings, &left_out)
+    } else {
+        view::text(&addition, &warnings, &left_out)
+    })
 }
 
 /// Whether `meridian init` has written this directory.
@@ -119,6 +130,10 @@ impl Addition<'_> {
             !is_edge || self.args.join_token_file.is_none(),
             "an edge does not join: leave --join-token-file out"
         );
+        ensure!(
+            is_edge || self.args.with_secrets.is_empty(),
+            "a node gets all secrets: leave --with-secrets out, or add --role edge"
+        );
         let model = self.model();
         ensure!(
             model.host.is_loopback() == site.host.is_loopback() || is_edge && site.host.is_loopback(),
@@ -145,13 +160,27 @@ impl Addition<'_> {
         Ok(warnings)
     }
 
+    fn signs(&self) -> bool {
+        self.model().has_tls() && !self.args.own_certificates
+    }
+
+    /// Takes from the settings what an edge does not get unasked. Returns a line about each thing that it lacks.
+    fn leave_out(&self, settings: &mut Table) -> anyhow::Result<Vec<String>> {
+        let mut lines = secrets::leave_out(settings, &self.args.with_secrets);
+        for name in self.cluster.public_names()? {
+            if self.signs() && !self.args.public_names.contains(&name) {
+                let name = name.to_str();
+                lines.push(format!(
+                    "the name {name}, so the edge cannot answer under it (--public-name {name})"
+                ));
+            }
+        }
+        Ok(lines)
+    }
+
     /// Fills `directory`, loads the configuration, and returns the warnings.
-    fn write(&self, directory: &Path) -> anyhow::Result<Vec<String>> {
-        let mut settings = match self.role {
-            Role::Edge => settings::of_edge(self)?,
-            Role::Learner | Role::Voter => settings::of_node(self)?,
-        };
-        if self.model().has_tls() && !self.args.own_certificates {
+    fn write(&self, directory: &Path, mut settings: Table) -> anyhow::Result<Vec<String>> {
+        if self.signs() {
             self.sign(directory, &settings)?;
         }
         self.copy_named_files(directory, &settings)?;
@@ -184,7 +213,9 @@ impl Addition<'_> {
         );
         let authority = self.cluster.open(&self.model().cluster_id)?;
         let mut names = self.args.public_names.clone();
-        names.extend(self.cluster.public_names()?);
+        if self.role != Role::Edge {
+            names.extend(self.cluster.public_names()?);
+        }
         let files = NodeFiles::within(directory);
         let days = self.args.days;
         files.public.issue(&authority, Purpose::Public(&self.site.certificate_names(&names).names), days)?;
@@ -198,14 +229,17 @@ impl Addition<'_> {
 
     /// Copies the files beside the model's that the settings name and that all nodes share, such as the authorities.
     fn copy_named_files(&self, directory: &Path, settings: &Table) -> anyhow::Result<()> {
-        for (table, key) in [
+        let named = [
             ("tls", "client_ca_file"),
             ("peer_tls", "ca_file"),
             ("peer_tls", "learner_ca_file"),
             ("upstream", "ca_file"),
             ("bundle", "key_file"),
-        ] {
-            let Some(name) = settings.get(table).and_then(|table| table.get(key)?.as_str()) else { continue };
+        ];
+        let named = named.into_iter().filter_map(|(table, key)| settings.get(table)?.get(key));
+        let relays = settings.get("events").and_then(|events| events.get("relay")?.as_array());
+        let of_relays = relays.into_iter().flatten().filter_map(|relay| relay.get("key_file"));
+        for name in named.chain(of_relays).filter_map(Value::as_str) {
             let from = self.model().file.with_file_name(name);
             if !name.contains('/') && from.exists() {
                 fs::copy(&from, directory.join(name)).with_context(|| cannot_use(&from))?;

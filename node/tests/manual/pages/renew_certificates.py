@@ -29,7 +29,7 @@ def presented(site: Site, machine: str) -> bytes | None:
 
 
 def prepare(site: Site) -> None:
-    site.run("meridian init ./cluster --add 1=us-east/a@10.7.0.5 --role edge")
+    site.run(f"meridian init ./cluster --add 1=us-east/a@10.7.0.5 --role edge --public-name {PUBLIC_NAME}")
     site.run("meridian operator create edge-1 --role edge >cluster/edge-1/edge-token")
     site.run("mkdir -p /etc/meridian", on="edge-1")
     site.run("scp cluster/edge-1/* root@10.7.0.5:/etc/meridian/")

@@ -36,6 +36,7 @@ pub(super) fn of_edge(addition: &Addition<'_>) -> anyhow::Result<Table> {
     settings.retain(|key, _| known.iter().any(|it| it.key.split('.').next() == Some(key)));
     // An edge needs no first token, because it takes no commands.
     table(&mut settings, "auth").remove("operator_token_sha256");
+    table(&mut settings, "auth").remove("client_secrets_dir");
     table(&mut settings, "listen").remove("peer");
     let has_tls = model.settings.contains_key("tls");
     let scheme = if has_tls { "https" } else { "http" };

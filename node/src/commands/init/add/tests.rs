@@ -76,6 +76,41 @@ fn added_edge_loads_once_it_has_its_token() {
 }
 
 #[test]
+fn added_edge_gets_only_the_secrets_and_names_that_are_asked_for() {
+    let (cluster, _) = founded("--public-name lb.example");
+    let first = cluster.path().join("node-1");
+    let secrets = r#"
+        [bundle]
+        key_file = "signing.pem"
+        [metrics]
+        otlp_protocol = "http"
+        otlp_url = "https://metrics.example/?key=SECRET"
+        [events]
+        sink_url = "https://sink.example/"
+        sink_token = "SECRET-of-the-sink"
+        relay = [{ environment = "shop/live", url = "https://vendor.example/api", key_file = "relay-key" }]
+    "#;
+    fs::write(first.join(NODE_FILE), fs::read_to_string(first.join(NODE_FILE)).unwrap() + secrets).unwrap();
+    fs::write(first.join("signing.pem"), "SECRET").unwrap();
+    fs::write(first.join("relay-key"), "SECRET-of-the-relay").unwrap();
+    for (id, options, given, left_out) in [
+        (1, "--days 90", 0, 4),
+        (2, "--with-secrets events", 2, 3),
+        (3, "--with-secrets bundle,events,telemetry --public-name lb.example", 4, 0),
+    ] {
+        let output = add(&cluster, &format!("{id}=a/a@10.4.0.{id} --role edge {options}")).unwrap();
+        assert_eq!(output["left_out"].as_array().unwrap().len(), left_out, "{output}");
+        let edge = cluster.path().join(format!("edge-{id}"));
+        let files =
+            fs::read_dir(&edge).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
+        assert_eq!(String::from_iter(files).matches("SECRET").count(), given, "{options}");
+        let certificate = CertificateDer::from_pem_file(edge.join("public.pem")).unwrap();
+        let parsed = ParsedCertificate::try_from(&certificate).unwrap();
+        assert_eq!(verify_server_name(&parsed, &"lb.example".try_into().unwrap()).is_ok(), id == 3);
+    }
+}
+
+#[test]
 fn addition_that_cannot_work_is_refused_and_leaves_nothing() {
     let (cluster, output) = founded("--join-token");
     let wrong = cluster.path().join("wrong");

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{Addition, EDGE_TOKEN_FILE, Role};
 
-pub(super) fn json(addition: &Addition<'_>, warnings: &[String]) -> String {
+pub(super) fn json(addition: &Addition<'_>, warnings: &[String], left_out: &[String]) -> String {
     let Addition { site, role, directory, .. } = addition;
     let is_edge = *role == Role::Edge;
     json!({
@@ -19,17 +19,19 @@ pub(super) fn json(addition: &Addition<'_>, warnings: &[String]) -> String {
         "config": directory.join(addition.config_file()).display().to_string(),
         "token_file": is_edge.then(|| directory.join(EDGE_TOKEN_FILE).display().to_string()),
         "settings_from": addition.model().file.display().to_string(),
+        "left_out": left_out,
         "warnings": warnings,
     })
     .to_string()
 }
 
-pub(super) fn text(addition: &Addition<'_>, warnings: &[String]) -> String {
+pub(super) fn text(addition: &Addition<'_>, warnings: &[String], left_out: &[String]) -> String {
     let Addition { args, site, role, directory, nodes, .. } = addition;
     let model = addition.model();
     let is_edge = *role == Role::Edge;
     let mut lines = Vec::from_iter(warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.push(format!("wrote {} with the settings of node {}", directory.display(), model.id));
+    lines.extend(left_out.iter().map(|line| format!("left out: {line}")));
     if args.own_certificates && model.has_tls() && !is_edge {
         let name = meridian_replication::peer_name(model.cluster_id.as_str(), site.id);
         lines.push(format!("Its peer.pem needs the name {name}."));

@@ -194,6 +194,8 @@ impl MemberState {
         reported.read_only = self.raft.read_only().unwrap_or_default();
         reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
         reported.sync_ms = millis(self.store.flushes.latency());
+        reported.oldest_edge = self.catalog.edge_versions().oldest_message();
+        reported.authorities = self.peers.authorities();
         reported.rivals = self.local.lookout.rivals();
         reported.reverted_voters = self.peers.reverted(self.raft.membership().voter_ids());
         reported.spare_room = self.store.spare_room();

@@ -10,6 +10,7 @@ use meridian_link::Pings;
 
 pub(crate) mod acceptor;
 pub(crate) mod certificate;
+mod connection;
 mod dial;
 pub(crate) mod drill;
 pub(crate) mod failure_detector;

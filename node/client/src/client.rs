@@ -57,13 +57,14 @@ impl Client {
     }
 
     /// Uses the authorities and the client certificate of `tls` for new connections. The server name stays.
+    /// If `tls` drops an authority, the open connections take no further byte, and the client connects again.
     ///
     /// Fails with [`Error::Options`] if the client was made without TLS, and with [`Error::Tls`] as [`Client::new`] does.
     pub fn replace_certificates(&self, tls: &Tls) -> Result<(), Error> {
         let own =
             self.caller.pool.dialer.tls.as_ref().ok_or(Error::Options("this client was made without TLS"))?;
-        let config = lock(&tls.ready()?.config).clone();
-        *lock(&own.config) = config;
+        let next = tls.trust()?;
+        lock(&own.current).replace(next);
         Ok(())
     }
 

@@ -9,7 +9,8 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Once};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Once};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
 use crate::sync::lock;
 use crate::timeouts::CONNECT_TIMEOUT;
-use crate::tls::{self, Ready};
+use crate::tls::{self, Ready, Trust};
 
 /// The HTTP/2 client preface and an empty SETTINGS frame.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -74,6 +75,8 @@ pub(crate) struct Target {
     address: Option<SocketAddr>,
     endpoint: Endpoint,
     security: Security,
+    /// Read for each connection, because a channel reconnects through its first target.
+    trust: Option<Arc<Mutex<Trust>>>,
     /// For each step of opening a connection, which takes one round trip.
     pub(crate) step_timeout: Duration,
     pub(crate) slowest_step: Duration,
@@ -103,16 +106,24 @@ impl Dialer {
                     Some(name) => name.clone(),
                     None => tls::server_name(endpoint.host()).map_err(|error| error.to_string())?,
                 };
-                Security::Tls { config: lock(&ready.config).clone(), name }
+                Security::Tls { config: lock(&ready.current).config.clone(), name }
             }
         };
-        Ok(Target::new(address, endpoint.clone(), security))
+        let trust = self.tls.as_ref().map(|ready| ready.current.clone());
+        Ok(Target { trust, ..Target::new(address, endpoint.clone(), security) })
     }
 }
 
 impl Target {
     fn new(address: Option<SocketAddr>, endpoint: Endpoint, security: Security) -> Self {
-        Self { address, endpoint, security, step_timeout: CONNECT_TIMEOUT, slowest_step: Duration::ZERO }
+        Self {
+            address,
+            endpoint,
+            security,
+            trust: None,
+            step_timeout: CONNECT_TIMEOUT,
+            slowest_step: Duration::ZERO,
+        }
     }
 
     /// The scheme for requests. Valid after the first connection.
@@ -124,8 +135,21 @@ impl Target {
     /// first one's choice of TLS or plaintext.
     pub(crate) async fn dial(&mut self, handshake: HandshakeFailure) -> io::Result<Stream> {
         let meter = Meter::default();
+        let mut is_distrusted = Arc::default();
+        if let (Security::Tls { config, .. }, Some(trust)) = (&mut self.security, &self.trust) {
+            let trust = lock(trust);
+            *config = trust.config.clone();
+            is_distrusted = trust.has_ended.clone();
+        }
         let inner = self.open(&handshake, &meter).await?;
-        Ok(Stream { inner, meter, is_tls: self.scheme() == Scheme::Https, has_received: false, handshake })
+        Ok(Stream {
+            inner,
+            meter,
+            is_tls: self.scheme() == Scheme::Https,
+            is_distrusted,
+            has_received: false,
+            handshake,
+        })
     }
 
     async fn open(&mut self, handshake: &HandshakeFailure, meter: &Meter) -> io::Result<Box<dyn Socket>> {
@@ -215,6 +239,7 @@ pub(crate) struct Stream {
     inner: Box<dyn Socket>,
     pub(crate) meter: Meter,
     is_tls: bool,
+    is_distrusted: Arc<AtomicBool>,
     has_received: bool,
     handshake: HandshakeFailure,
 }
@@ -260,6 +285,10 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.is_distrusted.load(Relaxed) {
+            let why = "an authority is no longer trusted, so the node must show its certificate again";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
+        }
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer));
         if self.has_received {

@@ -3,6 +3,7 @@
 //! Certificates and keys are parsed when the client is created, so that a wrong file fails early.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use rustls::pki_types::pem::{Error as PemError, PemObject as _};
@@ -62,14 +63,36 @@ const HTTP_2: &[u8] = b"h2";
 /// [`Tls`], ready for handshakes.
 pub(crate) struct Ready {
     /// Replaced when certificates are renewed.
-    pub(crate) config: Mutex<Arc<ClientConfig>>,
+    pub(crate) current: Arc<Mutex<Trust>>,
     pub(crate) server_name: Option<ServerName<'static>>,
+}
+
+pub(crate) struct Trust {
+    pub(crate) config: Arc<ClientConfig>,
+    roots: RootCertStore,
+    /// Set when one of the authorities is dropped.
+    pub(crate) has_ended: Arc<AtomicBool>,
+}
+
+impl Trust {
+    pub(crate) fn replace(&mut self, mut next: Self) {
+        if self.roots.roots.iter().all(|root| next.roots.roots.contains(root)) {
+            next.has_ended = self.has_ended.clone();
+        } else {
+            self.has_ended.store(true, Relaxed);
+        }
+        *self = next;
+    }
 }
 
 impl Tls {
     /// Builds a rustls configuration without ALPN, for callers that open their own connections.
     pub fn rustls(&self) -> Result<ClientConfig, Error> {
-        let config = builder().with_root_certificates(self.roots()?);
+        self.trusting(self.roots()?)
+    }
+
+    fn trusting(&self, roots: RootCertStore) -> Result<ClientConfig, Error> {
+        let config = builder().with_root_certificates(roots);
         match &self.identity {
             None => Ok(config.with_no_client_auth()),
             Some(Identity { certificate_pem, key_pem }) => {
@@ -81,11 +104,17 @@ impl Tls {
         }
     }
 
-    pub(crate) fn ready(&self) -> Result<Ready, Error> {
-        let mut config = self.rustls()?;
+    pub(crate) fn trust(&self) -> Result<Trust, Error> {
+        let roots = self.roots()?;
+        let mut config = self.trusting(roots.clone())?;
         config.alpn_protocols = vec![HTTP_2.to_vec()];
+        Ok(Trust { config: Arc::new(config), roots, has_ended: Arc::default() })
+    }
+
+    pub(crate) fn ready(&self) -> Result<Ready, Error> {
+        let current = Arc::new(Mutex::new(self.trust()?));
         let server_name = self.server_name.as_deref().map(server_name).transpose()?;
-        Ok(Ready { config: Mutex::new(Arc::new(config)), server_name })
+        Ok(Ready { current, server_name })
     }
 
     fn roots(&self) -> Result<RootCertStore, Error> {

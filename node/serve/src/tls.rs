@@ -1,7 +1,8 @@
 //! TLS for the listeners and peer connections of a node, with certificate reloading.
 //!
 //! A certificate that is replaced on disk applies to new connections within seconds. If the new files are
-//! unusable, the node keeps the current certificate, and logs and counts the failure.
+//! unusable, the node keeps the current certificate, and logs and counts the failure. A reload that drops an
+//! authority closes the connections that rest on it.
 //!
 //! At startup an expired certificate is only a warning. Any other problem with the files is an error.
 
@@ -11,7 +12,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use meridian_replication::PeerTls;
 use rustls::ServerConfig;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use tokio::sync::Notify;
 
 mod files;
 mod material;
@@ -35,20 +38,45 @@ use settings::Settings;
 #[derive(Clone)]
 pub struct ServerTls {
     loaded: Arc<ArcSwap<Loaded>>,
+    replaced: Arc<Notify>,
 }
 
 struct Loaded {
     config: Arc<ServerConfig>,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     valid_until: Option<UnixTime>,
 }
 
 impl ServerTls {
     fn new(loaded: Loaded) -> Self {
-        Self { loaded: Arc::new(ArcSwap::from_pointee(loaded)) }
+        Self { loaded: Arc::new(ArcSwap::from_pointee(loaded)), replaced: Arc::default() }
     }
 
     pub fn current(&self) -> Arc<ServerConfig> {
         self.loaded.load().config.clone()
+    }
+
+    /// Resolves when a reload drops the authority of a client's chain, which a handshake has just verified.
+    pub(crate) async fn distrusts(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        verified_by: Arc<ServerConfig>,
+    ) {
+        let Some((own, intermediates)) = chain.split_first() else { return std::future::pending().await };
+        // An expiry ends no connection, because its client could not open another.
+        let verified_at = UnixTime::now();
+        let is_refused = |loaded: &Loaded| {
+            let clients = loaded.clients.as_ref().filter(|_| !Arc::ptr_eq(&loaded.config, &verified_by));
+            clients
+                .is_some_and(|clients| clients.verify_client_cert(own, intermediates, verified_at).is_err())
+        };
+        loop {
+            let replaced = self.replaced.notified();
+            if is_refused(&self.loaded.load()) {
+                return;
+            }
+            replaced.await;
+        }
     }
 
     /// Whether a client that reconnects within a minute still finds valid certificates.
@@ -69,7 +97,7 @@ pub struct Tls {
     peers: Option<PeerTls>,
     admin_uses_tls: bool,
     watched: Vec<Watched>,
-    poll_requested: Arc<tokio::sync::Notify>,
+    poll_requested: Arc<Notify>,
 }
 
 /// The listeners that share the public certificate.
@@ -90,6 +118,7 @@ impl Listeners {
         let configs = configs(server)?;
         for (listener, config) in [&self.grpc, &self.http, &self.admin].into_iter().zip(configs) {
             listener.loaded.store(Arc::new(config));
+            listener.replaced.notify_waiters();
         }
         Ok(())
     }
@@ -104,7 +133,11 @@ fn configs(server: &Server) -> Result<[Loaded; 3], rustls::Error> {
     let valid_until = server.info.validities.iter().map(|(_, validity)| validity.until).min();
     let configs =
         [server.config(&BOTH[..1], true)?, server.config(&BOTH, true)?, server.config(&BOTH[1..], false)?];
-    Ok(configs.map(|config| Loaded { config: Arc::new(config), valid_until }))
+    Ok(configs.map(|config| Loaded {
+        config: Arc::new(config),
+        clients: server.clients.clone(),
+        valid_until,
+    }))
 }
 
 /// Reads the files that the configuration names.

@@ -3,6 +3,8 @@
 //! Handshakes run concurrently on Raft's thread, so they have a deadline and are bounded in total and per
 //! address. The address filter comes first, because it costs almost nothing.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,21 +12,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures::future::{AbortHandle, Abortable, BoxFuture, abortable};
 use futures::stream::{self, FuturesUnordered};
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use meridian_link::{Link, Meter};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
 use super::BULK;
 use super::certificate::Certificate;
+use super::connection::Connection;
 use super::tls::PeerTls;
 use crate::platform::{TcpListener, TcpStream};
 
-/// Accepting pauses at this many concurrent handshakes.
-const MAX_HANDSHAKES: usize = 64;
+/// A further one displaces the oldest of a heavier address, or is closed.
+const MAX_HANDSHAKES: usize = 256;
 
 /// Enough for several nodes on one machine. Further connections are closed.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = 16;
@@ -71,14 +74,13 @@ impl Acceptor {
         let pending = FuturesUnordered::<Handshake>::new();
         stream::unfold((self, listener, pending), |(acceptor, listener, mut pending)| async move {
             loop {
-                let may_accept = pending.len() < MAX_HANDSHAKES;
                 tokio::select! {
                     Some(ready) = pending.next(), if !pending.is_empty() => {
                         if let Some(connection) = ready {
                             return Some((Ok(connection), (acceptor, listener, pending)));
                         }
                     }
-                    accepted = accept(&listener), if may_accept => {
+                    accepted = accept(&listener) => {
                         let Some((stream, from)) = accepted else { continue };
                         let ip = from.ip().to_canonical();
                         if acceptor.admits.as_ref().is_some_and(|admits| !admits.admits(ip)) {
@@ -87,20 +89,38 @@ impl Acceptor {
                         }
                         let Some(tls) = acceptor.tls.clone() else {
                             let meter = Meter::default();
-                            let connection = Connection::new(meter.attach(stream), meter, None);
+                            let connection = Connection::new(Link::server(meter.attach(stream), meter, BULK), None);
                             return Some((Ok(connection), (acceptor, listener, pending)));
                         };
-                        let same = pending.iter().filter(|other| other.ip == ip).count();
-                        if same >= MAX_HANDSHAKES_PER_ADDRESS {
+                        if !make_room(&pending, ip, &tls) {
                             tls.count_refused();
                             continue;
                         }
-                        pending.push(Handshake { ip, running: Box::pin(handshake(tls, stream, from)) });
+                        let (running, abort) = abortable(handshake(tls, stream, from).boxed());
+                        pending.push(Handshake { ip, began: Instant::now(), running, abort });
                     }
                 }
             }
         })
     }
+}
+
+/// Returns whether the address may begin another handshake.
+fn make_room(pending: &FuturesUnordered<Handshake>, ip: IpAddr, tls: &PeerTls) -> bool {
+    let running = || pending.iter().filter(|handshake| !handshake.abort.is_aborted());
+    let mut counts = BTreeMap::from([(ip, 0)]);
+    for handshake in running() {
+        *counts.entry(handshake.ip).or_default() += 1;
+    }
+    let own: usize = counts[&ip];
+    if running().count() < MAX_HANDSHAKES {
+        return own < MAX_HANDSHAKES_PER_ADDRESS;
+    }
+    let heaviest = running().max_by_key(|handshake| (counts[&handshake.ip], Reverse(handshake.began)));
+    let Some(rival) = heaviest.filter(|rival| counts[&rival.ip] > own + 1) else { return false };
+    rival.abort.abort();
+    tls.count_refused();
+    true
 }
 
 /// Logs an error, pauses, and returns `None`.
@@ -121,14 +141,16 @@ async fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
 
 struct Handshake {
     ip: IpAddr,
-    running: Pin<Box<dyn Future<Output = Option<Connection>> + Send>>,
+    began: Instant,
+    running: Abortable<BoxFuture<'static, Option<Connection>>>,
+    abort: AbortHandle,
 }
 
 impl Future for Handshake {
     type Output = Option<Connection>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.running.as_mut().poll(context)
+        self.running.poll_unpin(context).map(Result::unwrap_or_default)
     }
 }
 
@@ -140,8 +162,8 @@ async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<
     let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(meter.attach(stream))).await;
     match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
-            let certificate = configs.certificate(stream.get_ref().1.peer_certificates())?;
-            Some(Connection::new(stream, meter, Some(certificate)))
+            let trust = tls.trust(configs, stream.get_ref().1.peer_certificates())?;
+            Some(Connection::new(Link::server(stream, meter, BULK), Some(trust)))
         }
         Err(error) => {
             tls.count_refused();
@@ -158,61 +180,10 @@ pub(crate) struct PeerInfo {
     pub(crate) certificate: Option<Certificate>,
 }
 
-pub(crate) struct Connection {
-    stream: Pin<Box<dyn Socket>>,
-    certificate: Option<Certificate>,
-}
-
-trait Socket: AsyncRead + AsyncWrite + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Send> Socket for T {}
-
-impl Connection {
-    fn new(stream: impl Socket + Unpin + 'static, meter: Meter, certificate: Option<Certificate>) -> Self {
-        Self { stream: Box::pin(Link::server(stream, meter, BULK)), certificate }
-    }
-}
-
 impl Connected for Connection {
     type ConnectInfo = PeerInfo;
 
     fn connect_info(&self) -> PeerInfo {
         PeerInfo { certificate: self.certificate.clone() }
-    }
-}
-
-impl AsyncRead for Connection {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        self.get_mut().stream.as_mut().poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Connection {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().stream.as_mut().poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        self.get_mut().stream.as_mut().poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().stream.as_mut().poll_flush(context)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().stream.as_mut().poll_shutdown(context)
     }
 }

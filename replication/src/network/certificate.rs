@@ -98,7 +98,11 @@ impl NodeVerifier {
         Ok(Self { authorities, algorithms: provider.signature_verification_algorithms, as_client })
     }
 
-    pub(super) fn verify(
+    pub(super) fn accepts(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> bool {
+        chain.split_first().is_some_and(|(own, intermediates)| self.verify(own, intermediates, at).is_ok())
+    }
+
+    fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],

@@ -24,8 +24,9 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{Service as _, service_fn};
 
 use super::certificate::{Certificate, cannot_vote};
+use super::connection::Connection;
 use super::route::{NameError, Route, Routes};
-use super::tls::{PeerTls, peer_name};
+use super::tls::{PeerTls, Trust, peer_name};
 use super::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 
 /// For TCP's handshake alone. It does not grow, because the kernel repeats a lost first packet ever more seldom, and a
@@ -87,9 +88,9 @@ impl Dialler {
                 let meter = Meter::default();
                 let stream = meter.attach(connect(&way).await?);
                 let secured = way.handshake(secure(stream, &way.address, &tls, &expected, &dialler)).await;
-                let stream = secured
+                let (stream, trust) = secured
                     .map_err(|error| ConnectError::Untrusted(way.address.clone(), HandshakeError(error)))??;
-                Ok(Link::client(stream, meter, pings))
+                Ok(Connection::new(Link::client(stream, meter, pings), Some(trust)))
             })
         }))
     }
@@ -166,7 +167,7 @@ async fn secure(
     tls: &PeerTls,
     expected: &Expected,
     Dialler { cluster_id, voters, .. }: &Dialler,
-) -> Result<TlsStream<Metered<TcpStream>>, ConnectError> {
+) -> Result<(TlsStream<Metered<TcpStream>>, Trust), ConnectError> {
     let configs = tls.configs();
     let (config, name) = match expected {
         Expected::Node(node_id) => (configs.dial.clone(), peer_name(cluster_id, *node_id)),
@@ -184,16 +185,16 @@ async fn secure(
     if stream.fill_buf().await.map_err(untrusted)?.is_empty() {
         return Err(untrusted(io::ErrorKind::UnexpectedEof.into()));
     }
-    let certificate = configs.certificate(stream.get_ref().1.peer_certificates());
-    let certificate = certificate.ok_or_else(|| untrusted(io::Error::other("it shows no certificate")))?;
+    let trust = tls.trust(configs, stream.get_ref().1.peer_certificates());
+    let trust = trust.ok_or_else(|| untrusted(io::Error::other("it shows no certificate")))?;
     match expected {
-        Expected::AnyNode(shown) => shown.put(certificate),
-        Expected::Node(node_id) if !certificate.may_vote && voters.lock().contains(node_id) => {
+        Expected::AnyNode(shown) => shown.put(trust.certificate.clone()),
+        Expected::Node(node_id) if !trust.certificate.may_vote && voters.lock().contains(node_id) => {
             return Err(untrusted(io::Error::other(cannot_vote(*node_id))));
         }
         Expected::Node(_) => {}
     }
-    Ok(stream)
+    Ok((stream, trust))
 }
 
 /// Explains a failed handshake to an operator.

@@ -105,6 +105,10 @@ impl Peers {
         &self.dialler.routes
     }
 
+    pub(crate) fn authorities(&self) -> Vec<meridian_proto::raft::TrustedAuthority> {
+        self.dialler.tls.as_ref().map(|tls| tls.configs().authorities.clone()).unwrap_or_default()
+    }
+
     pub(super) fn has_learner_authorities(&self) -> bool {
         self.dialler.tls.as_ref().is_some_and(|tls| tls.configs().voters.is_some())
     }

@@ -2,19 +2,24 @@
 //!
 //! Peers use TLS 1.3 only. Both sides present a certificate of the cluster's authority with their
 //! [`peer_name`]. Sessions are not resumed, because that saves no round trip and would accept a certificate
-//! that has since expired.
+//! that has since expired. A connection ends when its authority is dropped.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use meridian_proto::raft::TrustedAuthority;
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::aws_lc_rs;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Notify;
 
 use super::certificate::{Certificate, ClientVerifier, NodeVerifier, ServerVerifier};
 
@@ -48,6 +53,27 @@ impl Authorities {
     pub fn all(&self) -> RootCertStore {
         self.voters.roots.iter().chain(&self.learners.roots).cloned().collect()
     }
+
+    fn describe(
+        &self,
+        chain: &[CertificateDer<'_>],
+        provider: &Arc<CryptoProvider>,
+    ) -> Vec<TrustedAuthority> {
+        let mut described = Vec::new();
+        for (store, is_for_learners) in [(&self.voters, false), (&self.learners, true)] {
+            for root in &store.roots {
+                let alone =
+                    NodeVerifier::new(Arc::new(RootCertStore { roots: vec![root.clone()] }), provider);
+                let digest = Sha256::digest(&*root.subject_public_key_info);
+                described.push(TrustedAuthority {
+                    id: format!("{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])),
+                    is_for_learners,
+                    is_own: alone.is_ok_and(|alone| alone.accepts(chain, UnixTime::now())),
+                });
+            }
+        }
+        described
+    }
 }
 
 impl From<RootCertStore> for Authorities {
@@ -64,6 +90,7 @@ pub struct PeerTls {
 
 struct Shared {
     configs: ArcSwap<TlsConfigs>,
+    replaced: Notify,
     refused: AtomicU64,
 }
 
@@ -75,6 +102,15 @@ pub(crate) struct TlsConfigs {
     pub(crate) identify: Arc<ClientConfig>,
     /// Present if learners have authorities of their own.
     pub(super) voters: Option<NodeVerifier>,
+    nodes: NodeVerifier,
+    pub(super) authorities: Vec<TrustedAuthority>,
+}
+
+/// What a handshake has found out about the peer.
+pub(super) struct Trust {
+    pub(super) certificate: Certificate,
+    /// Resolves when no authority grants the peer these rights any more.
+    pub(super) ended: BoxFuture<'static, ()>,
 }
 
 impl PeerTls {
@@ -87,10 +123,10 @@ impl PeerTls {
         authorities: impl Into<Authorities>,
     ) -> Result<Self, TlsError> {
         let configs = ArcSwap::from_pointee(TlsConfigs::new(chain, key, &authorities.into())?);
-        Ok(Self { shared: Arc::new(Shared { configs, refused: AtomicU64::new(0) }) })
+        Ok(Self { shared: Arc::new(Shared { configs, replaced: Notify::new(), refused: AtomicU64::new(0) }) })
     }
 
-    /// Applies to new connections only. An error changes nothing.
+    /// Keeps the connections whose authority stays. An error changes nothing.
     pub fn replace(
         &self,
         chain: Vec<CertificateDer<'static>>,
@@ -98,6 +134,7 @@ impl PeerTls {
         authorities: impl Into<Authorities>,
     ) -> Result<(), TlsError> {
         self.shared.configs.store(Arc::new(TlsConfigs::new(chain, key, &authorities.into())?));
+        self.shared.replaced.notify_waiters();
         Ok(())
     }
 
@@ -112,6 +149,32 @@ impl PeerTls {
 
     pub(crate) fn configs(&self) -> Arc<TlsConfigs> {
         self.shared.configs.load_full()
+    }
+
+    /// Classifies the chain that a handshake has just verified.
+    pub(super) fn trust(
+        &self,
+        verified_by: Arc<TlsConfigs>,
+        chain: Option<&[CertificateDer<'static>]>,
+    ) -> Option<Trust> {
+        let chain = chain?.to_vec();
+        // An expiry ends no connection, because the peer could not open another.
+        let verified_at = UnixTime::now();
+        let may_vote = verified_by.voters.as_ref().is_none_or(|voters| voters.accepts(&chain, verified_at));
+        let certificate = Certificate::new(chain.first()?, may_vote);
+        let tls = self.clone();
+        let ended = async move {
+            loop {
+                let replaced = tls.shared.replaced.notified();
+                let configs = tls.configs();
+                let verifier = configs.voters.as_ref().filter(|_| may_vote).unwrap_or(&configs.nodes);
+                if !Arc::ptr_eq(&configs, &verified_by) && !verifier.accepts(&chain, verified_at) {
+                    return;
+                }
+                replaced.await;
+            }
+        };
+        Some(Trust { certificate, ended: ended.boxed() })
     }
 }
 
@@ -133,6 +196,7 @@ impl TlsConfigs {
         let voters =
             NodeVerifier::new(Arc::new(authorities.voters.clone()), &provider).map_err(no_authority)?;
         let voters = (!authorities.learners.is_empty()).then_some(voters);
+        let described = authorities.describe(&chain, &provider);
         let authorities = Arc::new(authorities.all());
 
         let node = NodeVerifier::new(authorities.clone(), &provider).map_err(no_authority)?;
@@ -153,15 +217,15 @@ impl TlsConfigs {
         dial.resumption = Resumption::disabled();
 
         let mut identify = dial.clone();
-        identify.dangerous().set_certificate_verifier(Arc::new(ServerVerifier(node)));
-        Ok(Self { accept: Arc::new(accept), dial: Arc::new(dial), identify: Arc::new(identify), voters })
-    }
-
-    /// Classifies the chain that a handshake with these configurations has verified.
-    pub(super) fn certificate(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Certificate> {
-        let (own, intermediates) = chain?.split_first()?;
-        let signed = |voters: &NodeVerifier| voters.verify(own, intermediates, UnixTime::now()).is_ok();
-        Some(Certificate::new(own, self.voters.as_ref().is_none_or(signed)))
+        identify.dangerous().set_certificate_verifier(Arc::new(ServerVerifier(node.clone())));
+        Ok(Self {
+            accept: Arc::new(accept),
+            dial: Arc::new(dial),
+            identify: Arc::new(identify),
+            voters,
+            nodes: node,
+            authorities: described,
+        })
     }
 }
 

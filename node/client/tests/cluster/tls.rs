@@ -204,6 +204,21 @@ async fn tls_refused_client_connects_with_replaced_certificates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tls_dropped_authority_ends_the_open_connection() {
+    let [old, new] = ["old", "new"].map(Authority::new);
+    let node = Node::start(Act::Serve);
+    let address = in_front_of(&node, old.issue("127.0.0.1", |_| {}), None);
+    let client = client(&format!("https://{address}"), Some(old.trusted()));
+    client.projects().await.unwrap();
+    let both = old.certificate.pem() + &new.certificate.pem();
+    client.replace_certificates(&Tls { ca_pem: Some(both.into()), ..Tls::default() }).unwrap();
+    client.projects().await.unwrap();
+    client.replace_certificates(&new.trusted()).unwrap();
+    let refused = client.projects().await.unwrap_err().to_string();
+    assert!(refused.contains("authority that is not trusted"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn tls_applies_to_leader_hint() {
     let authority = Authority::new("ours");
     let leader = Node::start(Act::Serve);

@@ -82,7 +82,7 @@ impl Identity {
 /// The content of the files of `[tls]`.
 pub(super) struct Server {
     identity: Identity,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) info: CertificateInfo,
 }
 

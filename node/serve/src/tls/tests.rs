@@ -366,3 +366,24 @@ async fn tls_failed_reload_counts_once_and_keeps_certificate() {
     node.count("reload_failures", 3).await;
     assert_eq!(node.answers(None).await, (true, true));
 }
+
+#[tokio::test]
+async fn tls_reload_closes_only_the_clients_of_a_dropped_authority() {
+    let [old, new] = ["old", "new"].map(Authority::new);
+    let both = format!("{}{}", old.pem, new.pem);
+    let node = Node::start(|folder| Clients::Required(write(&folder.join("clients.pem"), &both))).await;
+    node.watch();
+    let watch = async |authority: &Authority| {
+        let shown = authority.sign(Template::default());
+        let mut client = HealthClient::new(channel(node.grpc, &node.authority, Some(&shown)));
+        let mut stream = client.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+        stream.message().await.unwrap();
+        stream
+    };
+    let mut dropped = watch(&old).await;
+    let mut kept = watch(&new).await;
+    write(&node.folder.path().join("clients.pem"), &new.pem);
+    assert!(tokio::time::timeout(DEADLINE, dropped.message()).await.unwrap().is_err());
+    node.health.set_service_status("", ServingStatus::NotServing).await;
+    assert!(kept.message().await.unwrap().is_some());
+}

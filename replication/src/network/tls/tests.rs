@@ -280,6 +280,49 @@ async fn replaced_certificate_affects_only_new_connections() {
     member.handle.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_authority_ends_open_connections_at_either_end() {
+    let authorities = ["first", "second"].map(Authority::new);
+    let both = authorities.each_ref();
+    for dropping in [0, 1] {
+        let name = |index: usize| peer_name("test", index as u64 + 1);
+        let ends = [0, 1].map(|index: usize| tls(both[index], &name(index), VALID, &both));
+        let own = Vec::from_iter(ends[dropping].configs().authorities.iter().map(|it| it.is_own));
+        assert_eq!(own, [dropping == 0, dropping == 1]);
+        let member = Member::start(Some(ends[0].clone()), None);
+        let mut open = node_2(Some(ends[1].clone())).by_address(1, &member.address.to_string());
+        open.identify(IdentifyRequest {}).await.unwrap();
+
+        let identity = both[dropping].sign(&name(dropping), VALID);
+        ends[dropping].replace(identity.chain, identity.key, trust(&[both[dropping]])).unwrap();
+        open.identify(IdentifyRequest {}).await.unwrap_err();
+        member.handle.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn stalled_handshakes_of_many_addresses_yield_to_a_peer() {
+    meridian_testing::skip_stalls();
+    let ours = Authority::new("ours");
+    let own = node(&ours, 1);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut incoming = Box::pin(Acceptor { tls: Some(own.clone()), admits: None }.incoming(listener));
+    let clients = async {
+        let mut stalled = Vec::new();
+        for index in 0..=u8::MAX {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 2 + index % 16], 0).into()).unwrap();
+            stalled.push(socket.connect(address).await.unwrap());
+        }
+        node_2(Some(node(&ours, 2))).by_address(1, &address.to_string()).identify(IdentifyRequest {}).await
+    };
+    tokio::select! {
+        _ = incoming.next() => assert_eq!(own.refused(), 1),
+        ended = clients => panic!("the peer does not connect: {ended:?}"),
+    }
+}
+
 #[test]
 fn unusable_certificate_keeps_previous_one() {
     let (ours, name) = (Authority::new("ours"), peer_name("test", 1));

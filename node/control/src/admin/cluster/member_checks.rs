@@ -8,6 +8,7 @@ use meridian_serve::config::Freshness;
 use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 use meridian_serve::observability::host_checks::{NodeFacts, diagnose};
 
+use super::authority_checks;
 use super::facts::is_current;
 use super::fork_checks::{KEEP_IT, may_be_recovered};
 
@@ -23,7 +24,13 @@ pub(super) fn diagnoses(reports: &[NodeReport], freshness: Freshness, now_ms: u6
             certificate_lives_ms,
         })
     });
-    [members(reports, freshness), versions(&answers), diagnose(&told.collect::<Vec<_>>(), now_ms)].concat()
+    [
+        members(reports, freshness),
+        versions(&answers),
+        authority_checks::diagnoses(reports),
+        diagnose(&told.collect::<Vec<_>>(), now_ms),
+    ]
+    .concat()
 }
 
 fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {

@@ -6,6 +6,7 @@ An SDK hides its refused requests, and cannot choose its address. So SDKs are ju
 import http.client
 import json
 import os
+import ssl
 import tempfile
 import uuid
 from collections.abc import Callable
@@ -21,6 +22,13 @@ PATIENCE_S = 3
 USER = "user-7"
 # In Statsig's format, this gate is on for the users of the ID list with the same name.
 BLOCKED = "blocked"
+
+# Set if the nodes speak TLS. The edge and the agents do not.
+AUTHORITY = os.environ.get("MERIDIAN_CA")
+TRUST = ssl.create_default_context(cafile=AUTHORITY)
+if AUTHORITY:
+    # Statsig's SDK has no option for the authority of its HTTP requests.
+    os.environ["SSL_CERT_FILE"] = AUTHORITY
 
 # Imports take a second, which must not count for a start.
 statsig_core = import_module("statsig_python_core")
@@ -42,6 +50,13 @@ class Target:
     def http_port(self) -> int:
         return self.grpc_port + 2
 
+    @property
+    def authority(self) -> str | None:
+        return AUTHORITY if self.place == "node" else None
+
+    def url(self, port: int) -> str:
+        return f"{'https' if self.authority else 'http'}://{self.host}:{port}"
+
     def __str__(self) -> str:
         return f"{self.family} on the {self.place}"
 
@@ -54,7 +69,7 @@ class Sdk:
 
 
 def statsig(target: Target) -> Sdk:
-    url = f"http://{target.host}:{target.http_port}"
+    url = target.url(target.http_port)
     options = statsig_core.StatsigOptions(
         specs_url=f"{url}/v2/download_config_specs",
         specs_sync_interval_ms=POLL_INTERVAL_S * 1000,
@@ -83,6 +98,8 @@ def flagd(target: Target) -> Sdk:
         host=target.host,
         port=target.grpc_port,
         selector=target.key,
+        tls=bool(target.authority),
+        cert_path=target.authority,
         deadline_ms=PATIENCE_S * 1000,
     )
     domain = str(uuid.uuid4())
@@ -98,10 +115,11 @@ def flagd(target: Target) -> Sdk:
 
 def unleash(target: Target) -> Sdk:
     client = unleash_client.UnleashClient(
-        url=f"http://{target.host}:{target.http_port}/api",
+        url=f"{target.url(target.http_port)}/api",
         app_name="shop",
         instance_id=str(uuid.uuid4()),
         custom_headers={"Authorization": target.key},
+        custom_options={"verify": target.authority},
         refresh_interval=POLL_INTERVAL_S,
         disable_metrics=True,
         cache_directory=tempfile.mkdtemp(dir=os.path.dirname(os.environ["CHAOS_END_FILE"])),
@@ -128,6 +146,10 @@ class Poller:
         self.target = target
         source = (str(address), 0) if address else None
         self.connection = http.client.HTTPConnection(target.host, target.http_port, PATIENCE_S, source)
+        if target.authority:
+            self.connection = http.client.HTTPSConnection(
+                target.host, target.http_port, timeout=PATIENCE_S, source_address=source, context=TRUST
+            )
         self.headers = {"authorization": target.key}
         self.since_time = 0
 

@@ -1,12 +1,14 @@
-"""The sources of the scenario `spikes`: a loop, and visitors. Each can tell why it has not reached its limit.
+"""The sources of the scenario `spikes`: a loop, visitors and stalled clients. Each can tell why it has not reached its limit.
 
-As a program, this is a part of the visitors: spike_sources.py HOST PORT KEY FIRST_ADDRESS COUNT
+As a program, this is a part of a crowd: spike_sources.py visit|stall URL KEY FIRST_ADDRESS COUNT
 """
 
 import asyncio
 import json
+import os
 import re
 import resource
+import ssl
 import subprocess
 import sys
 from contextlib import ExitStack, closing, suppress
@@ -14,6 +16,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from subprocess import PIPE
 from typing import Any
+from urllib.parse import urlsplit
 
 from stop import MERIDIAN, start
 
@@ -24,6 +27,8 @@ VISIT_INTERVAL_S = 15
 VISITOR_PATIENCE_S = 5
 # Each takes a file descriptor.
 VISITORS_PER_PROCESS = 8_000
+
+STALLING_ADDRESSES = 8
 
 
 class Loop:
@@ -58,13 +63,15 @@ class Loop:
 class Visitors:
     """Browsers with an address each, which want more connections than the limit and keep them open."""
 
-    def __init__(self, stack: ExitStack, log: Path, host: str, port: int, key: str, address: IPv4Address, limit: int) -> None:
+    MODE = "visit"
+
+    def __init__(self, stack: ExitStack, log: Path, url: str, key: str, address: IPv4Address, limit: int) -> None:
         self.limit = limit
         self.count = self.beyond(limit)
         self.logs = []
         for first in range(0, self.count, VISITORS_PER_PROCESS):
-            self.logs.append(log.with_suffix(f".{first}"))
-            words = [host, port, key, address + first, min(VISITORS_PER_PROCESS, self.count - first)]
+            self.logs.append(log.with_suffix(f".{self.MODE}-{first}"))
+            words = [self.MODE, url, key, address + first, min(VISITORS_PER_PROCESS, self.count - first)]
             start(stack, sys.executable, Path(__file__).resolve(), *map(str, words), log=self.logs[-1])
 
     @staticmethod
@@ -84,14 +91,36 @@ class Visitors:
         return None if is_full else f"{holding} of {self.count} visitors held a connection, at a limit of {self.limit}"
 
 
-async def visit(host: str, port: int, key: str, first_address: IPv4Address, count: int) -> None:
+class Stalled(Visitors):
+    """Connections from a few addresses. They stop in a TLS handshake, a header or an upload, and return when they are closed."""
+
+    MODE = "stall"
+
+
+async def crowd(mode: str, url: str, key: str, first_address: IPv4Address, count: int) -> None:
     """Prints twice a second how many visitors have had their first try, and how many hold a connection."""
     request = f"GET /api/frontend HTTP/1.1\r\nhost: shop\r\nauthorization: {key}\r\n\r\n".encode()
     arrived, holding = set[int](), set[int]()
+    server = urlsplit(url)
+    trust = ssl.create_default_context(cafile=os.environ["MERIDIAN_CA"]) if server.scheme == "https" else None
+    upload = f"POST /v1/rgstr?k={key} HTTP/1.1\r\nhost: shop\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{{\r\n".encode()
+    beginnings = [(None, b"\x16" if trust else b""), (trust, request[:20]), (trust, upload)]
+
+    async def connect(number: int, tls: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        connecting = asyncio.open_connection(server.hostname, server.port, ssl=tls, local_addr=(str(first_address + number), 0))
+        return await asyncio.wait_for(connecting, VISITOR_PATIENCE_S)
+
+    async def stall(number: int) -> None:
+        tls, beginning = beginnings[number % len(beginnings)]
+        reader, writer = await connect(number % STALLING_ADDRESSES, tls)
+        with closing(writer):
+            writer.write(beginning)
+            arrived.add(number)
+            holding.add(number)
+            await reader.read()
 
     async def stay(number: int) -> None:
-        connecting = asyncio.open_connection(host, port, local_addr=(str(first_address + number), 0))
-        reader, writer = await asyncio.wait_for(connecting, VISITOR_PATIENCE_S)
+        reader, writer = await connect(number, trust)
         with closing(writer):
             while True:
                 writer.write(request)
@@ -105,14 +134,16 @@ async def visit(host: str, port: int, key: str, first_address: IPv4Address, coun
                     await asyncio.wait_for(reader.read(), VISIT_INTERVAL_S)
                     return
 
+    act, pause_s = (stall, 1) if mode == Stalled.MODE else (stay, VISITOR_PATIENCE_S)
+
     async def visitor(number: int) -> None:
         await asyncio.sleep(VISIT_INTERVAL_S * number / count)
         while True:
             with suppress(OSError, EOFError, asyncio.TimeoutError):
-                await stay(number)
+                await act(number)
             arrived.add(number)
             holding.discard(number)
-            await asyncio.sleep(VISITOR_PATIENCE_S)
+            await asyncio.sleep(pause_s)
 
     async def tell() -> None:
         while True:
@@ -125,4 +156,4 @@ async def visit(host: str, port: int, key: str, first_address: IPv4Address, coun
 if __name__ == "__main__":
     _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
-    asyncio.run(visit(sys.argv[1], int(sys.argv[2]), sys.argv[3], IPv4Address(sys.argv[4]), int(sys.argv[5])))
+    asyncio.run(crowd(sys.argv[1], sys.argv[2], sys.argv[3], IPv4Address(sys.argv[4]), int(sys.argv[5])))

@@ -22,12 +22,12 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 import stop_client
-from spike_clients import BLOCKED, PATIENCE_S, POLL_INTERVAL_S, REQUESTS_OF_A_START, SDKS, USER, Poller, Sdk, Target
-from spike_sources import Loop, Visitors
+from spike_clients import AUTHORITY, BLOCKED, PATIENCE_S, POLL_INTERVAL_S, REQUESTS_OF_A_START, SDKS, USER, Poller, Sdk, Target
+from spike_sources import Loop, Stalled, Visitors
 from stop import EDGE_PORT, MERIDIAN, await_ready, meridian, old_file, start, start_edge, until
 
 # Each spike stops one flag. The last one stays on.
-FLAGS = [f"flag-{number}" for number in range(8)]
+FLAGS = [f"flag-{number}" for number in range(9)]
 STOPS = 100
 STOP_WITHIN_S = 2
 # After its stop, a command waits about two seconds for the edge's count of clients.
@@ -149,7 +149,8 @@ class Run:
         for project in "shop", "pay", "web":
             meridian("project", "create", project)
         limits = {f"MERIDIAN_LIMITS__{name.upper()}": str(value) for name, value in self.limits.items()}
-        start_edge(self.stack, self.directory, **limits)
+        trust = {"MERIDIAN_UPSTREAM__CA_FILE": AUTHORITY} if AUTHORITY else {}
+        start_edge(self.stack, self.directory, **limits, **trust)
         for number, family in enumerate(SDKS, 1):
             key, agent_port = create_environment(f"shop/{family}", family), EDGE_PORT + 10 * number
             words = ["agent", "--cache-dir", f"agent-{number}", "--base-port", str(agent_port)]
@@ -260,7 +261,7 @@ class Run:
             for target, key in itertools.product(targets, keys):
                 first = self.addresses(addresses) if addresses else None
                 quota = self.limits[f"{limit}_per_s"] / len(keys)
-                loops.append(Loop(stack, f"http://{target.host}:{target.grpc_port}", key, quota, first, max(1, addresses)))
+                loops.append(Loop(stack, target.url(target.grpc_port), key, quota, first, max(1, addresses)))
             for pause_s in 0, ONSET_S:
                 time.sleep(pause_s)
                 for loop in loops:
@@ -285,23 +286,29 @@ class Run:
         # One address alone cannot use up the node's total.
         self.spike("a loop with a revoked key", victims, self.loops(servers, [other], "total", addresses=8))
 
-    def visitors(self, *places: str) -> None:
-        create_environment("web/live", "unleash")
-        public = meridian("key", "create", "web/live", "--public")
-        flags = [f"flag-{number}" for number in range(STOPS)]
-        node, key = self.at("node")[0], create_environment("pay/live", "statsig", flags)
-        # It has a stream. So has flagd's provider, but that is slow to check a document with this many flags.
-        backend = stop_client.statsig(stop_client.Address(node.host, str(node.grpc_port), str(node.http_port), key))
-        assert all(map(backend.is_on, flags)), "the backend has no flags, although there is no spike"
+    def crowds(self, kind: type[Visitors], places: Sequence[str]) -> Cause:
+        create_environment(f"web/{kind.MODE}", "unleash")
+        public = meridian("key", "create", f"web/{kind.MODE}", "--public")
         limit = self.limits.get("connections") or default_connections()
 
         def cause(stack: ExitStack) -> list[Visitors]:
             crowds = []
             for place in places:
                 server, first = self.at(place)[0], self.addresses(Visitors.beyond(limit))
-                crowds.append(Visitors(stack, self.directory / place, server.host, server.http_port, public, first, limit))
+                crowds.append(kind(stack, self.directory / place, server.url(server.http_port), public, first, limit))
             until(lambda: all(crowd.have_arrived() for crowd in crowds))
             return crowds
+
+        return cause
+
+    def visitors(self, *places: str) -> None:
+        flags = [f"flag-{number}" for number in range(STOPS)]
+        node, key = self.at("node")[0], create_environment("pay/live", "statsig", flags)
+        # It has a stream. So has flagd's provider, but that is slow to check a document with this many flags.
+        backend = stop_client.statsig(
+            stop_client.Address(node.host, str(node.grpc_port), str(node.http_port), key, node.authority)
+        )
+        assert all(map(backend.is_on, flags)), "the backend has no flags, although there is no spike"
 
         def stop_all() -> Outcomes:
             stops: list[str | None] = []
@@ -320,7 +327,7 @@ class Run:
                 list(operators.map(stop, flags))
             return {f"each of {STOPS} stops succeeds, and reaches an SDK within {STOP_WITHIN_S} s, beside visitors": stops}
 
-        self.spike("visitors", self.at(*places), cause, meanwhile=stop_all)
+        self.spike("visitors", self.at(*places), self.crowds(Visitors, places), meanwhile=stop_all)
 
     def play(self) -> None:
         self.set_up()
@@ -329,6 +336,7 @@ class Run:
             self.fleets()
             self.start_sdks()
             self.all_loops()
+            self.spike("stalled clients", self.at("node", "edge"), self.crowds(Stalled, ["node", "edge"]))
             self.visitors("node", "edge")
         else:
             self.start_sdks()

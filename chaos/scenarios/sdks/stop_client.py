@@ -23,6 +23,8 @@ class Address:
     grpc: str
     http: str
     key: str
+    # Only the client of Statsig uses it.
+    authority: str | None = None
 
 
 @dataclass
@@ -35,10 +37,11 @@ class Sdk:
 
 def statsig(address: Address) -> Sdk:
     module = import_module("statsig_python_core")
-    url = f"http://{address.host}:{address.grpc}"
+    url = f"{'https' if address.authority else 'http'}://{address.host}:{address.grpc}"
+    tls = {"authentication_mode": "tls", "ca_cert_path": address.authority} if address.authority else {}
     options = module.StatsigOptions(
         spec_adapter_configs=[
-            module.SpecAdapterConfig("network_grpc_websocket", specs_url=url, init_timeout_ms=START_TIMEOUT_MS)
+            module.SpecAdapterConfig("network_grpc_websocket", specs_url=url, init_timeout_ms=START_TIMEOUT_MS, **tls)
         ],
         init_timeout_ms=START_TIMEOUT_MS,
         # Stops its HTTP to Statsig, but not its gRPC.

@@ -5,6 +5,8 @@
 //! less than the newcomer's. Equal parties thus never displace each other, and the levels below a party gain it nothing.
 //! Of two equally heavy parties, one that has only public keys yields.
 //!
+//! A slot weighs 1 until it grows, so the same rule shares bytes.
+//!
 //! The caller knows the bound. Each call takes a few look-ups for each level, and the memory is that of the slots.
 
 use std::cmp::Reverse;
@@ -21,8 +23,15 @@ pub struct Slots<K, T> {
     parties: HashMap<Id, Party<K>>,
     /// By parent. The last party of a parent is its heaviest, and the oldest of those.
     ranking: BTreeSet<(Id, Weight, Reverse<Id>)>,
-    slots: BTreeMap<Slot, T>,
+    slots: BTreeMap<Slot, Entry<T>>,
+    total: usize,
     last_id: Id,
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    holder: T,
+    amount: usize,
 }
 
 /// Ordered by client, and then by age.
@@ -54,19 +63,24 @@ struct Weight {
 impl<K, T> Default for Slots<K, T> {
     fn default() -> Self {
         let (ids, parties) = Default::default();
-        Self { ids, parties, ranking: BTreeSet::new(), slots: BTreeMap::new(), last_id: ROOT }
+        Self { ids, parties, ranking: BTreeSet::new(), slots: BTreeMap::new(), total: 0, last_id: ROOT }
     }
 }
 
 impl<K: Hash + Eq + Clone, T> Slots<K, T> {
     /// The slot that a newcomer may take when the party `path[..full]` is at its bound. With `None` it must be refused.
     pub fn rival(&self, path: &[K], is_public: bool, full: usize) -> Option<Slot> {
+        self.rival_for(1, path, is_public, full)
+    }
+
+    /// Like [`Self::rival`], for a client that asks for `amount` more than it holds.
+    pub fn rival_for(&self, amount: usize, path: &[K], is_public: bool, full: usize) -> Option<Slot> {
         let mut parent = self.find(&path[..full])?;
         for name in &path[full..] {
             let own = self.ids.get(&(parent, name.clone()));
             let weight = own.map_or_else(Weight::default, |own| self.parties[own].weight);
             let (heaviest, rival_weight) = self.heaviest_in(parent)?;
-            if rival_weight.yields_to(weight.plus(is_public)) {
+            if rival_weight.yields_to(weight.plus(amount, is_public)) {
                 return self.first_to_go(heaviest);
             }
             parent = *own?;
@@ -79,10 +93,10 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
         self.first_to_go(self.find(party)?)
     }
 
-    /// The slots of a party. The empty path stands for all parties.
+    /// The weight of a party's slots. The empty path stands for all parties.
     pub fn held(&self, party: &[K]) -> usize {
         match self.find(party) {
-            Some(ROOT) => self.slots.len(),
+            Some(ROOT) => self.total,
             Some(id) => self.parties[&id].weight.held,
             None => 0,
         }
@@ -106,21 +120,31 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
                 self.last_id
             });
         }
-        self.reweigh(client, |weight| weight.plus(is_public));
+        self.reweigh(client, |weight| weight.plus(1, is_public));
+        self.total += 1;
         self.last_id += 1;
         let slot = Slot { client, id: self.last_id, is_public };
-        self.slots.insert(slot, holder);
+        self.slots.insert(slot, Entry { holder, amount: 1 });
         slot
     }
 
+    /// Does nothing if the slot is removed already.
+    pub fn grow(&mut self, slot: Slot, amount: usize) {
+        let Some(entry) = self.slots.get_mut(&slot) else { return };
+        entry.amount += amount;
+        self.total += amount;
+        self.reweigh(slot.client, |weight| weight.plus(amount, slot.is_public));
+    }
+
     pub fn get(&self, slot: Slot) -> Option<&T> {
-        self.slots.get(&slot)
+        self.slots.get(&slot).map(|entry| &entry.holder)
     }
 
     /// `None` if the slot is removed already.
     pub fn remove(&mut self, slot: Slot) -> Option<T> {
-        let holder = self.slots.remove(&slot)?;
-        self.reweigh(slot.client, |weight| weight.minus(slot.is_public));
+        let Entry { holder, amount } = self.slots.remove(&slot)?;
+        self.total -= amount;
+        self.reweigh(slot.client, |weight| weight.minus(amount, slot.is_public));
         Some(holder)
     }
 
@@ -159,12 +183,12 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
 }
 
 impl Weight {
-    fn plus(self, is_public: bool) -> Self {
-        Self { held: self.held + 1, public: self.public + usize::from(is_public) }
+    fn plus(self, amount: usize, is_public: bool) -> Self {
+        Self { held: self.held + amount, public: self.public + amount * usize::from(is_public) }
     }
 
-    fn minus(self, is_public: bool) -> Self {
-        Self { held: self.held - 1, public: self.public - usize::from(is_public) }
+    fn minus(self, amount: usize, is_public: bool) -> Self {
+        Self { held: self.held - amount, public: self.public - amount * usize::from(is_public) }
     }
 
     /// `newcomer` includes the slot that it asks for.

@@ -3,6 +3,7 @@
 //! Only a sign-in calls an issuer. An operator token is checked without one, so an issuer that is down keeps
 //! nothing but new sign-ins from working.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,13 +77,14 @@ impl Identities {
         &self,
         directory: &Directory,
         request: &SignInRequest,
+        from: Option<SocketAddr>,
     ) -> Result<Identity, IdentityError> {
         let tokens = match &request.code {
-            Some(code) => self.redeem(directory, request, code).await?,
+            Some(code) => self.redeem(directory, request, from, code).await?,
             None => user_info::passed_tokens(request)?,
         };
         let mut identity = self.issuers.verify(directory, &tokens.id_token).await?;
-        self.add_user_info(directory, request, tokens.access_token, &mut identity).await?;
+        self.add_user_info(directory, request, from, tokens.access_token, &mut identity).await?;
         Ok(identity)
     }
 }

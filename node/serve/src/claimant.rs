@@ -21,6 +21,7 @@ pub(crate) enum Party {
     Environment(Name),
     Credential(KeyId),
     Address(Peer),
+    Port(u16),
 }
 
 impl Claimant<'_> {

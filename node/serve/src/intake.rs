@@ -4,33 +4,45 @@
 //! after a few attempts, so every refusal is counted.
 //!
 //! Events do not slow down reads, because they have their own budgets and charge no read quota. Visitors do not slow
-//! down the events of servers, because each kind has a lane. One project gets half of a lane's budget at most.
+//! down the events of servers, because each kind has a lane.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_model::{EnvironmentRef, Name};
-use meridian_proto::relay::SendEventsRequest;
-use meridian_ratelimit::{ByteBudget, LimitError, RetryAfter, budget};
+use meridian_replication::Handle;
 use meridian_replication::platform::offload;
-use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
+use crate::claimant::Claimant;
 use crate::events::batch::{BatchError, parts};
 use crate::events::forward::{NoRoom, Outbox};
 use crate::events::relay::Relays;
 use crate::events::upstream::{self, Upstream};
 use crate::events::{Events, Received, Sender};
 use crate::render::coding::Coding;
+use crate::room::{Claim, Client, Crowded, Room};
 use crate::uptake::Uptake;
+use crate::workers::{Turn, Workers};
 
-/// A lane's budget for bodies that are being received or wait to be parsed, in its largest bodies.
-const BUDGET_BODIES: u64 = 4;
+/// Each lane's room for bodies that arrive or wait to be parsed. It fits thousands of usual batches, and at least seven
+/// of the largest.
+const SERVERS_BYTES: usize = 64 << 20;
+const VISITORS_BYTES: usize = 32 << 20;
 
+/// For each lane. A project gets one of them, which leaves the other cores to config reads.
+const PARSERS: usize = 2;
 const MAX_QUEUED_BATCHES: usize = 1_000;
 
-/// The drain rate of the queue until one is measured.
-const ASSUMED_BYTES_PER_S: u64 = 10 << 20;
+/// An SDK has given its attempt up by then.
+const PARSER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A member's claim has room for the publishes of this time.
+const YIELD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Intake {
     servers: Lane,
@@ -46,9 +58,8 @@ pub struct Intake {
 }
 
 struct Lane {
-    budget: ByteBudget<Name>,
-    /// One parser leaves the other cores to config reads.
-    parser: Arc<Semaphore>,
+    room: Room,
+    parsers: Workers,
 }
 
 /// The spools of this process.
@@ -69,7 +80,7 @@ pub struct Upload {
     pub(crate) sender: Sender,
     /// Whether an edge has counted its events already.
     pub(crate) is_counted: bool,
-    pub(crate) room: budget::Held<Name>,
+    pub(crate) room: Claim,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +91,8 @@ pub enum IntakeError {
     Interrupted,
     #[error(transparent)]
     NoRoom(#[from] NoRoom),
+    #[error(transparent)]
+    Crowded(#[from] Crowded),
     #[error("the upstream has not taken the batch: {0}")]
     Upstream(Box<meridian_client::Error>),
 }
@@ -89,7 +102,7 @@ impl IntakeError {
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Batch(_) => true,
-            Self::Interrupted | Self::NoRoom(_) => false,
+            Self::Interrupted | Self::NoRoom(_) | Self::Crowded(_) => false,
             Self::Upstream(error) => upstream::is_permanent(error),
         }
     }
@@ -104,12 +117,32 @@ impl From<IntakeError> for tonic::Status {
 
 impl Lane {
     fn new(sender: Sender) -> Self {
-        let options = budget::Options {
-            bytes: BUDGET_BODIES * sender.max_body_bytes() as u64,
-            waiting: MAX_QUEUED_BATCHES,
-            assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
+        let bytes = match sender {
+            Sender::Server => SERVERS_BYTES,
+            Sender::Visitor => VISITORS_BYTES,
         };
-        Self { budget: ByteBudget::new(options, RetryAfter::default()), parser: Arc::new(Semaphore::new(1)) }
+        Self { room: Room::new(bytes), parsers: Workers::new(PARSERS, MAX_QUEUED_BATCHES) }
+    }
+}
+
+impl Outboxes {
+    /// Keeps a member's spools out of the disk space that its publishes need, until the node stops.
+    pub fn yield_to_publishes(
+        &self,
+        member: Handle,
+        stopping: CancellationToken,
+    ) -> impl Future<Output = Result<(), Infallible>> + Send + use<> {
+        let outboxes: Arc<[Outbox]> = self.sink.iter().chain(self.vendors.values()).cloned().collect();
+        async move {
+            let mut ticks = crate::ticks(YIELD_INTERVAL);
+            while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+                let Some(claim) = member.disk_claim() else { continue };
+                let outboxes = outboxes.clone();
+                let yielding = offload(move || outboxes.iter().for_each(|outbox| outbox.yield_to(claim)));
+                stopping.run_until_cancelled(yielding).await;
+            }
+            Ok(())
+        }
     }
 }
 
@@ -133,14 +166,20 @@ impl Intake {
         }
     }
 
-    /// Waits for room for a body that has yet to be read.
-    pub(crate) async fn reserve(
+    /// The claim that reads a batch's body.
+    pub(crate) fn reserve(&self, claimant: Claimant<'_>, from: Option<SocketAddr>, sender: Sender) -> Claim {
+        self.lane(sender).room.claim(Client::new(claimant, from), CancellationToken::new())
+    }
+
+    /// Waits until a body may be unpacked.
+    pub(crate) async fn turn(
         &self,
         project: &Name,
         sender: Sender,
-        bytes: u64,
-    ) -> Result<budget::Held<Name>, LimitError> {
-        self.lane(sender).budget.hold(project, bytes).await
+        room: &Claim,
+    ) -> Result<Turn, IntakeError> {
+        let turn = self.lane(sender).parsers.turn_of(project, room.client(), PARSER_TIMEOUT);
+        Ok(room.unless_displaced(turn).await?.ok_or(Crowded)?)
     }
 
     /// Returns whether a sink or a vendor will get the events. An edge with a place of its own passes nothing up.
@@ -151,18 +190,21 @@ impl Intake {
         if let Some(upstream) =
             self.upstream.as_ref().filter(|it| outboxes.is_empty() && it.may_have_place(&at))
         {
-            upload.is_counted |= upstream.counts_events();
+            // An edge counts its events itself.
+            upload.is_counted |= upstream.is_of_agent();
             match &all.upstream {
                 Some(spool) => outboxes.push(spool.clone()),
                 None => {
-                    let batch = SendEventsRequest {
-                        body: upload.body.clone(),
-                        coding: upload.coding.name().to_owned(),
-                        session_id: upload.session_id.clone(),
-                        is_of_public_key: upload.sender == Sender::Visitor,
-                    };
-                    let request = upstream::request(&at, batch);
-                    is_passed = upstream.pass(&at, request).await.map_err(IntakeError::Upstream)?;
+                    let Upload { body, coding, session_id, sender, room, .. } = &upload;
+                    let request =
+                        upstream::request(&at, *sender, body.clone(), *coding, session_id.as_deref());
+                    let passed = room.unless_displaced(upstream.pass(&at, request)).await?;
+                    if passed.as_ref().is_err_and(|error| upstream::is_permanent(error)) {
+                        // The reader finds the same fault here, so that the client gets the answer of a node.
+                        self.read(at, Upload { is_counted: true, ..upload }, Vec::new(), true).await?;
+                        return passed.map_err(IntakeError::Upstream);
+                    }
+                    is_passed = passed.map_err(IntakeError::Upstream)?;
                 }
             }
         }
@@ -182,13 +224,12 @@ impl Intake {
         is_passed: bool,
     ) -> Result<(), IntakeError> {
         let Upload { body, coding, session_id, sender, is_counted, room } = upload;
-        let turn =
-            self.lane(sender).parser.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let turn = self.turn(&at.project, sender, &room).await?;
         let events = self.events.clone();
         let uptake = self.uptake.clone();
-        let read = offload(move || {
+        let read = turn.run(move || {
             // Held here, because the work continues if the client disconnects.
-            let _held = (turn, room);
+            let _room = room;
             let mut malformed = 0;
             let dropped = parts::for_each(&body, coding, sender.max_unpacked_bytes(), |batch, json| {
                 let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
@@ -210,6 +251,6 @@ impl Intake {
             }
             Ok(())
         });
-        read.await.map_err(|_| IntakeError::Interrupted)?
+        read.await.ok_or(IntakeError::Interrupted)?
     }
 }

@@ -23,6 +23,8 @@
 //! | [`auth`] | SDK keys and operator tokens |
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
+//! | [`room`] | the bytes and places that clients hold, shared fairly |
+//! | [`trial`] | small rooms and planted bugs, for a generated test |
 //! | `claimant` | the parties that share streams and connections |
 //! | [`lifecycle`] | serving state and health |
 //! | [`objects`] | indexes of documents, and kept answers about their objects |
@@ -56,9 +58,11 @@ pub mod protocols;
 pub mod reads;
 pub mod render;
 pub mod reviews;
+pub mod room;
 pub mod shares;
 pub mod tls;
 pub mod traffic;
+pub mod trial;
 pub mod uptake;
 mod when_woken;
 mod workers;

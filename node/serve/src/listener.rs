@@ -7,10 +7,11 @@
 //! | PROXY header | required from named proxies, refused from others | closed |
 //! | network filter | allowed and denied networks, also after a reload | closed; 403 behind an HTTP proxy |
 //! | lobby | `limits.connections`, `limits.connections_per_peer`, file descriptors | an older connection without a slot is closed |
-//! | TLS handshake | timeout, concurrent handshakes | closed |
+//! | TLS handshake, in the lobby | timeout; the authority of a client certificate, also after a reload | closed |
 //! | first request | timeout, header size | closed |
 //! | slot, for a valid credential | the same limits, less the lobby | no stream; closed after the response |
 //! | further requests | concurrent streams, resets, control frames, header size | closed |
+//! | request bodies | minimum throughput; as many slow ones as connections | one of the heaviest address fails |
 //! | responses | minimum throughput | stream reset; closed if it was the last stream |
 //! | next request | node in service and not letting go, connection age, idle timeout | client is told to reconnect |
 //!
@@ -42,8 +43,8 @@ mod connection;
 mod connection_limits;
 mod connection_state;
 mod door;
+pub(crate) mod duplex;
 mod forwarded;
-mod handshakes;
 mod metrics;
 mod proxy_protocol;
 mod request;
@@ -53,7 +54,7 @@ mod turns;
 
 pub use bind::bind;
 pub use connection_limits::ConnectionLimits;
-pub(crate) use connection_limits::{hold, proxied_clients, show};
+pub(crate) use connection_limits::{eviction, hold, is_lost, proxied_clients, show};
 pub use metrics::{Counts, Metrics, Reason};
 
 use door::Source;
@@ -68,7 +69,7 @@ pub struct Options {
     pub places: ConnectionLimits,
     /// `None` for plaintext.
     pub tls: Option<ServerTls>,
-    /// Includes the wait for a handshake permit. A PROXY header has the same time before that.
+    /// A PROXY header has the same time before the handshake.
     pub handshake_timeout: Duration,
     /// Time from the handshake to the end of the first header. Also the grace for a body.
     pub header_timeout: Duration,

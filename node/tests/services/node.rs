@@ -69,7 +69,7 @@ impl Node {
     }
 
     pub(crate) async fn limited(limits: &Limits) -> Self {
-        let node = Self::with(1, &[OPERATOR], limits).await;
+        let node = Self::with(1, &[OPERATOR], limits, &[]).await;
         node.is_ready().await;
         node.add_tenant("shop", KEY).await;
         node
@@ -77,10 +77,15 @@ impl Node {
 
     /// Starts one of `founders` nodes. The others never start.
     pub(crate) async fn of_cluster(founders: u16, operators: &[&str]) -> Self {
-        Self::with(founders, operators, &limits()).await
+        Self::with(founders, operators, &limits(), &[]).await
     }
 
-    async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {
+    pub(crate) async fn with(
+        founders: u16,
+        operators: &[&str],
+        limits: &Limits,
+        settings: &[(&str, &str)],
+    ) -> Self {
         set_clock();
         let data_dir = tempfile::tempdir().unwrap();
         let bound = Listeners::bind(&FREE_PORTS).unwrap();
@@ -89,7 +94,7 @@ impl Node {
         let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let others = (2..=founders).map(|id| founder(id.into(), "here", nowhere(id), nowhere(id + 100)));
         let all = own + &others.collect::<String>();
-        let mut config = configuration(data_dir.path(), 1, "here", &all, Timers::NO_ELECTIONS, &[]);
+        let mut config = configuration(data_dir.path(), 1, "here", &all, Timers::NO_ELECTIONS, settings);
         config.operator_token_hashes = operators.iter().map(|token| Sha256::digest(token).into()).collect();
         config.limits = limits.clone();
 

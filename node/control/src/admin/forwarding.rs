@@ -19,6 +19,7 @@ use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::call::TIMEOUT_HEADER;
 use meridian_serve::grpc::middleware::{GrpcService, Middleware};
 use meridian_serve::grpc::{MAX_SDK_REQUEST_BYTES, PREFIX_BYTES};
+use meridian_serve::room::{Client, Room};
 use meridian_serve::shares::{Holder, Share, Shares, holders};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::body::Body;
@@ -45,13 +46,14 @@ const COMPRESSED_CALLS: [&str; 2] = ["/Publish", "/Write"];
 pub(super) struct Forwarding {
     admin: Admin,
     under_way: Shares<Account>,
+    sign_ins: Room,
 }
 
 /// Readers never take room from changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Account {
-    Commands { may_change: bool, holder: Holder },
-    SignIns,
+struct Account {
+    may_change: bool,
+    holder: Holder,
 }
 
 impl Middleware for Forwarding {
@@ -83,13 +85,20 @@ impl Middleware for Forwarding {
         };
         // Not a refusal as busy, because the client would avoid this node for up to a second. The death of a leader fills
         // the places, and this node may be the next leader.
-        let _place =
-            self.take_place(&head).ok_or_else(|| unsent("it forwards too many, so send fewer at once"))?;
-        let sent = timeout_at(deadline, self.forward(&leader, head, message, deadline)).await;
+        let too_many = || unsent("it forwards too many, so send fewer at once");
+        let forward = |head| timeout_at(deadline, self.forward(&leader, head, message, deadline));
         let unknown = |why: String| {
             Status::deadline_exceeded(format!(
                 "this node has forwarded the command to {leader}, and its outcome is unknown: {why}"
             ))
+        };
+        let sent = if let Some(operator) = head.extensions.get::<Operator>() {
+            let _place = self.take_place(operator).ok_or_else(too_many)?;
+            forward(head).await
+        } else {
+            let client = Client::stranger(auth::origin(&head.extensions));
+            let place = self.sign_ins.enter(client).map_err(|_| too_many())?;
+            place.unless_displaced(forward(head)).await.map_err(|crowded| unknown(crowded.to_string()))?
         };
         match sent {
             Ok(Ok(response)) => Ok(response),
@@ -102,19 +111,13 @@ impl Middleware for Forwarding {
 
 impl Forwarding {
     pub(super) fn new(admin: Admin) -> Self {
-        Self { admin, under_way: Shares::default() }
+        Self { admin, under_way: Shares::default(), sign_ins: Room::new(MAX_SIGN_INS) }
     }
 
-    fn take_place(&self, head: &Parts) -> Option<Share<Account>> {
-        let limits = match head.extensions.get::<Operator>() {
-            None => vec![(Account::SignIns, MAX_SIGN_INS)],
-            Some(operator) => {
-                let may_change = operator.token().role.includes(Role::Publisher);
-                let account = |(holder, limit)| (Account::Commands { may_change, holder }, limit);
-                holders(operator, MAX_CALLS).map(account).collect()
-            }
-        };
-        self.under_way.take(1, limits).ok()
+    fn take_place(&self, operator: &Operator) -> Option<Share<Account>> {
+        let may_change = operator.token().role.includes(Role::Publisher);
+        let account = |(holder, limit)| (Account { may_change, holder }, limit);
+        self.under_way.take(1, holders(operator, MAX_CALLS).map(account).collect()).ok()
     }
 
     /// Only after [`Error::MaybeDone`] may the call have had an effect.

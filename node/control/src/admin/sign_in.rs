@@ -84,7 +84,7 @@ impl Admin {
         check_working_leader(handle).map_err(|error| status::propose(&error, id))?;
 
         let view = self.public_view()?;
-        let identity = self.shared.identities.identify(&view.directory, &request).await;
+        let identity = self.shared.identities.identify(&view.directory, &request, addresses.seen).await;
         let identity = identity.inspect_err(|error| {
             if matches!(error, IdentityError::Refused(_) | IdentityError::Unredeemed(_)) {
                 auth.denials().note(Reason::Unknown, addresses.seen, Some(error));

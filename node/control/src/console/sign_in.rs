@@ -157,14 +157,15 @@ impl Console {
 
     async fn exchange(&self, mut request: SignInRequest, from: &Extensions) -> Result<(), Status> {
         let admin = &self.0.admin;
+        let addresses = Addresses::of(&HeaderMap::new(), from);
         if check_working_leader(admin.handle()).is_ok() {
-            let addresses = Addresses::of(&HeaderMap::new(), from);
             return patiently(|| admin.exchange(request.clone(), addresses)).await.map(drop);
         }
         let view = admin.public_view()?;
         if let Some(code) = request.code.take_if(|_| view.directory.state_version() < CODES_STATE_VERSION) {
-            let redeem =
-                || async { Ok(admin.shared.identities.redeem(&view.directory, &request, &code).await?) };
+            let redeem = || async {
+                Ok(admin.shared.identities.redeem(&view.directory, &request, addresses.seen, &code).await?)
+            };
             let tokens = patiently(redeem).await?;
             request.needs = 0;
             request.identity_token = tokens.id_token;

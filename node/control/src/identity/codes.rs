@@ -1,5 +1,7 @@
 //! Redeems the code that a person's browser brings back from an issuer.
 
+use std::net::SocketAddr;
+
 use meridian_api::provider::code_flow::{ReturnError, console_redirect_uri, loopback_redirect_uri};
 use meridian_api::provider::{ProviderError, Tokens};
 use meridian_client::Secret;
@@ -17,6 +19,7 @@ impl Identities {
         &self,
         directory: &Directory,
         request: &SignInRequest,
+        from: Option<SocketAddr>,
         code: &AuthorizationCode,
     ) -> Result<Tokens, IdentityError> {
         let other_attempt = || IdentityError::Unredeemed(ReturnError::OtherAttempt.to_string());
@@ -32,7 +35,7 @@ impl Identities {
             let secret = secret.as_ref().map(Secret::expose);
             published.provider.redeem(&published.metadata, &client_id, secret, &sent).await
         };
-        let tokens = self.redemptions.once(request, call).await.map_err(|error| match error {
+        let tokens = self.redemptions.once(request, from, call).await.map_err(|error| match error {
             IdentityError::Provider(error) => explain(&error, &name, has_secret),
             other => other,
         })?;

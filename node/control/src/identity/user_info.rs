@@ -1,5 +1,6 @@
 //! Asks an issuer's user-info endpoint for the claims that a person's identity token lacks.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -32,6 +33,7 @@ impl Identities {
         &self,
         directory: &Directory,
         request: &SignInRequest,
+        from: Option<SocketAddr>,
         access_token: Option<String>,
         identity: &mut Identity,
     ) -> Result<(), IdentityError> {
@@ -50,7 +52,7 @@ impl Identities {
             let answer = timeout(TIMEOUT, published.provider.get(&url, Some(&access_token))).await;
             answer.map_err(|_| ProviderError::unusable(&url, "it takes too long"))?
         };
-        let why = match self.user_infos.once(request, call).await {
+        let why = match self.user_infos.once(request, from, call).await {
             Ok(user_info) if user_info.text("sub") == Some(&identity.subject) => {
                 identity.claims.complete(user_info);
                 return Ok(());

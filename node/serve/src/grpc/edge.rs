@@ -21,7 +21,6 @@ use meridian_proto::{formats, reason};
 use meridian_replication::Replica;
 use meridian_replication::edge::{Patcher, Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
-use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
 use super::{Backend, CallKind, lookup, status};
@@ -63,6 +62,9 @@ impl RelayService for EdgeService {
         }
         let open = self.access.streams.claim(Claimant::Token(operator.id()), auth::origin(&extensions))?;
         telemetry::set_project(&extensions, None).await;
+        // An edge that cannot read the stream never gets as far as a proof.
+        let address = || auth::origin(&extensions).map(|at| at.ip().to_string()).unwrap_or_default();
+        catalog.edge_versions().report(state_version(metadata.as_ref()), address);
         let scope = Scope { region, projects: operator.token().projects.clone() };
         let replica = &self.access.replica;
         let patcher = takes_patch(metadata.as_ref()).then(|| patcher(self.access.renderings.clone()));
@@ -70,7 +72,7 @@ impl RelayService for EdgeService {
             Sender::new(replica.clone(), replica.cluster_id(), scope, digests(&request.held)?, patcher);
         let stream = EdgeStream {
             sender,
-            state_version: state_version(&metadata),
+            state_version: state_version(metadata.as_ref()),
             access: self.access.clone(),
             token: *operator.hash(),
             stream_deadline: self.access.health.service().stream_deadline(),
@@ -89,7 +91,7 @@ impl RelayService for EdgeService {
         self.access.ready()?;
         let replica = &self.access.replica;
         let address = || auth::origin(request.extensions()).map(|at| at.ip().to_string()).unwrap_or_default();
-        replica.catalog().edge_versions().report(state_version(request.metadata()), address);
+        replica.catalog().edge_versions().report(state_version(request.metadata().as_ref()), address);
         Ok(Response::new(proof(&**replica, request.get_ref().confirm).await?))
     }
 
@@ -109,7 +111,8 @@ impl RelayService for EdgeService {
         request: Request<PassEventsRequest>,
     ) -> Result<Response<PassEventsResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let scope = &authorize(&self.access, &extensions)?.token().projects;
+        let edge = authorize(&self.access, &extensions)?;
+        let scope = &edge.token().projects;
         let at = lookup::environment_name(&request.project, &request.environment)?;
         if !scope.is_empty() && !scope.contains(&at.project) {
             return Err(Status::permission_denied(format!("this edge's token is not for {}", at.project)));
@@ -118,8 +121,9 @@ impl RelayService for EdgeService {
         let PassEventsRequest { body, coding, session_id, .. } = request;
         let coding = Coding::named(&coding).map_err(IntakeError::from)?;
         let intake = &self.access.intake;
-        let room =
-            intake.reserve(&at.project, sender, body.len().min(sender.max_body_bytes()) as u64).await?;
+        // The batch counts for its project, because an edge passes on those of all projects.
+        let mut room = intake.reserve(Claimant::Server(&at, edge.id()), auth::origin(&extensions), sender);
+        room.grow(body.len()).map_err(IntakeError::from)?;
         let is_kept =
             intake.take(at, Upload { body, coding, session_id, sender, is_counted: true, room }).await?;
         Ok(Response::new(PassEventsResponse { is_kept }))
@@ -208,8 +212,8 @@ pub(super) fn takes_patch(headers: &HeaderMap) -> bool {
     headers.get(formats::TAKES_PATCH_METADATA).is_some_and(|value| value == "true")
 }
 
-fn state_version(metadata: &MetadataMap) -> u32 {
-    metadata.get(formats::STATE_METADATA).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1)
+pub(super) fn state_version(headers: &HeaderMap) -> u32 {
+    headers.get(formats::STATE_METADATA).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1)
 }
 
 fn sender_status(error: &SendError) -> Status {

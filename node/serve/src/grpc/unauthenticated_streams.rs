@@ -3,6 +3,7 @@
 //! Neither the stream limits per key nor the rate limits bound their number, so each address has a share and
 //! each stream an age. The unary health check is exempt.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,13 +11,13 @@ use axum::http::HeaderMap;
 use futures::{FutureExt as _, StreamExt as _};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyStream, StreamBody};
-use meridian_ratelimit::{Limit, Peer, grpc};
+use meridian_ratelimit::{Limit, grpc};
 use tonic::Status;
 use tonic::body::Body;
 
 use crate::reads::access::AccessError;
 use crate::reads::streams::{StreamBound, Streams};
-use crate::shares::{Share, Shares};
+use crate::room::{Claim, Client, Room};
 
 /// Per node. Each takes a few kilobytes.
 const MAX_STREAMS: usize = 8_192;
@@ -24,21 +25,16 @@ const MAX_STREAMS: usize = 8_192;
 /// A client needs one, but many clients may share the address of a proxy.
 const MAX_STREAMS_PER_PEER: usize = 256;
 
-/// The last streams of a node are for addresses that have few, so that a few dozen cannot take all.
-const RESERVED_STREAMS: usize = 1_024;
-const MAX_STREAMS_WHEN_CROWDED: usize = 8;
-
 const PUBLIC_PREFIX: &str = "/grpc.";
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 pub(super) const WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 pub(super) struct UnauthenticatedStreams {
-    /// By address. `None` counts all.
-    open: Shares<Option<Peer>>,
+    open: Room,
     streams: Arc<Streams>,
 }
 
-pub(super) struct Permit(Share<Option<Peer>>);
+pub(super) struct Permit(Claim);
 
 /// gRPC clients take any other status of a health watch for an unhealthy node. After this one they go on
 /// without health checks.
@@ -48,18 +44,17 @@ pub(super) fn refused_watch() -> Status {
 
 impl UnauthenticatedStreams {
     pub(super) fn new(streams: Arc<Streams>) -> Self {
-        Self { open: Shares::default(), streams }
+        Self { open: Room::new(MAX_STREAMS), streams }
     }
 
     /// `None` if the method at `path` needs no permit.
-    pub(super) fn permit(&self, path: &str, peer: Peer) -> Result<Option<Permit>, Status> {
+    pub(super) fn permit(&self, path: &str, from: SocketAddr) -> Result<Option<Permit>, Status> {
         if !path.starts_with(PUBLIC_PREFIX) || path == CHECK {
             return Ok(None);
         }
-        let take = |of_node, of_peer| self.open.take(1, vec![(None, of_node), (Some(peer), of_peer)]);
-        let share = take(MAX_STREAMS - RESERVED_STREAMS, MAX_STREAMS_PER_PEER)
-            .or_else(|_| take(MAX_STREAMS, MAX_STREAMS_WHEN_CROWDED));
-        share.map(|share| Some(Permit(share))).map_err(|_| {
+        let place = self.open.enter(Client::stranger(Some(from))).ok();
+        let place = place.filter(|place| self.open.held_by(place.client()) <= MAX_STREAMS_PER_PEER);
+        place.map(|place| Some(Permit(place))).ok_or_else(|| {
             let retry_after = self.streams.refuse(StreamBound::Strangers, Limit::Streams).retry_after;
             match path {
                 WATCH => refused_watch(),
@@ -73,19 +68,19 @@ impl UnauthenticatedStreams {
 }
 
 impl Permit {
-    /// Keeps the permit while the response lasts, and ends the response after `age`. tonic yields whole
-    /// messages, so this truncates none.
+    /// Keeps the permit while the response lasts, and ends the response after `age` or when it is displaced.
+    /// tonic yields whole messages, so this truncates none.
     pub(super) fn hold(self, response: Body, age: Duration) -> Body {
         if response.is_end_stream() {
             return response;
         }
-        let aged = async move {
-            drop(self.0);
+        let end = async move { self.0.unless_displaced(tokio::time::sleep(age)).await };
+        let aged = async {
             let mut trailers = HeaderMap::new();
             Status::from(AccessError::Aged).add_header(&mut trailers).map(|()| Frame::trailers(trailers))
         };
         // A response that ends earlier has its own trailers, after which it is not polled.
-        let frames = BodyStream::new(response).take_until(tokio::time::sleep(age));
+        let frames = BodyStream::new(response).take_until(end);
         Body::new(StreamBody::new(frames.chain(aged.into_stream())))
     }
 }
@@ -93,8 +88,6 @@ impl Permit {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::net::IpAddr;
-
     use prometheus_client::registry::Registry;
     use tonic::Code;
 
@@ -107,20 +100,17 @@ mod tests {
         const REFLECT: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
         let streams = Streams::register(Admission::new(&Limits::default()), &mut Registry::default());
         let unauthenticated = UnauthenticatedStreams::new(streams);
-        let open = |path, host| unauthenticated.permit(path, IpAddr::from([192, 0, 2, host]).into());
+        let open = |path, host| unauthenticated.permit(path, SocketAddr::from(([192, 0, 2, host], 1)));
         let all_of = |host| Vec::from_iter(std::iter::from_fn(|| open(WATCH, host).ok()?));
-        let mut held: Vec<_> = (0..200).map(all_of).collect();
-        assert_eq!(
-            [0, 100, 199].map(|host: usize| held[host].len()),
-            [MAX_STREAMS_PER_PEER, MAX_STREAMS_WHEN_CROWDED, 0]
-        );
-        assert_eq!(held.iter().flatten().count(), MAX_STREAMS);
-        assert_eq!(open(WATCH, 200).err().unwrap().code(), Code::Unimplemented);
-        assert_eq!(open(REFLECT, 200).err().unwrap().code(), Code::ResourceExhausted);
+        let mut held: Vec<_> = (0..32).map(all_of).collect();
+        assert!(held.iter().all(|of_peer| of_peer.len() == MAX_STREAMS_PER_PEER));
+        assert_eq!(open(WATCH, 0).err().unwrap().code(), Code::Unimplemented);
+        assert_eq!(open(REFLECT, 0).err().unwrap().code(), Code::ResourceExhausted);
         for path in [CHECK, "/meridian.config.v1.ConfigService/WatchConfig"] {
             assert!(open(path, 0).unwrap().is_none(), "{path}");
         }
         held[0].pop();
-        assert!(open(REFLECT, 200).unwrap().is_some());
+        held[0].extend(open(REFLECT, 0).unwrap());
+        assert_eq!(all_of(200).len(), MAX_STREAMS / 33, "a newcomer gets its share of a full node");
     }
 }

@@ -23,6 +23,7 @@ use crate::auth::{self, Reason};
 use crate::reads::access::{Access, Reader};
 use crate::reads::evaluations::EvaluationError;
 use crate::render::coding::Coding;
+use crate::room::Client;
 
 /// As much as the headers of a request may have, so a context in a URL has the same bound.
 pub(crate) const MAX_CONTEXT_BYTES: usize = 16 << 10;
@@ -123,8 +124,9 @@ pub(crate) async fn respond(
     };
     let evaluations = &call.context.access.evaluations;
     let project = &reader.environment.project;
-    let answer = Box::pin(evaluations.in_turn(project, work)).await??;
-    let json = answer.json.map(|json| evaluations.metered(project, json)).transpose()?;
+    let client = Client::new(reader.claimant(), call.from);
+    let answer = Box::pin(evaluations.in_turn(project, &client, work)).await??;
+    let json = answer.json.map(|json| evaluations.metered(client, json)).transpose()?;
     Ok(EvaluationResponse { json, ..answer }.into_response())
 }
 

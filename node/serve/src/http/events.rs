@@ -1,4 +1,5 @@
 //! Event ingestion: `POST /v1/log_event` for Statsig's server SDKs, and `POST /v1/rgstr` for its client SDKs.
+//! `statsig-js` sends its beacons to `/v1/rgstr_b`.
 //!
 //! A batch that [`crate::intake`] takes is answered with 202. Oversized, malformed and excess batches are refused and
 //! counted. A malformed or oversized event is dropped alone.
@@ -14,8 +15,6 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_ratelimit::request::Purpose;
 use serde_json::json;
 
@@ -28,6 +27,7 @@ use crate::events::{Metrics, Sender};
 use crate::intake::{IntakeError, Upload};
 use crate::reads::access::{Access, Reader};
 use crate::render::coding::Coding;
+use crate::room::ReadError;
 
 const API_KEY: &str = "statsig-api-key";
 
@@ -53,7 +53,7 @@ pub fn router(access: Arc<Access>, metrics: Metrics) -> Router {
 
 pub fn routes() -> Router<Receiver> {
     let events = || post(answer).fallback(only_post);
-    Router::new().route("/v1/log_event", events()).route("/v1/rgstr", events())
+    Router::new().route("/v1/log_event", events()).route("/v1/rgstr", events()).route("/v1/rgstr_b", events())
 }
 
 async fn only_post() -> Refusal {
@@ -109,15 +109,13 @@ impl Receiver {
         let is_gzip = parameter(head, "gz").is_some_and(|value| value == "1");
         let coding = if is_gzip { Coding::Gzip } else { Coding::of(&head.headers)? };
         let max_bytes = sender.max_body_bytes();
-        let bytes = http_body::Body::size_hint(&body).exact().unwrap_or(max_bytes as u64);
-        if bytes > max_bytes as u64 {
-            return Err(BatchError::TooLarge { max_bytes }.into());
-        }
         let intake = &self.access.intake;
-        let room = intake.reserve(&reader.environment.project, sender, bytes).await;
-        let room =
-            room.map_err(|refused| Refusal::limited(&refused, "more events come than this node counts"))?;
-        let body = collect(body, max_bytes).await?;
+        let mut room = intake.reserve(reader.claimant(), auth::origin(&head.extensions), sender);
+        let body = room.read(body, max_bytes).await.map_err(|error| match error {
+            ReadError::TooLarge => BatchError::TooLarge { max_bytes }.into(),
+            ReadError::BrokeOff => Refusal::new(StatusCode::BAD_REQUEST, error, SEND_IT_WHOLE),
+            ReadError::Crowded(crowded) => IntakeError::from(crowded).into(),
+        })?;
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
         intake
             .take(reader.environment, Upload { body, coding, session_id, sender, is_counted: false, room })
@@ -133,18 +131,11 @@ fn announced(head: &Parts) -> u64 {
     count.unwrap_or(1).clamp(1, MAX_BATCH_EVENTS as u64)
 }
 
-async fn collect(body: Body, max_bytes: usize) -> Result<Bytes, Refusal> {
-    match Limited::new(body, max_bytes).collect().await {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(BatchError::TooLarge { max_bytes }.into()),
-        Err(_) => Err(Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_IT_WHOLE)),
-    }
-}
-
 impl From<IntakeError> for Refusal {
     fn from(error: IntakeError) -> Self {
         match error {
             IntakeError::Batch(error) => error.into(),
+            IntakeError::Crowded(crowded) => Self::limited(&crowded.into(), &crowded.to_string()),
             error if error.is_permanent() => Self::new(StatusCode::BAD_REQUEST, error, SEND_A_BATCH),
             error => Self::soon(error),
         }

@@ -91,7 +91,7 @@ impl<S: Handler> ConnectionContext<S> {
         }
     }
 
-    /// Resolves when the door evicts the connection, or a reload denies its address.
+    /// Resolves when the connection is evicted, or a reload denies its address.
     async fn evicted(&self, address: IpAddr, ticket: &Ticket) -> Result<(), Reason> {
         let denied = async {
             loop {
@@ -103,7 +103,8 @@ impl<S: Handler> ConnectionContext<S> {
             }
         };
         if ticket.signals.evicted.run_until_cancelled(denied).await.is_none() {
-            return Ok(());
+            // Unless the door has recorded a shortage, the cause is an answer that the client has not read.
+            return Err(Reason::TooSlow);
         }
         // Gives the streams a turn to end, because a rollout would otherwise count their clients as crashed.
         ticket.signals.displaced.cancel();
@@ -133,7 +134,7 @@ impl<S: Handler> ConnectionContext<S> {
 
     async fn handshake(
         &self,
-        mut socket: GuardedSocket<TcpStream>,
+        socket: GuardedSocket<TcpStream>,
         origin: Origin,
         guard: SocketGuard,
         ticket: &Ticket,
@@ -142,11 +143,10 @@ impl<S: Handler> ConnectionContext<S> {
         let Some(tls) = &self.options.tls else {
             return self.serve_http(meter.attach(socket), meter, origin, guard, ticket).await;
         };
-        let handshake = timeout(self.options.handshake_timeout, async {
-            // A silent connection takes no permit, because an operator at its address would wait for that.
-            socket.get_mut().peek(&mut [0]).await?;
-            ticket.handshake(|| TlsAcceptor::from(tls.current()).accept(meter.attach(socket))).await
-        });
+        let config = tls.current();
+        // Boxed, so that the connection does not keep the memory of its handshake.
+        let handshake = Box::pin(TlsAcceptor::from(config.clone()).accept(meter.attach(socket)));
+        let handshake = timeout(self.options.handshake_timeout, handshake);
         // A shutdown does not wait for handshakes.
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
         let stream = handshake.map_err(|_| Reason::HandshakeLate)?.map_err(|error| {
@@ -154,8 +154,14 @@ impl<S: Handler> ConnectionContext<S> {
             Reason::HandshakeFailed
         })?;
         self.options.counts.handshake_completed();
-        let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
-        self.serve_http(stream, meter, Origin { certified, ..origin }, guard, ticket).await
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let origin = Origin { certified: !chain.is_empty(), ..origin };
+        let distrusted = pin!(tls.distrusts(chain, config));
+        let served = pin!(self.serve_http(stream, meter, origin, guard, ticket));
+        match select(WhenWoken::new(distrusted), served).await {
+            Either::Left(_) => Err(Reason::HandshakeFailed),
+            Either::Right((served, _)) => served,
+        }
     }
 
     async fn serve_http<T>(
@@ -219,7 +225,13 @@ impl<S: Handler> ConnectionContext<S> {
                 turns.wake(Part::Connection);
             }
         };
-        let ended = match poll_fn(|context| turns.poll(context, &mut round)).await {
+        let ended = poll_fn(|context| turns.poll(context, &mut round)).await;
+        match &ended {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) if !is_silence(&**error) => {}
+            Ok(Err(_)) | Err(_) => ticket.mark_lost(),
+        }
+        let ended = match ended {
             Ok(ended) => ended,
             Err(reason) => return reason.map_or(Ok(()), Err),
         };
@@ -263,6 +275,14 @@ fn builder(protocol: &Protocol, streams: InlineExecutor) -> Builder<InlineExecut
         .keep_alive_interval(ping_interval)
         .keep_alive_timeout(HYPER_PING_TIMEOUT);
     if http1 { builder } else { builder.http2_only() }
+}
+
+/// Whether the client has stopped answering. A reset does not count, because the end of a process causes one.
+fn is_silence(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    let causes = std::iter::successors(Some(error), |error| (*error).source());
+    let mut kinds = causes.filter_map(|error| Some(error.downcast_ref::<io::Error>()?.kind()));
+    kinds.any(|kind| matches!(kind, TimedOut | HostUnreachable | NetworkUnreachable))
 }
 
 /// Whether the client violated the protocol. Network errors, disconnects and idle timeouts do not count.

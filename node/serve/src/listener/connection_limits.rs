@@ -4,6 +4,7 @@
 //! task-local value, and no handler passes it on. Outside of a connection, [`show`] and [`hold`] limit nothing.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -11,9 +12,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::door::{Door, Id, Shortage, Signals, Source, Standing, slots_of};
-use super::handshakes::Handshakes;
 use crate::claimant::Claimant;
 use crate::config::IpFilter;
+use crate::room::Room;
 
 /// File descriptors kept for the Raft log, peers and the admin listener, because a log write must never fail
 /// when many clients connect.
@@ -38,7 +39,8 @@ struct Shared {
     count: usize,
     per_peer: usize,
     left: Notify,
-    handshakes: Handshakes,
+    /// The requests that wait for their body. One HTTP/2 connection may have thousands, without a credential.
+    slow_bodies: Room,
 }
 
 /// Counts a connection against the limits until dropped.
@@ -48,6 +50,7 @@ pub(super) struct Ticket {
     pub(super) signals: Arc<Signals>,
     /// Set if the connection is an HTTP proxy's. It outlasts the denial of one of that proxy's clients.
     pub(super) proxied_clients: OnceLock<IpFilter>,
+    is_lost: AtomicBool,
     shared: Arc<Shared>,
 }
 
@@ -66,9 +69,19 @@ pub(crate) fn hold(claimant: Claimant<'_>) -> Option<CancellationToken> {
     held.unwrap_or_else(|_| Some(CancellationToken::new()))
 }
 
+/// Cancelling this token closes the connection of the running request.
+pub(crate) fn eviction() -> CancellationToken {
+    TICKET.try_with(|ticket| ticket.signals.evicted.clone()).unwrap_or_default()
+}
+
 /// The address lists for the running request, if it comes through an HTTP proxy.
 pub(crate) fn proxied_clients() -> Option<IpFilter> {
     TICKET.try_with(|ticket| ticket.proxied_clients.get().cloned()).ok()?
+}
+
+/// Whether the running connection ends although its client has not closed it. Its streams ask when they are dropped.
+pub(crate) fn is_lost() -> bool {
+    TICKET.try_with(|ticket| ticket.is_lost.load(Relaxed)).unwrap_or(false)
 }
 
 impl ConnectionLimits {
@@ -80,7 +93,7 @@ impl ConnectionLimits {
             count: all,
             per_peer: per_peer.max(1),
             left: Notify::new(),
-            handshakes: Handshakes::new(),
+            slow_bodies: Room::new(all),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -106,6 +119,10 @@ impl ConnectionLimits {
         self.taken() as f64 / slots_of(self.shared.count) as f64
     }
 
+    pub(super) fn slow_bodies(&self) -> Room {
+        self.shared.slow_bodies.clone()
+    }
+
     pub(super) fn client(&self, address: IpAddr) -> Source {
         Source { peer: address.into(), limit: self.shared.per_peer }
     }
@@ -118,7 +135,13 @@ impl ConnectionLimits {
     pub(super) fn enter(&self, source: Source) -> Result<Ticket, Shortage> {
         let signals = Signals::new();
         let id = self.shared.door.lock().enter(source, signals.clone())?;
-        Ok(Ticket { id, signals, proxied_clients: OnceLock::new(), shared: self.shared.clone() })
+        Ok(Ticket {
+            id,
+            signals,
+            proxied_clients: OnceLock::new(),
+            is_lost: AtomicBool::new(false),
+            shared: self.shared.clone(),
+        })
     }
 
     /// Waits while many evicted connections are still open. A burst of newcomers would otherwise pass through the
@@ -138,6 +161,10 @@ impl ConnectionLimits {
 }
 
 impl Ticket {
+    pub(super) fn mark_lost(&self) {
+        self.is_lost.store(true, Relaxed);
+    }
+
     fn claim(&self, claimant: Claimant<'_>, as_visitor: Standing) {
         let standing = match claimant {
             Claimant::Token(_) => Standing::Token,
@@ -163,11 +190,6 @@ impl Ticket {
         let Source { peer, limit } = door.source(self.id);
         let is_low = |open: usize, limit: usize| limit.saturating_sub(open) < limit.div_ceil(4);
         is_low(door.open(), self.shared.count) || is_low(door.open_from(peer), limit)
-    }
-
-    pub(super) async fn handshake<F: Future>(&self, handshake: impl FnOnce() -> F) -> F::Output {
-        let peer = self.shared.door.lock().source(self.id).peer;
-        self.shared.handshakes.run(peer, handshake).await
     }
 }
 

@@ -17,6 +17,7 @@ use super::metrics::{Counts, Reason};
 use super::socket::SocketGuard;
 use super::{Options, Origin};
 use crate::lifecycle::{Arrival, Phase, ServingState};
+use crate::room::Room;
 use crate::tls::ServerTls;
 
 /// A connection is closed after this idle time, or after [`MAX_IDLE_CHECKS`] checks, because a client may
@@ -33,6 +34,7 @@ pub(super) struct ConnectionState {
     pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
     pub(super) counts: Counts,
+    pub(super) slow_bodies: Room,
     door: Arc<Signals>,
     service: ServingState,
     arrival: Arrival,
@@ -61,6 +63,7 @@ impl ConnectionState {
             floor: options.floor,
             header_timeout: options.header_timeout,
             counts: options.counts.clone(),
+            slow_bodies: options.places.slow_bodies(),
             door,
             service: options.service.clone(),
             arrival: options.service.now().arrival(),

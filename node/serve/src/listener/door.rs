@@ -21,6 +21,7 @@ use meridian_ratelimit::slots::{Slot, Slots};
 use tokio_util::sync::CancellationToken;
 
 use crate::claimant::{Claimant, Party};
+use crate::trial::{self, Bug};
 
 /// The lobby keeps one connection in this many.
 const LOBBY_SHARE: usize = 32;
@@ -204,6 +205,7 @@ impl Door {
         } else {
             return Ok(());
         };
+        let evicted = evicted.filter(|_| !trial::has(Bug::LobbyGoesInOrderOfArrival));
         let id = *evicted.and_then(|slot| self.lobby.get(slot)).ok_or(shortage)?;
         self.vacate(id);
         let connection = self.connection(id);

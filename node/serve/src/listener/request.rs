@@ -1,6 +1,7 @@
 //! The requests of a connection: their way to the handler, and the guards around their bodies.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,7 +11,7 @@ use axum::http::header::{CONNECTION, EXPECT};
 use axum::http::{HeaderValue, Request, Response, StatusCode, Version};
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::{self, Either};
+use futures::future::{self, BoxFuture, Either};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -20,8 +21,10 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tower::BoxError;
 
 use super::connection_state::ConnectionState;
+use super::duplex::Duplex;
 use super::metrics::Reason;
 use super::{Handler, RequestBody};
+use crate::room::{Client, Crowded, Room};
 
 /// HTTP/1 writes each slice by a system call of its own. The socket's guard sees a slow client within a slice.
 const HTTP1_SLICE_BYTES: usize = 256 << 10;
@@ -29,16 +32,19 @@ const HTTP1_SLICE_BYTES: usize = 256 << 10;
 pub(super) fn handle<S: Handler>(
     state: Arc<ConnectionState>,
     service: &S,
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ResponseBody<S::Body>>, Infallible>> + use<S> {
     state.on_request();
     let is_http2 = request.version() >= Version::HTTP_2;
     let expects_continue = request.headers().contains_key(EXPECT);
-    let request = request.map(|body| DrainOnDrop::new(TimedBody::new(body, state.clone()), expects_continue));
+    let duplex = Duplex::offer(&mut request);
     let origin = match &state.forwarding {
         None => Some(state.origin),
         Some(forwarding) => forwarding.client(state.origin, request.headers()),
     };
+    let from = origin.unwrap_or(state.origin).address;
+    let request = request.map(|body| TimedBody { duplex, ..TimedBody::new(body, from, state.clone()) });
+    let request = request.map(|body| DrainOnDrop::new(body, expects_continue));
     let response = match origin {
         Some(origin) => Either::Left(service.handle(origin, request)),
         None => {
@@ -119,18 +125,31 @@ impl<B> Drop for ResponseBody<B> {
     }
 }
 
-/// Fails a request body that arrives below the minimum throughput, because it holds memory and a stream.
+/// A body that takes longer needs a place among the slow ones. Most take no place, and so no lock.
+const QUICK_BODY: Duration = Duration::from_millis(100);
+
+/// Fails a request body that arrives below the minimum throughput or loses its place, because it holds memory and a
+/// stream.
 struct TimedBody<B> {
     body: B,
+    from: SocketAddr,
     state: Arc<ConnectionState>,
     /// Created lazily, because most bodies arrive with their header.
     wait: Option<Deadline>,
+    duplex: Option<Duplex>,
 }
 
 struct Deadline {
     /// Extended for each received frame.
     due: Instant,
     timer: Pin<Box<Sleep>>,
+    /// Set after [`QUICK_BODY`].
+    place: Option<future::Fuse<BoxFuture<'static, Result<(), Crowded>>>>,
+}
+
+/// Ends when the place is refused or lost.
+async fn hold_place(room: Room, from: SocketAddr) -> Result<(), Crowded> {
+    room.enter(Client::connection(from))?.unless_displaced(future::pending()).await
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,8 +157,8 @@ struct Deadline {
 struct BodyTimeoutError;
 
 impl<B> TimedBody<B> {
-    fn new(body: B, state: Arc<ConnectionState>) -> Self {
-        Self { body, state, wait: None }
+    fn new(body: B, from: SocketAddr, state: Arc<ConnectionState>) -> Self {
+        Self { body, from, state, wait: None, duplex: None }
     }
 }
 
@@ -155,7 +174,7 @@ where
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let Self { body, state, wait } = self.get_mut();
+        let Self { body, from, state, wait, duplex } = self.get_mut();
         if let Poll::Ready(frame) = Pin::new(body).poll_frame(context) {
             let bytes = match &frame {
                 Some(Ok(frame)) => frame.data_ref().map_or(0, Bytes::len),
@@ -168,14 +187,28 @@ where
             }
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
-        let Deadline { due, timer } = wait.get_or_insert_with(|| {
-            let due = Instant::now() + state.header_timeout;
-            Deadline { due, timer: Box::pin(sleep_until(due)) }
+        if duplex.as_ref().is_some_and(Duplex::is_kept_open) {
+            *wait = None;
+            return Poll::Pending;
+        }
+        let Deadline { due, timer, place } = wait.get_or_insert_with(|| {
+            let now = Instant::now();
+            Deadline {
+                due: now + state.header_timeout,
+                timer: Box::pin(sleep_until(now + QUICK_BODY)),
+                place: None,
+            }
         });
+        if place.is_none() {
+            ready!(timer.as_mut().poll(context));
+        }
+        let place = place.get_or_insert_with(|| hold_place(state.slow_bodies.clone(), *from).boxed().fuse());
         if timer.deadline() != *due {
             timer.as_mut().reset(*due);
         }
-        ready!(timer.as_mut().poll(context));
+        if place.poll_unpin(context).is_pending() {
+            ready!(timer.as_mut().poll(context));
+        }
         state.counts.rejected(Reason::BodyLate);
         Poll::Ready(Some(Err(BodyTimeoutError.into())))
     }

@@ -93,10 +93,6 @@ impl<S> GuardedSocket<S> {
         };
         (socket, guard)
     }
-
-    pub(super) fn get_mut(&mut self) -> &mut S {
-        &mut self.socket
-    }
 }
 
 impl SocketGuard {

@@ -8,10 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use meridian_evaluation::Unreadable;
 use meridian_model::{Digest, Name};
-use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
 use meridian_replication::reads::catalog::Served;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -19,6 +17,8 @@ use prometheus_client::registry::Registry;
 use super::countries::Countries;
 use super::id_sets::IdSets;
 use crate::derived::{Charge, Derived, Kind, Owner, Table};
+use crate::listener;
+use crate::room::{Claim, Client, Room};
 use crate::workers::Workers;
 
 /// OFREP's Python provider gives up after 5 s.
@@ -31,7 +31,7 @@ const MAX_WAITING: usize = 2_000;
 const BUILDERS: usize = 2;
 
 /// Answers that their clients have yet to read. They have their own budget, so that they cannot delay a document.
-const ANSWERS_BYTES: u64 = 64 << 20;
+const ANSWERS_BYTES: usize = 64 << 20;
 
 /// The engine of one format.
 pub(crate) trait Engine: Any + Send + Sync + Sized {
@@ -44,7 +44,7 @@ pub struct Evaluations {
     engines: Arc<Table<(Digest, TypeId), Entry>>,
     builders: Workers,
     evaluators: Workers,
-    answers: ByteBudget<Name>,
+    answers: Room,
     pub id_sets: IdSets,
     /// Set before the listeners start.
     pub countries: OnceLock<Countries>,
@@ -93,13 +93,11 @@ impl Evaluations {
     #[doc(hidden)]
     pub fn within(derived: &Derived, metrics: Metrics) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let answers =
-            budget::Options { bytes: ANSWERS_BYTES, waiting: 0, assumed_bytes_per_s: ANSWERS_BYTES };
         Self {
             engines: Arc::new(Table::new(derived, charge)),
             builders: Workers::new(BUILDERS, MAX_WAITING),
             evaluators: Workers::new(cores / 2, MAX_WAITING),
-            answers: ByteBudget::new(answers, RetryAfter::default()),
+            answers: Room::new(ANSWERS_BYTES),
             id_sets: IdSets::within(derived),
             countries: OnceLock::new(),
             metrics,
@@ -169,26 +167,28 @@ impl Evaluations {
     pub(crate) async fn in_turn<T: Send + 'static>(
         &self,
         project: &Name,
+        client: &Client,
         evaluate: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, EvaluationError> {
-        let turn = self.evaluators.turn(project, MAX_WAIT).await.ok_or(EvaluationError::Busy)?;
+        let turn = self.evaluators.turn_of(project, client, MAX_WAIT).await.ok_or(EvaluationError::Busy)?;
         turn.run(evaluate).await.ok_or(EvaluationError::Busy)
     }
 
-    /// The same bytes, which hold their share of the budget until they are sent.
-    pub(crate) fn metered(&self, project: &Name, answer: Bytes) -> Result<Bytes, EvaluationError> {
+    /// The same bytes, which hold their share of the budget until they are sent. A displaced answer costs its
+    /// connection, because nothing else takes bytes back from there.
+    pub(crate) fn metered(&self, client: Client, answer: Bytes) -> Result<Bytes, EvaluationError> {
         struct Metered {
             answer: Bytes,
-            _held: budget::Held<Name>,
+            _claim: Claim,
         }
         impl AsRef<[u8]> for Metered {
             fn as_ref(&self) -> &[u8] {
                 &self.answer
             }
         }
-        // A larger answer would otherwise take the other projects' half too.
-        let bytes = (answer.len() as u64).min(ANSWERS_BYTES / 2);
-        let held = self.answers.hold(project, bytes).now_or_never().and_then(Result::ok);
-        Ok(Bytes::from_owner(Metered { _held: held.ok_or(EvaluationError::Busy)?, answer }))
+        let mut claim = self.answers.claim(client, listener::eviction());
+        // A larger answer could otherwise never be sent.
+        claim.grow(answer.len().min(ANSWERS_BYTES / 2)).map_err(|_| EvaluationError::Busy)?;
+        Ok(Bytes::from_owner(Metered { answer, _claim: claim }))
     }
 }

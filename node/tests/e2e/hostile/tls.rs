@@ -116,13 +116,17 @@ async fn unfinished_handshakes_time_out() {
     }
 }
 
-/// The node has room for more silent connections than one address may have handshakes.
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_connections_keep_no_handshake_of_their_address_waiting() {
-    let node = Encrypted::start(&[("MERIDIAN_LIMITS__CONNECTIONS", "300")]);
-    let mut silent = Vec::new();
+async fn stalled_handshakes_keep_no_handshake_of_their_address_waiting() {
+    let node = Encrypted::start(&[
+        ("MERIDIAN_LIMITS__CONNECTIONS", "300"),
+        ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "600000"),
+    ]);
+    let mut stalled = Vec::new();
     for _ in 0..350 {
-        silent.push(TcpStream::connect(node.target.http()).await.unwrap());
+        let mut socket = TcpStream::connect(node.target.http()).await.unwrap();
+        socket.write_all(&[0x16]).await.unwrap();
+        stalled.push(socket);
     }
     assert!(node.is_serving().await);
 }

@@ -25,7 +25,7 @@ async fn received(frames: Vec<(u64, usize)>) -> Result<usize, BodyTimeoutError> 
     options.floor.bytes_per_s = 1_000;
     let (_, guard) = GuardedSocket::new(tokio::io::empty());
     let state = Arc::new(ConnectionState::new(&options, ORIGIN, guard, Signals::new()));
-    let body = TimedBody::new(StreamBody::new(Box::pin(frames)), state);
+    let body = TimedBody::new(StreamBody::new(Box::pin(frames)), ORIGIN.address, state);
     match body.collect().await {
         Ok(body) => Ok(body.to_bytes().len()),
         Err(error) => Err(*error.downcast::<BodyTimeoutError>().unwrap()),
@@ -48,6 +48,22 @@ async fn request_body_below_min_throughput_times_out() {
     ] {
         assert_eq!(received(frames.clone()).await, expected, "{frames:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_bodies_are_bounded_and_yield_to_another_connection() {
+    let options = options();
+    let (_, guard) = GuardedSocket::new(tokio::io::empty());
+    let state = Arc::new(ConnectionState::new(&options, ORIGIN, guard, Signals::new()));
+    let mut bodies = Vec::new();
+    for port in [1; 9].into_iter().chain([2]) {
+        let silent = StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Infallible>>());
+        let from = SocketAddr::new(ORIGIN.address.ip(), port);
+        bodies.push(tokio::spawn(TimedBody::new(silent, from, state.clone()).collect()));
+        tokio::time::sleep(2 * QUICK_BODY).await;
+    }
+    let failed = Vec::from_iter((0..bodies.len()).filter(|index| bodies[*index].is_finished()));
+    assert_eq!(failed, [0, options.places.count()]);
 }
 
 /// Drops a body after `read` of its `frames`. Returns the bytes consumed and the time taken.

@@ -142,7 +142,7 @@ async fn register(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
 async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let reader = evaluation::admit(call).await?;
     match evaluation::read(body, MAX_REPORT_BYTES).await {
-        Ok(report) => metrics::take(call, reader.environment, Sender::Browser, report.into()).await,
+        Ok(report) => metrics::take(call, reader, Sender::Browser, report.into()).await,
         Err(ContextError::TooLarge) => Ok(metrics::drop_oversized(call)),
         Err(error) => Err(refuse(error)),
     }

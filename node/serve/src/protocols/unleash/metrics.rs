@@ -9,11 +9,9 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use meridian_flags::objects::Type;
-use meridian_model::EnvironmentRef;
 use meridian_ratelimit::request::Purpose;
-use meridian_replication::platform::offload;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -24,7 +22,9 @@ use crate::events::relay::json_headers;
 use crate::events::relay::sums::{Counts, Usage};
 use crate::http::{Call, Refusal};
 use crate::intake::{IntakeError, Upload};
+use crate::reads::access::Reader;
 use crate::render::coding::Coding;
+use crate::room::ReadError;
 
 /// Fits the counts of 10,000 features. A larger report is dropped with 202, because 413 ends the Node SDK's reports
 /// for good.
@@ -88,16 +88,16 @@ enum ForRelay {
     Bulk(Vec<u8>),
 }
 
-async fn admit(call: &Call<'_>) -> Result<EnvironmentRef, Refusal> {
+async fn admit(call: &Call<'_>) -> Result<Reader, Refusal> {
     let reader = identify(call).await?;
     call.charge(&reader, Purpose::Other).await?;
-    Ok(reader.environment)
+    Ok(reader)
 }
 
 /// Keeps nothing, because an SDK counts from its first poll on. The Python SDK waits for this answer before it asks
 /// for features, so an agent must not wait for its upstream.
 pub(super) async fn register(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
-    let at = admit(call).await?;
+    let at = admit(call).await?.environment;
     // An unread body would cost the client its connection.
     if let Ok(body) = Limited::new(body, MAX_REGISTRATION_BYTES).collect().await
         && let Some(relays) = call.context.access.intake.relays.get()
@@ -113,26 +113,30 @@ pub(super) async fn report(call: &Call<'_>, sender: Sender, body: Body) -> Resul
 
 pub(super) async fn take(
     call: &Call<'_>,
-    at: EnvironmentRef,
+    reader: Reader,
     sender: Sender,
     body: Body,
 ) -> Result<Response, Refusal> {
     let headers = &call.head.headers;
     let coding = Coding::of(headers)?;
     let intake = &call.context.access.intake;
-    let bytes = http_body::Body::size_hint(&body).exact().unwrap_or(u64::MAX).min(MAX_REPORT_BYTES as u64);
-    let room = intake.reserve(&at.project, sender.into(), bytes).await?;
-    let body = match Limited::new(body, MAX_REPORT_BYTES).collect().await {
-        Ok(body) => body.to_bytes(),
-        Err(error) if error.is::<LengthLimitError>() => return Ok(drop_oversized(call)),
-        Err(_) => return Err(Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_A_REPORT)),
+    let mut room = intake.reserve(reader.claimant(), call.from, sender.into());
+    let at = reader.environment;
+    let body = match room.read(body, MAX_REPORT_BYTES).await {
+        Ok(body) => body,
+        Err(ReadError::TooLarge) => return Ok(drop_oversized(call)),
+        Err(error @ ReadError::BrokeOff) => {
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, error, SEND_A_REPORT));
+        }
+        Err(ReadError::Crowded(crowded)) => return Err(IntakeError::from(crowded).into()),
     };
     let sent = body.clone();
+    let turn = intake.turn(&at.project, sender.into(), &room).await?;
     // The room moves along, because the work continues if the client disconnects.
     let converted =
-        offload(move || (coding.open(body).and_then(|report| convert(sender, &report)), room)).await;
-    let (Converted { events, is_cut_off, for_relay }, room) =
-        match converted.map_err(|_| IntakeError::Interrupted)? {
+        turn.run(move || (coding.open(body).and_then(|report| convert(sender, &report)), room)).await;
+    let (Converted { events, is_cut_off, for_relay }, mut room) =
+        match converted.ok_or(IntakeError::Interrupted)? {
             (Ok(converted), room) => (converted, room),
             (Err(BatchError::TooLarge { .. }), _) => return Ok(drop_oversized(call)),
             (Err(BatchError::Json(error)), _) => {
@@ -141,6 +145,7 @@ pub(super) async fn take(
             }
             (Err(error), _) => return Err(error.into()),
         };
+    room.grow(events.len()).map_err(IntakeError::from)?;
     let session_id = headers.get("unleash-connection-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
     let upload = Upload {
         body: events,

@@ -59,7 +59,7 @@ pub use reads::leader_clock::Reading as LeaderClockReading;
 pub use reads::readiness::{NotReady, Readiness};
 pub use reads::replica::Replica;
 pub use storage::metrics::{FLUSH_MICROS, Flushes, StorageMetrics};
-pub use storage::space::Space;
+pub use storage::space::{DiskClaim, Space};
 pub use time::utc;
 pub use timing::{Profile, Timing};
 pub use trace::Cause;

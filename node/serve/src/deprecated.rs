@@ -186,9 +186,7 @@ impl Outbox {
     /// Blocks on the disk, and drops a batch for which that has no room.
     #[deprecated = "send events to `/v1/log_event`, which refuses a batch instead of dropping it"]
     pub fn put(&self, at: &EnvironmentRef, batch: &Batch<'_>, instance: Option<&str>) {
-        let texts = Vec::from_iter(batch.texts.iter().map(|event| event.get())).join(",");
-        let metadata = batch.metadata.map_or("{}", |metadata| metadata.get());
-        let json = format!(r#"{{"events":[{texts}],"statsigMetadata":{metadata}}}"#);
+        let json = batch.json_with(&batch.texts);
         let received =
             Received { at, sender: events::Sender::Server, instance, batch, json: json.as_bytes() };
         if let Err(error) = self.store(&received) {

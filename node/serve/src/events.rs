@@ -7,11 +7,14 @@
 use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Display;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name};
@@ -101,9 +104,7 @@ impl Received<'_> {
         if self.batch.malformed.is_none() {
             return self.json.into();
         }
-        let events = Vec::from_iter(self.batch.texts.iter().map(|text| text.get())).join(",");
-        let metadata = self.batch.metadata.map_or("null", |metadata| metadata.get());
-        format!(r#"{{"events":[{events}],"statsigMetadata":{metadata}}}"#).into_bytes().into()
+        self.batch.json_with(&self.batch.texts).into_bytes().into()
     }
 }
 
@@ -289,6 +290,20 @@ fn gzip<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), crate::render::gzip::QUICK);
     let written = parts.into_iter().try_for_each(|part| encoder.write_all(part));
     written.and_then(|()| encoder.finish()).expect("writing to memory does not fail")
+}
+
+/// Only for the files of a spool, because it has no bound.
+fn gunzip(packed: &[u8]) -> io::Result<String> {
+    io::read_to_string(GzDecoder::new(packed))
+}
+
+/// A gzipped batch with only these of its events.
+fn part_of_batch(packed: &[u8], part: Range<usize>) -> io::Result<Bytes> {
+    let json = gunzip(packed)?;
+    let batch = Batch::read(json.as_bytes()).map_err(io::Error::other)?;
+    let events =
+        batch.texts.get(part).ok_or_else(|| io::Error::other("it has fewer events than its name says"))?;
+    Ok(gzip([batch.json_with(events).as_bytes()]).into())
 }
 
 fn address(from: Option<SocketAddr>) -> String {

@@ -136,7 +136,7 @@ pub async fn only_get() -> Refusal {
 }
 
 /// The routes whose clients, Statsig's SDKs, give up at once after 429 but repeat a request after 503.
-const REPEATED_ONLY_AFTER_503: [&str; 3] = ["/v1/initialize", "/v1/log_event", "/v1/rgstr"];
+const REPEATED_ONLY_AFTER_503: [&str; 4] = ["/v1/initialize", "/v1/log_event", "/v1/rgstr", "/v1/rgstr_b"];
 
 /// The status that those routes send.
 fn repeatable(status: StatusCode) -> StatusCode {

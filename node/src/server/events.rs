@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use meridian_replication::Handle;
 use meridian_serve::config::{Config, EventRelay, Vendor};
 use meridian_serve::events::relay::Relays;
 use meridian_serve::events::{Metrics, sink, statsig};
@@ -16,6 +17,7 @@ use super::supervisor::{Policy, Supervisor};
 
 pub(super) fn start(
     config: &Config,
+    member: Option<&Handle>,
     access: &Arc<Access>,
     metrics: &Metrics,
     tasks: &Supervisor,
@@ -36,6 +38,11 @@ pub(super) fn start(
     if let Some(upstream) = &intake.upstream
         && (config.event_spool.is_for_upstream || has_files(&for_upstream))
     {
+        // Weak, because the access owns the outbox whose end stops this forwarder.
+        let access = Arc::downgrade(access);
+        let upstream = upstream.clone().serving(move |at| {
+            access.upgrade().is_some_and(|it| it.replica.catalog().view().directory.environment(at).is_some())
+        });
         let outbox = Some(supervised(upstream.spawn_spool(&for_upstream, spool_bytes, metrics)?));
         match config.event_spool.is_for_upstream {
             true => outboxes.upstream = outbox,
@@ -54,6 +61,12 @@ pub(super) fn start(
         }
     }
     warn_of_stranded_events(&directory, &outboxes);
+    if let Some(member) = member
+        && (outboxes.sink.is_some() || !outboxes.vendors.is_empty())
+    {
+        let yielding = outboxes.yield_to_publishes(member.clone(), tasks.stopping().clone());
+        tasks.spawn("room of events", Policy::Dispensable, yielding);
+    }
     intake.outboxes.get_or_init(|| outboxes);
     if !config.event_relays.is_empty() {
         let warning = warn_of_unknown_environments(config.event_relays.clone(), access.clone());

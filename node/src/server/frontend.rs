@@ -244,7 +244,7 @@ impl Frontend {
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
         self.names.open(access);
-        super::events::start(config, access, &self.event_metrics, tasks)?;
+        super::events::start(config, state.member(), access, &self.event_metrics, tasks)?;
         let countries = Countries::load(&config.countries)?;
         access.evaluations.countries.get_or_init(|| countries);
         let writes = self.start_rollouts(state.clone(), access, tasks);

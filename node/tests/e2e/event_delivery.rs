@@ -137,14 +137,39 @@ fn edges_and_agents_pass_events_up_and_spool_only_if_told() {
     let line = receiver.state.lock().unwrap().lines[0].clone();
     assert_eq!((&line["public_key"], &line["sdk_metadata"]["stableID"]), (&json!(true), &json!("device-1")));
 
+    let large = vec![json!({"eventName": "large", "value": "x".repeat(600_000)}); 2];
+    let expanding =
+        json!({"events": vec![json!({"eventName": "a"}); 100], "user": {"a": "x".repeat(50_000)}});
+    for door in [&cluster.nodes[0], &edge, &agent] {
+        assert_eq!(send(door, &key, large.clone()), 202);
+        let path = format!("/v1/rgstr?k={public_key}");
+        let answer = http_post_with(&door.listen.http.to_string(), &path, &[], &expanding.to_string());
+        assert_eq!(answer.unwrap().0, 413);
+    }
+
     cluster.nodes[0].kill();
     assert_eq!(send(&edge, &key, [named("a"), named("b")].concat()), 503);
     assert_eq!(edge.metric(r#"meridian_events_refused_total{reason="Unavailable"}"#), Some(2.0));
     assert_eq!(send(&agent, &key, named("spooled")), 202);
     agent.kill();
     cluster.nodes[0].start_ready();
+
+    run(&cluster, "env create shop/test");
+    let other_key = run(&cluster, "key create shop/test");
+    let document = file("1");
+    run(&cluster, &format!("publish shop/test {} --format json", document.path().display()));
+    let mut other = cluster.agent(1, &endpoints, &other_key);
+    configure(&other, "[events]\nspool = true");
+    other.start_ready();
+    assert_eq!(send(&other, &other_key, named("tested")), 202);
+    until("the events of another environment pass", || receiver.names_in_sink().contains("tested"));
+    other.kill();
+
     agent.start_with(&[("MERIDIAN_EVENTS__SPOOL", "false")]);
     until("the agent's event arrives", || receiver.names_in_sink().contains("spooled"));
+    for line in &receiver.state.lock().unwrap().lines {
+        assert_eq!(line["environment"] == "test", line["event"]["eventName"] == "tested");
+    }
 }
 
 #[test]

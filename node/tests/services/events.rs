@@ -14,6 +14,8 @@ use meridian_proto::admin::{
     EventPosition, GetLastUseRequest, LiveEvent, TailEventsRequest, TailEventsResponse,
 };
 use meridian_proto::config::{Format, GetConfigRequest};
+use meridian_proto::relay::SendEventsRequest;
+use meridian_proto::relay::agent_service_client::AgentServiceClient;
 use serde_json::json;
 use tonic::{Code, Streaming};
 
@@ -346,6 +348,22 @@ async fn sink_gets_spooled_events_after_outage() {
     daemon::until("the sink has all", async || sink.taken.lock().unwrap().len() >= 4).await;
     assert_eq!(*sink.taken.lock().unwrap(), ["ada", "ada", "bob", "bob"]);
     daemon::until("nothing waits any more", async || !spooled(&cluster.nodes[0]).await).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn agent_sends_only_the_events_of_its_keys_environment() {
+    let cluster = Cluster::serving(&["a"], "{}").await;
+    let endpoint = tonic::transport::Endpoint::new(format!("http://{}", cluster.nodes[0].listen.grpc));
+    let mut upstream = AgentServiceClient::new(endpoint.unwrap().connect_lazy());
+    for (environment, code) in
+        [(None, None), (Some("shop/live"), None), (Some("bank/live"), Some(Code::PermissionDenied))]
+    {
+        let environment = environment.map(str::to_owned);
+        let batch = SendEventsRequest { body: sent("ada").into(), environment, ..Default::default() };
+        assert_eq!(upstream.send_events(bearing(batch, KEY)).await.err().map(|status| status.code()), code);
+    }
+    drop(upstream);
     cluster.stop().await;
 }
 

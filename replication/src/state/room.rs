@@ -1,6 +1,9 @@
 //! What a member's disk has left, and what its snapshots take (ADR 0045).
 
-use crate::storage::space::Space;
+use crate::storage::space::{DiskClaim, Space};
+
+/// The largest entry of the log, and its copies in two snapshots.
+const LARGEST_GROWTH_BYTES: u64 = 3 * (16 << 20);
 
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
@@ -17,11 +20,20 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// The free space that growth may use. The log goes only after two more snapshots, and the second takes the place
-    /// of the previous one.
+    /// The free space that growth may use.
     pub(super) fn spare_bytes(&self) -> u64 {
-        let snapshots_bytes = self.next_bytes + self.next_bytes.saturating_sub(self.previous_bytes);
-        self.space.free_bytes.saturating_sub(snapshots_bytes + self.space.reserve_bytes())
+        self.space.free_bytes.saturating_sub(self.kept_bytes())
+    }
+
+    /// Includes spare room for the publishes that come before other files have made way.
+    pub(super) fn claim(&self) -> DiskClaim {
+        let bytes = self.kept_bytes() + self.space.reserve_bytes().max(LARGEST_GROWTH_BYTES);
+        DiskClaim { bytes, is_met: self.space.free_bytes >= bytes }
+    }
+
+    /// The log goes only after two more snapshots, and the second takes the place of the previous one.
+    fn kept_bytes(&self) -> u64 {
+        self.next_bytes + self.next_bytes.saturating_sub(self.previous_bytes) + self.space.reserve_bytes()
     }
 
     /// What the two snapshots hold beyond the present state, such as a purged history.

@@ -206,6 +206,10 @@ impl Store {
         *self.room.lock()
     }
 
+    pub(crate) fn disk_claim(&self) -> Option<crate::DiskClaim> {
+        self.room().map(|room| room.claim())
+    }
+
     pub(crate) fn spare_room(&self) -> Option<SpareRoom> {
         self.room().map(|room| SpareRoom { bytes: room.spare_bytes(), index: room.index })
     }

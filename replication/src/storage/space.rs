@@ -13,6 +13,14 @@ pub struct Space {
     total_bytes: u64,
 }
 
+/// The free space that other files leave on a member's disk, so that they cause no refusal of a publish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskClaim {
+    pub bytes: u64,
+    /// Whether the disk had that much at its last measurement, which leaves out a snapshot that is being written.
+    pub is_met: bool,
+}
+
 impl Space {
     /// Blocks on the disk.
     pub fn of(path: &Path) -> std::io::Result<Self> {

@@ -25,6 +25,12 @@ pub const BATCH_BYTES: usize = 8 << 20;
 
 pub(crate) const MAX_BATCH_EVENTS: usize = 10_000;
 
+/// Each line of a sink repeats this much of the metadata at most. That of Statsig's SDKs has under 600 bytes.
+pub(super) const MAX_METADATA_BYTES: usize = 2 << 10;
+
+/// About what a sink's line adds to an event: its environment, time and session.
+const LINE_BYTES: usize = 128;
+
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
     #[error("content-encoding {0:?} is not understood")]
@@ -90,6 +96,8 @@ pub struct Batch<'a> {
     pub(super) malformed: Option<(u64, serde_json::Error)>,
     /// Describes the SDK and its device.
     pub(crate) metadata: Option<&'a RawValue>,
+    /// The user of the events that name none.
+    pub(crate) user: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -98,6 +106,7 @@ struct Envelope<'a> {
     events: Vec<&'a RawValue>,
     #[serde(borrow, rename = "statsigMetadata")]
     metadata: Option<&'a RawValue>,
+    user: Option<&'a RawValue>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -119,7 +128,7 @@ pub struct Event<'a> {
     object: Option<&'a RawValue>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 struct User<'a> {
     #[serde(borrow, rename = "userID")]
     id: Option<&'a RawValue>,
@@ -144,12 +153,13 @@ struct Exposure<'a> {
 
 impl<'a> Batch<'a> {
     pub fn read(opened: &'a [u8]) -> Result<Self, BatchError> {
-        let Envelope { events, metadata } = serde_json::from_slice(opened)?;
-        let mut batch = Self { metadata, ..Self::default() };
+        let Envelope { events, metadata, user } = serde_json::from_slice(opened)?;
+        let mut batch = Self { metadata, user, ..Self::default() };
+        let shared: Option<User<'a>> = user.and_then(|user| serde_json::from_str(user.get()).ok());
         for text in events {
-            match serde_json::from_str(text.get()) {
+            match serde_json::from_str::<Event<'a>>(text.get()) {
                 Ok(event) => {
-                    batch.events.push(event);
+                    batch.events.push(Event { user: event.user.or(shared), ..event });
                     batch.texts.push(text);
                 }
                 Err(error) => batch.malformed.get_or_insert((0, error)).0 += 1,
@@ -162,6 +172,20 @@ impl<'a> Batch<'a> {
     pub fn session_id(&self) -> Option<Cow<'a, str>> {
         let sdk: Sdk<'a> = serde_json::from_str(self.metadata?.get()).ok()?;
         sdk.session_id.map(text).filter(|id| !id.is_empty())
+    }
+
+    /// A batch of these events, with the metadata and the user of this one.
+    pub(crate) fn json_with(&self, events: &[&RawValue]) -> String {
+        let events = Vec::from_iter(events.iter().map(|event| event.get())).join(",");
+        let metadata = self.metadata.map_or("{}", RawValue::get);
+        let user = self.user.map(|user| format!(r#","user":{user}"#)).unwrap_or_default();
+        format!(r#"{{"events":[{events}],"statsigMetadata":{metadata}{user}}}"#)
+    }
+
+    /// What each event grows by on its way to a sink.
+    fn repeated_bytes(&self) -> usize {
+        let bytes = |json: Option<&RawValue>| json.map_or(0, |json| json.get().len());
+        LINE_BYTES + bytes(self.metadata).min(MAX_METADATA_BYTES) + bytes(self.user)
     }
 
     pub(crate) fn malformed_count(&self) -> u64 {

@@ -4,18 +4,21 @@
 //! Delivery is therefore at least once. Each forwarder has its own thread, so clients never wait for a destination.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_replication::platform;
+use bytes::Bytes;
+use meridian_replication::{DiskClaim, platform};
 use parking_lot::Mutex;
 use reqwest::{RequestBuilder, StatusCode};
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::turns::Forwarder;
 use super::Received;
-use super::metrics::{DropReason, Metrics, Recipient};
+use super::metrics::{Metrics, Recipient};
 pub use super::spool::NoRoom;
 use super::spool::{Chunk, Party, Spool};
 #[allow(deprecated, reason = "it keeps a released path")]
@@ -23,42 +26,32 @@ pub use crate::deprecated::spawn;
 use crate::observability::telemetry::with_causes;
 use crate::outbound;
 
+mod search;
+#[cfg(test)]
+mod tests;
+mod turns;
+
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The first and the longest delay between attempts. It doubles with each failure.
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
-
-/// At 100 ms for each request, these carry 640 batches a second.
-const MAX_REQUESTS: usize = 64;
-const MAX_REQUESTS_BYTES: usize = 8 << 20;
 
 pub(super) trait Destination: Send + Sync + 'static {
     const RECIPIENT: Recipient;
     /// The extension of its files in the spool.
     const EXTENSION: &'static str;
+    /// A request joins a party's chunks up to this size, and goes out alone. Without it, each chunk is a request.
+    const JOINED_BYTES: Option<usize> = None;
+    /// The time for which a party without a backlog collects further chunks.
+    const GATHERING: Duration = Duration::ZERO;
+
+    /// Says in whose queue a batch waits.
+    fn party(&self) -> fn(&Received<'_>) -> Party {
+        by_project
+    }
 
     /// What the spool keeps of a batch.
     fn chunks(received: &Received<'_>) -> Vec<Chunk>;
 
-    /// The requests that go out together, for the oldest chunks. By default each chunk is a request.
-    fn parcels(&self, spool: &Mutex<Spool>) -> Vec<Parcel> {
-        let mut parcels = Vec::new();
-        let mut bytes = 0;
-        let mut first = 0;
-        while parcels.len() < MAX_REQUESTS
-            && bytes < MAX_REQUESTS_BYTES
-            && let Some((number, chunk)) = spool.lock().oldest_from(first)
-        {
-            first = number + 1;
-            bytes += chunk.content.len();
-            parcels.push(Parcel { numbers: vec![number], chunk });
-        }
-        parcels
-    }
-
-    /// The time for which a forwarder that has emptied its spool collects further chunks.
-    const GATHERING: Duration = Duration::ZERO;
+    /// What a request has of a chunk, or of a part of its events. It fails for a damaged file.
+    fn open(content: Bytes, part: Option<Range<usize>>) -> io::Result<Bytes>;
 
     /// Names the destination in the log.
     fn name(&self) -> String;
@@ -66,16 +59,10 @@ pub(super) trait Destination: Send + Sync + 'static {
     fn deliver(&self, chunk: Chunk) -> impl Future<Output = Delivery> + Send;
 }
 
-/// The content of one request.
-pub(super) struct Parcel {
-    pub(super) numbers: Vec<u64>,
-    pub(super) chunk: Chunk,
-}
-
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
     Accepted,
-    /// Permanent: the events are dropped.
+    /// For its content, so the same request would fail again.
     Refused(String),
     /// Temporary: the events are sent again.
     Failed(String),
@@ -85,6 +72,7 @@ pub(super) enum Delivery {
 #[derive(Clone)]
 pub struct Outbox {
     spool: Arc<Mutex<Spool>>,
+    party: fn(&Received<'_>) -> Party,
     chunks: fn(&Received<'_>) -> Vec<Chunk>,
     filled: Arc<Notify>,
     _ending: Arc<DropGuard>,
@@ -105,11 +93,8 @@ pub enum ForwardError {
 /// Ends with a forwarder's thread.
 pub type Forwarding = futures::future::BoxFuture<'static, Result<(), ForwardError>>;
 
-struct Forwarder<D> {
-    destination: D,
-    spool: Arc<Mutex<Spool>>,
-    filled: Arc<Notify>,
-    metrics: Metrics,
+pub(super) fn by_project(received: &Received<'_>) -> Party {
+    Party::of(received.at.project.as_str(), received.sender)
 }
 
 /// Starts a forwarder's thread.
@@ -122,18 +107,8 @@ pub(super) fn start<D: Destination>(
     let spool =
         Spool::open(directory, D::EXTENSION, spool_bytes, metrics.clone()).map_err(ForwardError::Spool)?;
     let ending = CancellationToken::new();
-    let outbox = Outbox {
-        spool: Arc::new(Mutex::new(spool)),
-        chunks: D::chunks,
-        filled: Arc::default(),
-        _ending: Arc::new(ending.clone().drop_guard()),
-    };
-    let forwarder = Forwarder {
-        destination,
-        spool: outbox.spool.clone(),
-        filled: outbox.filled.clone(),
-        metrics: metrics.clone(),
-    };
+    let outbox = Outbox::new(&destination, spool, ending.clone());
+    let forwarder = Forwarder::new(destination, &outbox, metrics.clone());
     let (ended, end) = oneshot::channel();
     platform::spawn_apart("events", async move {
         ending.run_until_cancelled(forwarder.run()).await;
@@ -145,69 +120,27 @@ pub(super) fn start<D: Destination>(
 }
 
 impl Outbox {
+    fn new<D: Destination>(destination: &D, spool: Spool, ending: CancellationToken) -> Self {
+        Self {
+            spool: Arc::new(Mutex::new(spool)),
+            party: destination.party(),
+            chunks: D::chunks,
+            filled: Arc::default(),
+            _ending: Arc::new(ending.drop_guard()),
+        }
+    }
+
+    /// Blocks on the disk.
+    pub(crate) fn yield_to(&self, claim: DiskClaim) {
+        self.spool.lock().yield_to(claim);
+    }
+
     /// Blocks on the disk.
     pub(crate) fn store(&self, received: &Received<'_>) -> Result<(), NoRoom> {
-        let party = Party::of(&received.at.project, received.sender);
+        let party = (self.party)(received);
         for chunk in (self.chunks)(received).into_iter().filter(|chunk| chunk.events > 0) {
             self.spool.lock().put(party, chunk)?;
             self.filled.notify_one();
-        }
-        Ok(())
-    }
-}
-
-impl<D: Destination> Forwarder<D> {
-    async fn run(self) {
-        let mut retry_delay = FIRST_RETRY_DELAY;
-        loop {
-            let parcels = self.destination.parcels(&self.spool);
-            if parcels.is_empty() {
-                self.filled.notified().await;
-                tokio::time::sleep(D::GATHERING).await;
-                continue;
-            }
-            let results =
-                futures::future::join_all(parcels.into_iter().map(|parcel| self.deliver(parcel))).await;
-            // A chunk that always fails does not slow down the others.
-            let Some(why) = results.into_iter().map(Result::err).reduce(Option::and).flatten() else {
-                retry_delay = FIRST_RETRY_DELAY;
-                continue;
-            };
-            self.metrics.failed_attempts.inc();
-            if retry_delay == FIRST_RETRY_DELAY {
-                tracing::warn!(
-                    why,
-                    to = self.destination.name(),
-                    "the {} takes no events: they wait on the disk",
-                    D::RECIPIENT
-                );
-            }
-            tokio::time::sleep(retry_delay).await;
-            retry_delay = (retry_delay * 2).min(MAX_RETRY_DELAY);
-        }
-    }
-
-    /// Returns the cause of a failure that is temporary.
-    async fn deliver(&self, Parcel { numbers, chunk }: Parcel) -> Result<(), String> {
-        let events = chunk.events;
-        match self.destination.deliver(chunk).await {
-            Delivery::Accepted => {
-                numbers.into_iter().for_each(|number| _ = self.spool.lock().remove(number));
-                self.metrics.delivered(D::RECIPIENT, events);
-            }
-            Delivery::Refused(why) => {
-                tracing::warn!(
-                    why,
-                    events,
-                    to = self.destination.name(),
-                    "the {} refuses events for good: they are dropped",
-                    D::RECIPIENT
-                );
-                numbers
-                    .into_iter()
-                    .for_each(|number| self.spool.lock().drop_chunk(number, DropReason::Refused));
-            }
-            Delivery::Failed(why) => return Err(why),
         }
         Ok(())
     }
@@ -229,19 +162,5 @@ pub(super) fn classify(status: StatusCode) -> Delivery {
         | StatusCode::UNSUPPORTED_MEDIA_TYPE
         | StatusCode::UNPROCESSABLE_ENTITY => Delivery::Refused(status.to_string()),
         status => Delivery::Failed(status.to_string()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn delivery_fails_permanently_only_for_bad_events() {
-        let delivery = |status| classify(StatusCode::from_u16(status).unwrap());
-        assert_eq!([200, 204].map(delivery), [Delivery::Accepted, Delivery::Accepted]);
-        assert!([400, 413].map(delivery).iter().all(|it| matches!(it, Delivery::Refused(_))));
-        assert!([302, 401, 404, 429, 503].map(delivery).iter().all(|it| matches!(it, Delivery::Failed(_))));
     }
 }

@@ -141,6 +141,11 @@ impl Metrics {
         self.dropped.get_or_create(&[("reason", reason)]).inc_by(events);
     }
 
+    #[cfg(test)]
+    pub(super) fn dropped_for(&self, reason: DropReason) -> u64 {
+        self.dropped.get_or_create(&[("reason", reason)]).get()
+    }
+
     pub(super) fn relayed(&self, result: Relayed, reports: u64) {
         self.relayed.get_or_create(&[("result", result)]).inc_by(reports);
     }

@@ -31,7 +31,8 @@ pub(super) fn request(lines: &[u8], resource: &Resource) -> io::Result<Vec<u8>> 
 }
 
 fn record(line: Line<'_>) -> LogRecord {
-    let Line { project, environment, received_ms, sdk_instance, sdk_metadata, public_key, event } = line;
+    let Line { project, environment, received_ms, sdk_instance, sdk_metadata, user, public_key, event } =
+        line;
     // An event that is nested too deeply, or has numbers out of range, stays text.
     let event: serde_json::Value = serde_json::from_str(event.get()).unwrap_or_else(|_| event.get().into());
     let happened_ms = event["time"].as_u64().unwrap_or(received_ms);
@@ -40,6 +41,7 @@ fn record(line: Line<'_>) -> LogRecord {
         ("meridian.environment", Some(environment)),
         ("meridian.sdk_instance", sdk_instance),
         ("meridian.sdk_metadata", sdk_metadata.map(|json| json.get().into())),
+        ("meridian.user", user.map(|json| json.get().into())),
         ("meridian.public_key", public_key.then_some("true".into())),
     ];
     let attributes = attributes.into_iter().filter_map(|(key, text)| {

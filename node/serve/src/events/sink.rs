@@ -1,33 +1,29 @@
-//! The operator's sink, which gets events in order by HTTP POST, as gzipped JSON lines or OTLP logs.
+//! The operator's sink, which gets each party's events in order by HTTP POST, as gzipped JSON lines or OTLP logs.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use flate2::read::GzDecoder;
+use bytes::Bytes;
 use opentelemetry_proto::tonic::resource::v1::Resource;
-use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::header::CONTENT_TYPE;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::forward::{
-    self, Delivery, Destination, ForwardError, Forwarding, Outbox, Parcel, RESPONSE_TIMEOUT,
-};
-use super::metrics::{DropReason, Metrics, Recipient};
-use super::spool::{Chunk, Spool};
-use super::{Received, Sender, gzip, now_ms, otlp, truncate};
+use super::batch::MAX_METADATA_BYTES;
+use super::forward::{self, Delivery, Destination, ForwardError, Forwarding, Outbox, RESPONSE_TIMEOUT};
+use super::metrics::{Metrics, Recipient};
+use super::spool::Chunk;
+use super::{Received, Sender, gunzip, gzip, now_ms, otlp, truncate};
 use crate::config::{EventSink, SinkFormat};
 use crate::outbound;
 
 /// A chunk and a request are closed at this size of their lines.
 const MAX_LINES_BYTES: usize = 1 << 20;
-
-/// Each line repeats the metadata. That of Statsig's SDKs has under 600 bytes.
-const MAX_METADATA_BYTES: usize = 2 << 10;
 
 /// One event, as the spool stores it and a sink of JSON lines receives it.
 #[derive(Serialize, Deserialize)]
@@ -39,6 +35,9 @@ pub(super) struct Line<'a> {
     /// The batch's `statsigMetadata`. A browser names an anonymous visitor only there.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     pub(super) sdk_metadata: Option<&'a RawValue>,
+    /// The batch's `user`, which stands for that of an event without one.
+    #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
+    pub(super) user: Option<&'a RawValue>,
     /// Any visitor can have written such an event.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) public_key: bool,
@@ -46,7 +45,7 @@ pub(super) struct Line<'a> {
     pub(super) event: &'a RawValue,
 }
 
-struct Sink {
+pub(super) struct Sink {
     settings: EventSink,
     resource: Resource,
     client: Client,
@@ -66,6 +65,7 @@ pub fn spawn(
 impl Destination for Sink {
     const RECIPIENT: Recipient = Recipient::Sink;
     const EXTENSION: &'static str = "ndjson.gz";
+    const JOINED_BYTES: Option<usize> = Some(MAX_LINES_BYTES);
     const GATHERING: Duration = Duration::from_secs(1);
 
     fn chunks(received: &Received<'_>) -> Vec<Chunk> {
@@ -81,6 +81,7 @@ impl Destination for Sink {
                 received_ms,
                 sdk_instance: received.instance.map(|instance| truncate(instance).into()),
                 sdk_metadata: metadata.as_deref(),
+                user: received.batch.user,
                 public_key: received.sender == Sender::Visitor,
                 event,
             };
@@ -102,27 +103,10 @@ impl Destination for Sink {
         chunks
     }
 
-    /// One request at a time keeps the order. It joins small chunks, and has their lines unpacked.
-    fn parcels(&self, spool: &Mutex<Spool>) -> Vec<Parcel> {
-        let mut numbers = Vec::new();
-        let mut text = Vec::new();
-        let mut events = 0;
-        let mut first = 0;
-        while text.len() < MAX_LINES_BYTES {
-            let Some((number, chunk)) = spool.lock().oldest_from(first) else { break };
-            first = number + 1;
-            let begin = text.len();
-            if let Err(error) = GzDecoder::new(&*chunk.content).read_to_end(&mut text) {
-                tracing::warn!(%error, "events that waited for the sink are lost: their file is damaged");
-                spool.lock().drop_chunk(number, DropReason::Disk);
-                text.truncate(begin);
-                continue;
-            }
-            numbers.push(number);
-            events += chunk.events;
-        }
-        let parcel = Parcel { numbers, chunk: Chunk { events, content: text.into() } };
-        if parcel.numbers.is_empty() { Vec::new() } else { vec![parcel] }
+    fn open(content: Bytes, part: Option<Range<usize>>) -> io::Result<Bytes> {
+        let text = gunzip(&content)?;
+        let Some(part) = part else { return Ok(text.into()) };
+        Ok(String::from_iter(text.split_inclusive('\n').skip(part.start).take(part.len())).into())
     }
 
     fn name(&self) -> String {
@@ -184,7 +168,7 @@ mod tests {
             batch: &Batch::read(sent.as_bytes()).unwrap(),
             json: sent.as_bytes(),
         };
-        let text = std::io::read_to_string(GzDecoder::new(&*Sink::chunks(&received)[0].content)).unwrap();
+        let text = gunzip(&Sink::chunks(&received)[0].content).unwrap();
         let read: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(read.len(), 2);
         assert_eq!((&read[0]["project"], &read[0]["sdk_instance"]), (&"shop".into(), &"sdk".into()));

@@ -1,18 +1,18 @@
-//! A bounded queue on disk for acknowledged events that their destination has not accepted yet.
+//! A bounded queue on disk for each party, of acknowledged events that their destination has not accepted yet.
 //!
 //! Each chunk is a file with a rising number, which keeps the order across restarts. A full spool drops the oldest
 //! chunk of the party that holds the most. Files are not synced, because that would delay the Raft log, so a power cut
 //! may lose the last seconds.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use bytes::Bytes;
-use meridian_model::Name;
-use meridian_replication::Space;
+use meridian_replication::{DiskClaim, Space};
 use sha2::{Digest as _, Sha256};
 
 use super::Sender;
@@ -26,8 +26,8 @@ const MAX_MEMORY_BYTES: u64 = 16 << 20;
 
 const PARTIAL_EXTENSION: &str = "part";
 
-/// A project's servers, or its visitors. The chunks of older releases belong to party 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+/// A project's servers, or its visitors. The chunks of 0.3.0 belong to party 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Party(u64);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,10 +36,27 @@ pub(super) struct Chunk {
     pub(super) content: Bytes,
 }
 
+/// Some or all events of a chunk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) number: u64,
+    pub(super) events: Range<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    numbers: BTreeSet<u64>,
+    bytes: u64,
+    /// A part of `bytes`.
+    memory_bytes: u64,
+}
+
 #[derive(Debug)]
 struct Entry {
     party: Party,
     events: u64,
+    /// The events that the destination has neither accepted nor refused. After a restart they are all again.
+    unsettled: u64,
     bytes: u64,
     place: Place,
 }
@@ -59,7 +76,12 @@ pub(super) struct Spool {
     waiting: BTreeMap<u64, Entry>,
     next_number: u64,
     bytes: u64,
-    party_bytes: HashMap<Party, u64>,
+    /// None of them is empty.
+    queues: BTreeMap<Party, Queue>,
+    /// The parties whose queues have begun since the forwarder last asked.
+    arrivals: BTreeSet<Party>,
+    /// The free space that a member's publishes need.
+    claimed_bytes: u64,
     memory_bytes: u64,
     metrics: Metrics,
 }
@@ -69,9 +91,21 @@ pub(super) struct Spool {
 pub struct NoRoom(io::Error);
 
 impl Party {
-    pub(super) fn of(project: &Name, sender: Sender) -> Self {
-        let hash = Sha256::new().chain_update([sender as u8]).chain_update(project.as_str()).finalize();
+    pub(super) fn of(owner: &str, sender: Sender) -> Self {
+        let hash = Sha256::new().chain_update([sender as u8]).chain_update(owner).finalize();
         Self(u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes")))
+    }
+}
+
+impl Span {
+    pub(super) fn count(&self) -> u64 {
+        self.events.end - self.events.start
+    }
+}
+
+impl Entry {
+    fn memory_bytes(&self) -> u64 {
+        if matches!(self.place, Place::Memory(_)) { self.bytes } else { 0 }
     }
 }
 
@@ -100,7 +134,9 @@ impl Spool {
             waiting: BTreeMap::new(),
             next_number: 0,
             bytes: 0,
-            party_bytes: HashMap::new(),
+            queues: BTreeMap::new(),
+            arrivals: BTreeSet::new(),
+            claimed_bytes: 0,
             memory_bytes: 0,
             metrics,
         };
@@ -126,7 +162,7 @@ impl Spool {
         let events = parts.next()?.parse().ok()?;
         let party = Party(parts.next().map_or(Some(0), |party| u64::from_str_radix(party, 16).ok())?);
         let bytes = file_bytes.next_multiple_of(BLOCK_BYTES);
-        Some((number, Entry { party, events, bytes, place: Place::File(path) }))
+        Some((number, Entry { party, events, unsettled: events, bytes, place: Place::File(path) }))
     }
 
     /// Blocks on the disk. It counts the events that it drops for lack of room.
@@ -135,24 +171,67 @@ impl Spool {
         let bytes = (chunk.content.len() as u64).next_multiple_of(BLOCK_BYTES);
         let place = match self.write(number, party, &chunk) {
             Ok(path) => Place::File(path),
-            Err(_) if self.memory_bytes + bytes <= MAX_MEMORY_BYTES => Place::Memory(chunk.content),
+            Err(_) if self.free_memory(party, bytes) => Place::Memory(chunk.content),
             Err(error) => return Err(NoRoom(error)),
         };
-        self.insert(number, Entry { party, events: chunk.events, bytes, place });
-        while self.bytes > self.capacity_bytes {
-            let heaviest = self.party_bytes.iter().max_by_key(|(_, bytes)| **bytes).map(|(party, _)| *party);
-            let oldest = self.waiting.iter().find(|(_, entry)| Some(entry.party) == heaviest);
-            let Some((&number, _)) = oldest else { break };
+        self.insert(number, Entry { party, events: chunk.events, unsettled: chunk.events, bytes, place });
+        while self.bytes > self.capacity_bytes
+            && let Some(number) = self.oldest_of_heaviest(|queue| queue.bytes, |_| true)
+        {
             self.drop_chunk(number, DropReason::Spool);
         }
         Ok(())
     }
 
-    /// Leaves twice the disk's reserve, because the cluster refuses publishes from the reserve on.
+    /// Returns whether these bytes fit. It takes memory only from a party that holds more than this one then would.
+    fn free_memory(&mut self, party: Party, bytes: u64) -> bool {
+        let own_bytes = self.queues.get(&party).map_or(0, |queue| queue.memory_bytes) + bytes;
+        while self.memory_bytes + bytes > MAX_MEMORY_BYTES {
+            let excess = |queue: &Queue| queue.memory_bytes.saturating_sub(own_bytes);
+            let Some(number) = self.oldest_of_heaviest(excess, |place| matches!(place, Place::Memory(_)))
+            else {
+                return false;
+            };
+            self.drop_chunk(number, DropReason::Disk);
+        }
+        true
+    }
+
+    /// Removes files while the disk has less room than a member claims. Their chunks stay in memory if they fit there.
+    pub(super) fn yield_to(&mut self, claim: DiskClaim) {
+        self.claimed_bytes = claim.bytes;
+        if claim.is_met {
+            return;
+        }
+        let Ok(space) = Space::of(&self.directory) else { return };
+        let lacking_bytes = claim.bytes.saturating_sub(space.free_bytes);
+        let kept_bytes = (self.bytes - self.memory_bytes).saturating_sub(lacking_bytes);
+        let file_bytes = |queue: &Queue| queue.bytes - queue.memory_bytes;
+        while self.bytes - self.memory_bytes > kept_bytes
+            && let Some(number) = self.oldest_of_heaviest(file_bytes, |place| matches!(place, Place::File(_)))
+        {
+            let Entry { party, bytes, .. } = self.waiting[&number];
+            if !self.free_memory(party, bytes) {
+                self.drop_chunk(number, DropReason::Disk);
+            } else if let Some(chunk) = self.read(number)
+                && let Some(entry) = self.remove(number)
+            {
+                self.insert(number, Entry { place: Place::Memory(chunk.content), ..entry });
+            }
+        }
+    }
+
+    fn oldest_of_heaviest(&self, weight: impl Fn(&Queue) -> u64, is_at: fn(&Place) -> bool) -> Option<u64> {
+        let heaviest =
+            self.queues.values().max_by_key(|queue| weight(queue)).filter(|queue| weight(queue) > 0)?;
+        heaviest.numbers.iter().copied().find(|number| is_at(&self.waiting[number].place))
+    }
+
+    /// Leaves a member's claim free, and twice the disk's reserve in any case.
     fn write(&self, number: u64, party: Party, chunk: &Chunk) -> io::Result<PathBuf> {
         create(&self.directory)?;
         let space = Space::of(&self.directory)?;
-        if space.free_bytes < 2 * space.reserve_bytes() + chunk.content.len() as u64 {
+        if space.free_bytes < self.claimed_bytes.max(2 * space.reserve_bytes()) + chunk.content.len() as u64 {
             return Err(io::Error::other("the rest is its reserve"));
         }
         let name = format!("{number:020}-{}-{:016x}.{}", chunk.events, party.0, self.extension);
@@ -167,59 +246,85 @@ impl Spool {
     fn insert(&mut self, number: u64, entry: Entry) {
         self.next_number = self.next_number.max(number + 1);
         self.bytes += entry.bytes;
-        *self.party_bytes.entry(entry.party).or_default() += entry.bytes;
-        if matches!(entry.place, Place::Memory(_)) {
-            self.memory_bytes += entry.bytes;
+        self.memory_bytes += entry.memory_bytes();
+        let queue = self.queues.entry(entry.party).or_default();
+        if queue.numbers.is_empty() {
+            self.arrivals.insert(entry.party);
         }
+        queue.numbers.insert(number);
+        queue.bytes += entry.bytes;
+        queue.memory_bytes += entry.memory_bytes();
         self.metrics.spooled_bytes.inc_by(entry.bytes.cast_signed());
         self.waiting.insert(number, entry);
     }
 
-    /// Reads the oldest chunk from this number on, without removing it. It drops the chunks that it cannot read.
-    pub(super) fn oldest_from(&mut self, first: u64) -> Option<(u64, Chunk)> {
-        loop {
-            let (&number, entry) = self.waiting.range(first..).next()?;
-            let content = match &entry.place {
-                Place::Memory(content) => Ok(content.clone()),
-                Place::File(path) => fs::read(path).map(Bytes::from),
-            };
-            match content {
-                Ok(content) => return Some((number, Chunk { events: entry.events, content })),
-                Err(error) => {
-                    tracing::warn!(%error, "events that waited on the disk are lost: their file cannot be read");
-                    self.drop_chunk(number, DropReason::Disk);
-                }
+    pub(super) fn take_arrivals(&mut self) -> BTreeSet<Party> {
+        std::mem::take(&mut self.arrivals)
+    }
+
+    pub(super) fn parties(&self) -> usize {
+        self.queues.len()
+    }
+
+    /// The party's oldest chunk from this number on.
+    pub(super) fn oldest_from(&self, party: Party, first: u64) -> Option<Span> {
+        let number = *self.queues.get(&party)?.numbers.range(first..).next()?;
+        Some(Span { number, events: 0..self.waiting[&number].events })
+    }
+
+    /// `None` if the spool has dropped the chunk, as it does with one that it cannot read.
+    pub(super) fn read(&mut self, number: u64) -> Option<Chunk> {
+        let entry = self.waiting.get(&number)?;
+        let content = match &entry.place {
+            Place::Memory(content) => Ok(content.clone()),
+            Place::File(path) => fs::read(path).map(Bytes::from),
+        };
+        match content {
+            Ok(content) => Some(Chunk { events: entry.events, content }),
+            Err(error) => {
+                tracing::warn!(%error, "events that waited on the disk are lost: their file cannot be read");
+                self.drop_chunk(number, DropReason::Disk);
+                None
             }
         }
+    }
+
+    /// Ends the wait of these events. Returns their number, or 0 if the spool has dropped them meanwhile.
+    pub(super) fn settle(&mut self, span: &Span) -> u64 {
+        let Some(entry) = self.waiting.get_mut(&span.number) else { return 0 };
+        entry.unsettled -= span.count();
+        if entry.unsettled == 0 {
+            self.remove(span.number);
+        }
+        span.count()
     }
 
     pub(super) fn drop_chunk(&mut self, number: u64, reason: DropReason) {
-        let events = self.remove(number);
-        self.metrics.dropped(reason, events);
+        if let Some(entry) = self.remove(number) {
+            self.metrics.dropped(reason, entry.unsettled);
+        }
     }
 
-    /// Returns the number of its events, or 0 if the spool has dropped it meanwhile.
-    pub(super) fn remove(&mut self, number: u64) -> u64 {
-        let Some(entry) = self.waiting.remove(&number) else { return 0 };
+    fn remove(&mut self, number: u64) -> Option<Entry> {
+        let entry = self.waiting.remove(&number)?;
         self.bytes -= entry.bytes;
-        let held = self.party_bytes.entry(entry.party).or_default();
-        *held -= entry.bytes;
-        if *held == 0 {
-            self.party_bytes.remove(&entry.party);
+        self.memory_bytes -= entry.memory_bytes();
+        let queue = self.queues.get_mut(&entry.party).expect("each chunk is in a queue");
+        queue.numbers.remove(&number);
+        queue.bytes -= entry.bytes;
+        queue.memory_bytes -= entry.memory_bytes();
+        if queue.numbers.is_empty() {
+            self.queues.remove(&entry.party);
         }
         self.metrics.spooled_bytes.dec_by(entry.bytes.cast_signed());
-        match entry.place {
-            Place::Memory(_) => self.memory_bytes -= entry.bytes,
-            Place::File(path) => {
-                // An operator may have removed the file.
-                if let Err(error) = fs::remove_file(path)
-                    && error.kind() != io::ErrorKind::NotFound
-                {
-                    tracing::warn!(%error, "a file of events cannot be removed: they go out again after a restart");
-                }
-            }
+        // An operator may have removed the file.
+        if let Place::File(path) = &entry.place
+            && let Err(error) = fs::remove_file(path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, "a file of events cannot be removed: they go out again after a restart");
         }
-        entry.events
+        Some(entry)
     }
 }
 
@@ -238,7 +343,8 @@ mod tests {
     }
 
     fn drain(spool: &mut Spool) -> Vec<u64> {
-        std::iter::from_fn(|| spool.oldest_from(0).map(|(number, _)| spool.remove(number))).collect()
+        let numbers = Vec::from_iter(spool.waiting.keys().copied());
+        numbers.into_iter().map(|number| spool.remove(number).unwrap().events).collect()
     }
 
     #[test]
@@ -261,16 +367,15 @@ mod tests {
     fn full_spool_drops_oldest_chunk_of_heaviest_party() {
         let temp = tempfile::tempdir().unwrap();
         let mut spool = open(temp.path(), 4);
-        let shop = "shop".parse().unwrap();
-        spool.put(Party::of(&shop, Sender::Server), chunk(1)).unwrap();
+        spool.put(Party::of("shop", Sender::Server), chunk(1)).unwrap();
         for events in 2..10 {
-            spool.put(Party::of(&shop, Sender::Visitor), chunk(events)).unwrap();
+            spool.put(Party::of("shop", Sender::Visitor), chunk(events)).unwrap();
         }
         assert_eq!(drain(&mut spool), [1, 7, 8, 9]);
     }
 
     #[test]
-    fn spool_without_disk_keeps_some_chunks_in_memory_and_refuses_more() {
+    fn spool_without_disk_shares_its_memory_and_refuses_more() {
         let temp = tempfile::tempdir().unwrap();
         let directory = temp.path().join("events");
         let mut spool = open(&directory, 1 << 20);
@@ -278,6 +383,26 @@ mod tests {
         fs::write(&directory, "a file is in the way").unwrap();
         let half = Chunk { events: 5, content: vec![0; MAX_MEMORY_BYTES as usize / 2].into() };
         let results = [(); 3].map(|()| spool.put(Party(1), half.clone()).is_ok());
-        assert_eq!((results, drain(&mut spool)), ([true, true, false], vec![5, 5]));
+        assert_eq!(results, [true, true, false]);
+        spool.put(Party(2), chunk(1)).unwrap();
+        assert_eq!(drain(&mut spool), [5, 1]);
+    }
+
+    #[test]
+    fn spool_gives_its_files_up_when_publishes_need_the_disk() {
+        let temp = tempfile::tempdir().unwrap();
+        let files = || fs::read_dir(temp.path()).unwrap().count();
+        let mut spool = open(temp.path(), 1 << 20);
+        spool.put(Party(1), chunk(1)).unwrap();
+        let large = Chunk { events: 2, content: vec![0; MAX_MEMORY_BYTES as usize].into() };
+        spool.put(Party(2), large).unwrap();
+
+        let bytes = u64::MAX / 2;
+        spool.yield_to(DiskClaim { bytes, is_met: true });
+        spool.put(Party(1), chunk(3)).unwrap();
+        assert_eq!(files(), 2, "a snapshot that is being written stops new files, and removes none");
+        spool.yield_to(DiskClaim { bytes, is_met: false });
+        assert_eq!((files(), drain(&mut spool)), (0, vec![1, 3]));
+        assert_eq!(spool.metrics.dropped_for(DropReason::Disk), 2);
     }
 }

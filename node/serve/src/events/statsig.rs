@@ -1,7 +1,10 @@
 //! The relay to Statsig, which gets whole batches with their metadata, under the operator's key.
 
+use std::io;
+use std::ops::Range;
 use std::path::Path;
 
+use bytes::Bytes;
 use reqwest::Client;
 use reqwest::header::CONTENT_TYPE;
 
@@ -9,11 +12,11 @@ use super::forward::{self, Delivery, Destination, ForwardError, Forwarding, Outb
 use super::metrics::{Metrics, Recipient};
 use super::relay::{A_WEB_PAGE, is_web_page, read_key};
 use super::spool::Chunk;
-use super::{Received, gzip};
+use super::{Received, gzip, part_of_batch};
 use crate::config::EventRelay;
 use crate::outbound;
 
-struct Statsig {
+pub(super) struct Statsig {
     relay: EventRelay,
     client: Client,
 }
@@ -37,6 +40,13 @@ impl Destination for Statsig {
     fn chunks(received: &Received<'_>) -> Vec<Chunk> {
         let events = received.batch.events.len() as u64;
         vec![Chunk { events, content: gzip([&*received.well_formed_json()]).into() }]
+    }
+
+    fn open(content: Bytes, part: Option<Range<usize>>) -> io::Result<Bytes> {
+        match part {
+            Some(part) => part_of_batch(&content, part),
+            None => Ok(content),
+        }
     }
 
     fn name(&self) -> String {

@@ -1,9 +1,12 @@
 //! Passes the events of an edge or an agent to the node that it follows.
 
+use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use meridian_client::{Error, FreshnessProver};
 use meridian_model::EnvironmentRef;
 use meridian_proto::relay::{PassEventsRequest, SendEventsRequest};
@@ -12,8 +15,8 @@ use quick_cache::sync::Cache;
 
 use super::forward::{self, Delivery, Destination, ForwardError, Forwarding, Outbox};
 use super::metrics::{Metrics, Recipient};
-use super::spool::Chunk;
-use super::{Received, Sender, gzip};
+use super::spool::{Chunk, Party};
+use super::{Received, Sender, gzip, part_of_batch};
 use crate::render::coding::Coding;
 
 /// Fits the largest batch on a link of 10 Mbit/s.
@@ -26,6 +29,8 @@ const NO_PLACE_TIME: Duration = Duration::from_secs(5);
 /// The environments whose events an edge gets. One that is forgotten costs a call.
 const MAX_REMEMBERED: usize = 10_000;
 
+type IsServed = dyn Fn(&EnvironmentRef) -> bool + Send + Sync;
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Upstream {
@@ -33,19 +38,27 @@ pub struct Upstream {
     /// When the cluster last said that it has no place for an environment's events. `None` on an agent, whose upstream
     /// counts its events in any case.
     without_place: Option<Arc<Cache<EnvironmentRef, Instant>>>,
+    is_served: Option<Arc<IsServed>>,
 }
 
 impl Upstream {
     pub fn of_agent(prover: FreshnessProver) -> Self {
-        Self { prover, without_place: None }
+        Self { prover, without_place: None, is_served: None }
     }
 
     pub fn of_edge(prover: FreshnessProver) -> Self {
-        Self { prover, without_place: Some(Arc::new(Cache::new(MAX_REMEMBERED))) }
+        Self { prover, without_place: Some(Arc::new(Cache::new(MAX_REMEMBERED))), is_served: None }
     }
 
-    /// An edge counts its events itself.
-    pub(crate) fn counts_events(&self) -> bool {
+    /// An agent then keeps the spooled events of other environments. A node of 0.4.0 would take them for those of the
+    /// agent's present key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serving(self, is_served: impl Fn(&EnvironmentRef) -> bool + Send + Sync + 'static) -> Self {
+        Self { is_served: Some(Arc::new(is_served)), ..self }
+    }
+
+    pub(crate) fn is_of_agent(&self) -> bool {
         self.without_place.is_none()
     }
 
@@ -66,7 +79,8 @@ impl Upstream {
     ) -> Result<bool, Box<Error>> {
         let Some(without_place) = &self.without_place else {
             let PassEventsRequest { body, coding, session_id, is_of_public_key, .. } = request;
-            let batch = SendEventsRequest { body, coding, session_id, is_of_public_key };
+            let environment = Some(at.to_string());
+            let batch = SendEventsRequest { body, coding, session_id, is_of_public_key, environment };
             self.prover.send_events(batch, TIMEOUT).await?;
             return Ok(true);
         };
@@ -93,15 +107,20 @@ impl Upstream {
     }
 }
 
-pub(crate) fn request(at: &EnvironmentRef, batch: SendEventsRequest) -> PassEventsRequest {
-    let SendEventsRequest { body, coding, session_id, is_of_public_key } = batch;
+pub(crate) fn request(
+    at: &EnvironmentRef,
+    sender: Sender,
+    body: Bytes,
+    coding: Coding,
+    session_id: Option<&str>,
+) -> PassEventsRequest {
     PassEventsRequest {
         project: at.project.to_string(),
         environment: at.environment.to_string(),
-        is_of_public_key,
+        is_of_public_key: sender == Sender::Visitor,
         body,
-        coding,
-        session_id,
+        coding: coding.name().to_owned(),
+        session_id: session_id.map(str::to_owned),
     }
 }
 
@@ -110,19 +129,29 @@ pub(crate) fn is_permanent(error: &Error) -> bool {
     matches!(error, Error::Invalid { .. })
 }
 
+fn by_environment(received: &Received<'_>) -> Party {
+    Party::of(&received.at.to_string(), received.sender)
+}
+
 impl Destination for Upstream {
     const RECIPIENT: Recipient = Recipient::Upstream;
     const EXTENSION: &'static str = "pb";
 
+    /// What an agent took under the key of another environment must not hold up its present events.
+    fn party(&self) -> fn(&Received<'_>) -> Party {
+        if self.is_of_agent() { by_environment } else { forward::by_project }
+    }
+
     fn chunks(received: &Received<'_>) -> Vec<Chunk> {
-        let batch = SendEventsRequest {
-            body: gzip([&*received.well_formed_json()]).into(),
-            coding: Coding::Gzip.name().to_owned(),
-            session_id: received.instance.map(str::to_owned),
-            is_of_public_key: received.sender == Sender::Visitor,
-        };
-        let content = request(received.at, batch).encode_to_vec().into();
-        vec![Chunk { events: received.batch.events.len() as u64, content }]
+        let body = gzip([&*received.well_formed_json()]).into();
+        let request = request(received.at, received.sender, body, Coding::Gzip, received.instance);
+        vec![Chunk { events: received.batch.events.len() as u64, content: request.encode_to_vec().into() }]
+    }
+
+    fn open(content: Bytes, part: Option<Range<usize>>) -> io::Result<Bytes> {
+        let Some(part) = part else { return Ok(content) };
+        let whole = PassEventsRequest::decode(content)?;
+        Ok(PassEventsRequest { body: part_of_batch(&whole.body, part)?, ..whole }.encode_to_vec().into())
     }
 
     fn name(&self) -> String {
@@ -134,6 +163,11 @@ impl Destination for Upstream {
         let Ok(at) = EnvironmentRef::parse(&request.project, &request.environment) else {
             return Delivery::Refused("a file of the spool is damaged".to_owned());
         };
+        if self.is_of_agent() && self.is_served.as_ref().is_some_and(|is_served| !is_served(&at)) {
+            return Delivery::Failed(format!(
+                "events of {at} go out only while the agent serves that environment"
+            ));
+        }
         match self.pass(&at, request).await {
             Ok(_) => Delivery::Accepted,
             Err(error) if is_permanent(&error) => Delivery::Refused(error.to_string()),

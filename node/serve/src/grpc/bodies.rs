@@ -23,14 +23,23 @@ use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
 #[allow(deprecated, reason = "it keeps a released path")]
 pub use crate::deprecated::Admitted;
+use crate::events::batch::BATCH_BYTES;
 use crate::grpc::operators_only::authenticate;
 use crate::grpc::response::PREFIX_BYTES;
-use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, status};
+use crate::grpc::{
+    MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_SDK_REQUEST_BYTES, MAX_UPLOAD_BYTES, status,
+};
 use crate::reads::access::Access;
 use crate::shares::{Holder, Share, Shares, holders};
 
 /// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.
 const MAX_REQUEST_BYTES: usize = 1 << 20;
+
+/// The call of an edge that carries a batch of events.
+const PASS_EVENTS: &str = "PassEvents";
+
+/// Fits all that an edge holds of visitors, and two of the largest batches of servers.
+const OWN_EVENTS_BYTES: usize = 6 * BATCH_BYTES;
 
 /// What a call holds besides its message. It bounds the number of small calls.
 const MIN_CHARGE_BYTES: usize = 8 << 10;
@@ -61,6 +70,7 @@ struct Lane {
 enum Content {
     SmallRequests,
     LargeRequests,
+    Events,
     Responses,
 }
 
@@ -114,7 +124,7 @@ impl Bodies {
         authorize: Authorize,
         head: &mut Parts,
         mut body: Body,
-    ) -> Result<(Body, Room, Option<Room>), Status> {
+    ) -> Result<(Body, Option<Room>, Option<Room>), Status> {
         authenticate(&self.access, &head.headers, &mut head.extensions).await?;
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
         let has_zstd = uploads::has_zstd(method, &head.headers);
@@ -128,7 +138,11 @@ impl Bodies {
             return Err(Status::invalid_argument("the call has no message"));
         };
         let length = u32::from_be_bytes(length) as usize;
-        let limit = if UPLOADS.contains(&method) { MAX_UPLOAD_BYTES } else { MAX_REQUEST_BYTES };
+        let limit = match method {
+            PASS_EVENTS => BATCH_BYTES + MAX_SDK_REQUEST_BYTES,
+            _ if UPLOADS.contains(&method) => MAX_UPLOAD_BYTES,
+            _ => MAX_REQUEST_BYTES,
+        };
         if DOCUMENT_UPLOADS.contains(&method) {
             if length > MAX_DOCUMENT_UPLOAD_BYTES {
                 return Err(uploads::too_long(&format!("has {length} bytes")));
@@ -142,8 +156,13 @@ impl Bodies {
             operator.token().role.includes(Role::Publisher) && !head.headers.contains_key(DRY_RUN);
         let is_packed = has_zstd && flag == 1;
         let own_bytes = own_bytes(may_change);
-        let mut room =
-            self.reserve(operator, may_change, if is_packed { own_bytes } else { length.min(own_bytes) })?;
+        let held_bytes = if is_packed { own_bytes } else { length.min(own_bytes) };
+        let content = match method {
+            PASS_EVENTS => Content::Events,
+            _ if held_bytes <= MAX_SMALL_BYTES => Content::SmallRequests,
+            _ => Content::LargeRequests,
+        };
+        let mut room = self.reserve(operator, Lane { may_change, content }, held_bytes)?;
         let total = PREFIX_BYTES + length;
         bytes.reserve_exact(total.saturating_sub(bytes.len()));
         read_up_to(total + 1, &mut body, &mut bytes).await?;
@@ -157,12 +176,13 @@ impl Bodies {
         uploads::check_fields(method, message)?;
         let response_room = self.reserve_response(operator, may_change, method, message).await?;
         head.extensions.insert(MessageBytes(message.len()));
+        // The intake charges a batch to its project from here on.
+        let room = (content != Content::Events).then_some(room);
         Ok((Body::new(Full::from(bytes)), room, response_room))
     }
 
-    fn reserve(&self, operator: &Operator, may_change: bool, bytes: usize) -> Result<Room, Status> {
-        let content = if bytes <= MAX_SMALL_BYTES { Content::SmallRequests } else { Content::LargeRequests };
-        let limits = limits(operator, Lane { may_change, content });
+    fn reserve(&self, operator: &Operator, lane: Lane, bytes: usize) -> Result<Room, Status> {
+        let limits = limits(operator, lane);
         self.held.take(bytes.max(MIN_CHARGE_BYTES), limits).map_err(|(_, full)| {
             let holder = match full {
                 Holder::Operator(_) => operator.to_string(),
@@ -212,7 +232,8 @@ fn own_bytes(may_change: bool) -> usize {
 
 /// An operator gets a quarter of a lane, and a project half of it.
 fn limits(operator: &Operator, lane: Lane) -> Vec<((Lane, Holder), usize)> {
-    let own_bytes = own_bytes(lane.may_change);
+    let own_bytes =
+        if lane.content == Content::Events { OWN_EVENTS_BYTES } else { own_bytes(lane.may_change) };
     let limits = holders(operator, [own_bytes, 2 * own_bytes, 4 * own_bytes]);
     limits.map(|(holder, limit)| ((lane, holder), limit)).collect()
 }

@@ -30,7 +30,8 @@ struct Envelope {
     events_at: usize,
 }
 
-/// Calls `take` with each part, as a batch and as its JSON. It calls nothing if the body is not a batch.
+/// Calls `take` with each part, as a batch and as its JSON. It calls nothing if the body is not a batch, or if it
+/// expands to more than `max_bytes`, with the metadata and the user counted for each event.
 pub fn for_each<E: From<BatchError>>(
     body: &[u8],
     coding: Coding,
@@ -44,13 +45,26 @@ pub fn for_each<E: From<BatchError>>(
         .reader(body)
         .and_then(|it| it.take(PART_BYTES as u64 + 1).read_to_end(&mut start))
         .map_err(packed)?;
+    let check_size = |batch: &Batch<'_>, events: usize, bytes: usize| {
+        let expanded_bytes = events.saturating_mul(batch.repeated_bytes()).saturating_add(bytes);
+        if expanded_bytes > max_bytes { Err(BatchError::TooLarge { max_bytes }) } else { Ok(()) }
+    };
     if start.len() <= PART_BYTES {
-        parse(&start, &mut take)??;
+        parse(&start, &mut |batch, json| -> Result<(), E> {
+            check_size(batch, batch.events.len() + batch.malformed_count() as usize, start.len())?;
+            take(batch, json)
+        })??;
         return Ok(dropped);
     }
 
-    let envelope = scan::<BatchError>(body, coding, max_bytes, |_| Ok(()))?;
-    parse(&envelope.json, &mut |_, _| ())?;
+    let mut events = 0;
+    let mut events_bytes = 0;
+    let envelope = scan::<BatchError>(body, coding, max_bytes, |event| {
+        events += 1;
+        events_bytes += event.len();
+        Ok(())
+    })?;
+    parse(&envelope.json, &mut |batch, _| check_size(batch, events, events_bytes))??;
     let (before, after) = envelope.json.split_at(envelope.events_at);
     let mut part = before.to_vec();
     let mut count = 0;
@@ -207,6 +221,21 @@ mod tests {
         assert!(parts.len() > 8 && parts.iter().all(|part| part["statsigMetadata"]["stableID"] == "d"));
         events.remove(700);
         assert!(parts.iter().flat_map(|part| part["events"].as_array().unwrap()).eq(&events));
+    }
+
+    #[test]
+    fn batch_is_charged_for_what_each_event_repeats() {
+        for (shared, bytes, events) in [("statsigMetadata", 2_000, 9_000), ("user", 500_000, 40)] {
+            for padding in [0, PART_BYTES] {
+                let read = |events| {
+                    let events = vec![json!({"eventName": "a"}); events];
+                    let batch = json!({"events": events, shared: {"a": "x".repeat(bytes)}});
+                    parts(&(batch.to_string() + &" ".repeat(padding)))
+                };
+                assert!(read(20).is_ok());
+                assert!(matches!(read(events), Err(BatchError::TooLarge { .. })), "{shared}");
+            }
+        }
     }
 
     #[test]

@@ -167,3 +167,21 @@ fn status_and_doctor_show_edges_and_expiring_credentials() {
     edge.kill();
     wait_for(0, &[("edges", "warning", "in r1 has not reported for")], doctor);
 }
+
+#[test]
+fn doctor_and_status_name_backups_until_they_work_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let place = directory.path().join("backups");
+    std::fs::write(&place, "a file is in the way").unwrap();
+    let url = format!("file://{}/acme", place.display());
+    let variables = [("MERIDIAN_BACKUP__URL", &*url), ("MERIDIAN_BACKUP__INTERVAL_MS", "1000")];
+    let cluster = ManualCluster::new(1).start_with(&variables);
+    let names_backups = |command| cluster.meridian(&[command]).stdout.contains("scheduled backup");
+    until("both name the failure", || names_backups("doctor") && names_backups("status"));
+    assert_eq!(cluster.meridian(&["status", "--check"]).code, 10);
+    cluster.meridian(&["status", "--wait", "healthy"]).ok();
+
+    std::fs::remove_file(&place).unwrap();
+    std::fs::create_dir_all(place.join("acme")).unwrap();
+    until("a backup works", || !names_backups("status"));
+}

@@ -56,16 +56,20 @@ impl Metrics {
     }
 }
 
-/// Runs until `stopping`. A failed backup is logged, counted and retried after up to one interval.
+/// Runs until `stopping`. A failed backup is logged, counted, shown in the status, and retried after up to one interval.
 pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopping: CancellationToken) {
     let turns = async {
         let mut last = None;
+        let mut failures = 0;
         loop {
             sleep(jittered(POLL_INTERVAL.min(config.interval))).await;
-            if handle.leader() != Some(handle.node_id()) {
-                continue;
-            }
-            if let Err(error) = take_if_due(&handle, &config, &metrics, &mut last).await {
+            let taken = match handle.leader() == Some(handle.node_id()) {
+                true => take_if_due(&handle, &config, &metrics, &mut last).await,
+                false => Ok(()),
+            };
+            failures = if taken.is_ok() { 0 } else { failures + 1 };
+            handle.report_failed_backups(failures);
+            if let Err(error) = taken {
                 tracing::error!(error = with_causes(&*error), "no backup was taken");
                 metrics.failures.inc();
                 sleep(jittered(config.interval)).await;

@@ -38,6 +38,7 @@ fn history() -> Vec<Command> {
             label: "web".into(),
             targets: None,
             kind: meridian_model::KeyKind::Service,
+            no_history: false,
             valid_for_ms: Some(86_400_000),
         },
         Mutation::RotateKey {

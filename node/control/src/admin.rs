@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
-use meridian_model::KeyKind;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
 use meridian_replication::Handle;
@@ -174,9 +173,9 @@ calls! {
     list_projects(ListProjectsRequest) -> ListProjectsResponse: projects::list_projects(&caller);
     create_environment(CreateEnvironmentRequest) -> CreateEnvironmentResponse:
         projects::create_environment(&caller, asked).await;
-    create_key(CreateKeyRequest) -> CreateKeyResponse: keys::create_key(&caller, asked, None, KeyKind::Service).await;
+    create_key(CreateKeyRequest) -> CreateKeyResponse: keys::create_key(&caller, asked, None, keys::KeyOptions::default()).await;
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
-        targets::create_bound_key(&caller, asked, KeyKind::Service).await;
+        targets::create_bound_key(&caller, asked, keys::KeyOptions::default()).await;
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
         targets::get_payload(&caller, asked).await;
     list_keys(ListKeysRequest) -> ListKeysResponse: keys::list_keys(&caller, &asked);

@@ -110,3 +110,28 @@ fn edges_and_agents_get_a_change_as_a_patch() {
         assert!(received(node) - before < 4_000.0, "{} bytes", received(node) - before);
     }
 }
+
+#[test]
+fn key_without_history_reads_only_the_served_release_also_after_a_rotation_and_a_restart() {
+    let mut cluster = ManualCluster::seeded(1, r#"{"password":"made-up"}"#);
+    cluster.publish(r#"{"password":"","banner":"Sale"}"#).ok();
+    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let of_server = run("key create shop/live").ok();
+    let of_page = run("key create shop/live --job --no-history --output json").json();
+    let rotated = run(&format!("key rotate {}", of_page["id"].as_str().unwrap())).ok();
+    assert_eq!(run("key list").ok().matches("job, no history").count(), 2);
+
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    node.start_ready();
+    let statuses = |key: &str| {
+        [1, 2].map(|version| {
+            let path = format!("/v1/projects/shop/environments/live/versions/{version}");
+            let bearer = format!("authorization: Bearer {}", key.trim());
+            http_get_with(&node.listen.http.to_string(), &path, &[&bearer]).unwrap().0
+        })
+    };
+    assert_eq!(statuses(&of_server), [200, 200]);
+    assert_eq!(statuses(of_page["secret"].as_str().unwrap()), [403, 200]);
+    assert_eq!(statuses(&rotated), [403, 200]);
+}

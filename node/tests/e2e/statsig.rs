@@ -81,7 +81,7 @@ fn import_of_client_key_warns_what_visitors_read() {
     assert_eq!(import("secret-of-the-visitors-server", &[]).stderr, "");
     let whole = import("client-of-the-visitors-1", &[]).stderr;
     assert!(whole.contains(&format!("all rules of {environment}")) && whole.contains("--target"), "{whole}");
-    let bound = import("client-of-the-visitors-2", &["--target", "web", "--job"]).stderr;
+    let bound = import("client-of-the-visitors-2", &["--target", "web", "--job", "--no-history"]).stderr;
     assert!(bound.contains("the rules of web") && !bound.contains("key revoke"), "{bound}");
     let created = import("client-of-the-visitors-3", &["--output", "json"]).json();
     assert_eq!(created["client_key"], true);

@@ -42,6 +42,7 @@ def run(matrix):
         project.add("feature_gates", name, False, [rule("all", [project.everyone], True)], targetAppIDs=targets)
     environment = matrix.publish(Project("client keys", "statsig", project.document))
     server = environment.new_source("--target", "server", "--target", "web")
-    matrix.node.meridian("key", "create", environment.name, "--target", "web", "--job", "--import", WEB_KEY)
+    rights = ["--target", "web", "--job", "--no-history"]
+    matrix.node.meridian("key", "create", environment.name, *rights, "--import", WEB_KEY)
     matrix.each(matrix.named("statsig-node", "statsig-legacy-node"), check_server, matrix, server)
     matrix.each(matrix.named("statsig-device-node"), check_device, matrix, replace(server, key=WEB_KEY))

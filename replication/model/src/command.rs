@@ -78,8 +78,9 @@ pub enum Mutation {
         valid_for_ms: Option<u64>,
         targets: Option<Targets>,
         kind: KeyKind,
+        no_history: bool,
     },
-    /// Replaces the key `id` with a new one that has the same environment, label, targets, kind and quota.
+    /// Replaces the key `id` with a new one that has the same environment, label, rights, kind and quota.
     RotateKey {
         id: KeyId,
         hash: KeyHash,
@@ -306,6 +307,7 @@ impl Mutation {
     fn state_version_without_documents(&self) -> u32 {
         match self {
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,
+            Self::CreateKey { no_history: true, .. } => 7,
             Self::Amend { amendment: Amendment::SetKeptReleases(_), .. } => HISTORY_STATE_VERSION,
             Self::StepRollout { step: Step::Lost(_), .. } => RESUME_STATE_VERSION,
             Self::Publish { settled: Some(_), .. } => 5,

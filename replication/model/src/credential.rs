@@ -26,6 +26,8 @@ pub struct SdkKey {
     /// `None` for a key that reads whole documents.
     pub targets: Option<Targets>,
     pub kind: KeyKind,
+    /// It reads no release that has been replaced. From state version 7 on.
+    pub no_history: bool,
     /// The key from whose rotation it came, from state version 5 on.
     pub replaces: Option<KeyId>,
 }

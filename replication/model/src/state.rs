@@ -202,7 +202,16 @@ impl State {
             }
             Mutation::Undelete { owner } => self.undelete(&owner, time_ms, changes),
             Mutation::Purge { owner } => self.purge(&owner, time_ms, changes),
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => {
+            Mutation::CreateKey {
+                environment,
+                hash,
+                prefix,
+                label,
+                valid_for_ms,
+                targets,
+                kind,
+                no_history,
+            } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let key = SdkKey {
                     hash,
@@ -213,6 +222,7 @@ impl State {
                     expires_at_ms,
                     targets,
                     kind,
+                    no_history,
                     replaces: None,
                 };
                 self.create_key(key, changes)

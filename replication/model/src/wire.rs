@@ -187,7 +187,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         }),
         Mutation::Undelete { owner } => To::Undelete(deletions::owner_to_proto(owner)),
         Mutation::Purge { owner } => To::Purge(deletions::owner_to_proto(owner)),
-        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, kind, .. } => {
+        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, kind, no_history, .. } => {
             let key = pb::CreateKey {
                 project,
                 environment,
@@ -197,6 +197,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
                 targets: targets.iter().flat_map(Targets::names).cloned().collect(),
                 kind: *kind as u32,
+                no_history: *no_history,
             };
             if targets.is_some() { To::CreateBoundKey(key) } else { To::CreateKey(key) }
         }
@@ -367,6 +368,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             label: m.label,
             targets: targets_from_proto(m.targets)?,
             kind: rollouts::nth(&KeyKind::ALL, m.kind, "kind")?,
+            no_history: m.no_history,
             valid_for_ms: m.valid_for_ms,
         },
         From::RotateKey(m) => Mutation::RotateKey {

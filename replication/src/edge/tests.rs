@@ -152,6 +152,7 @@ async fn chained_edges_match_member() {
         label: String::new(),
         targets: None,
         kind: meridian_model::KeyKind::Service,
+        no_history: false,
         valid_for_ms: None,
     };
     let operator = Mutation::CreateOperator {
@@ -320,6 +321,7 @@ async fn secret_imported_with_other_targets_replaces_its_key_in_one_change() {
             valid_for_ms: None,
             targets: targets.clone(),
             kind: meridian_model::KeyKind::Service,
+            no_history: false,
         };
         catch_up(&mut sender, &mut receiver, member.apply(key).await).await;
         assert_eq!(edge.catalog().view().directory.key(&hash).unwrap().targets, targets);

@@ -62,6 +62,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     label: text,
                     targets: None,
                     kind: meridian_model::KeyKind::Service,
+                    no_history: false,
                     valid_for_ms,
                 },
                 2 => Mutation::RotateKey { id, hash, prefix, overlap_ms: 1, valid_for_ms },

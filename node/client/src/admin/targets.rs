@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use meridian_proto::admin::{
     CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
 };
-use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind, ListKeyKindsRequest};
+use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind, ListKeyKindsRequest, ListKeyKindsResponse};
 use tonic::{Code, Status};
 
 use super::send::{NEEDS, if_implemented, request_id, rpc};
@@ -14,6 +14,9 @@ use crate::read::ReadMode;
 use crate::response::{Answer, required};
 use crate::stubs::Stubs;
 use crate::{Client, Config};
+
+/// An older node would ignore the field, and make a key that reads the history.
+const NO_HISTORY_NEEDS: u32 = 4;
 
 impl Client {
     /// Registers an SDK key that reads only the payload of these targets. Returns it with the leader's warnings.
@@ -36,14 +39,35 @@ impl Client {
     /// Registers an SDK key of a kind, with or without targets. An older node refuses it as `upgrade-needed`.
     pub fn issue_key(
         &self,
+        key: CreateKeyRequest,
+        targets: Vec<String>,
+        kind: KeyKind,
+    ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
+        self.issue(key, targets, kind, false)
+    }
+
+    /// Like [`Client::issue_key`], for a key that reads no release that has been replaced.
+    pub fn issue_key_without_history(
+        &self,
+        key: CreateKeyRequest,
+        targets: Vec<String>,
+        kind: KeyKind,
+    ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
+        self.issue(key, targets, kind, true)
+    }
+
+    fn issue(
+        &self,
         mut key: CreateKeyRequest,
         targets: Vec<String>,
         kind: KeyKind,
+        no_history: bool,
     ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
         Box::pin(async move {
             let id = request_id(&mut key.request_id);
             let mut message = IssueKeyRequest::default();
-            message.needs = NEEDS;
+            message.needs = if no_history { NO_HISTORY_NEEDS } else { NEEDS };
+            message.no_history = no_history;
             message.base = Some(key);
             message.targets = targets;
             message.set_kind(kind);
@@ -56,20 +80,25 @@ impl Client {
     /// The kind of each key that is not a service's, by id. An older node has none.
     pub fn key_kinds(&self, base: ListKeysRequest) -> Answer<'_, BTreeMap<String, KeyKind>> {
         Box::pin(async move {
+            let kinds = self.list_key_kinds(base).await?.kinds.into_iter();
+            Ok(kinds.filter_map(|(id, kind)| Some((id, KeyKind::try_from(kind).ok()?))).collect())
+        })
+    }
+
+    /// The ids of the keys from [`Client::issue_key_without_history`], and of their successors.
+    pub fn keys_without_history(&self, base: ListKeysRequest) -> Answer<'_, Vec<String>> {
+        Box::pin(async move { Ok(self.list_key_kinds(base).await?.without_history) })
+    }
+
+    fn list_key_kinds(&self, base: ListKeysRequest) -> Answer<'_, ListKeyKindsResponse> {
+        Box::pin(async move {
             let mut message = ListKeyKindsRequest::default();
             message.needs = NEEDS;
             message.base = Some(base);
             let send = |stubs: Stubs, request| async move {
                 if_implemented(stubs.admin_v2().list_key_kinds(request).await)
             };
-            let kinds = self
-                .caller
-                .read_current(ReadMode::Plain, message, send)
-                .await?
-                .unwrap_or_default()
-                .kinds
-                .into_iter();
-            Ok(kinds.filter_map(|(id, kind)| Some((id, KeyKind::try_from(kind).ok()?))).collect())
+            Ok(self.caller.read_current(ReadMode::Plain, message, send).await?.unwrap_or_default())
         })
     }
 

@@ -20,11 +20,18 @@ use super::operators::new_secret;
 use super::targets::create_bound_key;
 use crate::{status, wire};
 
+/// What only admin v2 can say of a new key.
+#[derive(Clone, Copy, Default)]
+pub(super) struct KeyOptions {
+    kind: KeyKind,
+    no_history: bool,
+}
+
 pub(super) async fn create_key(
     caller: &Caller,
     request: CreateKeyRequest,
     targets: Option<Targets>,
-    kind: KeyKind,
+    KeyOptions { kind, no_history }: KeyOptions,
 ) -> Result<CreateKeyResponse, Status> {
     let change = caller.change(&request.request_id)?;
     let environment = lookup::environment_name(&request.project, &request.environment)?;
@@ -32,7 +39,16 @@ pub(super) async fn create_key(
     let valid_for_ms = validity(request.valid_for_ms)?;
     let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind))?;
     change
-        .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind })
+        .commit(Mutation::CreateKey {
+            environment,
+            hash,
+            prefix,
+            label,
+            valid_for_ms,
+            targets,
+            kind,
+            no_history,
+        })
         .await?;
     // The key is missing only for a retry after its revocation.
     let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
@@ -40,15 +56,16 @@ pub(super) async fn create_key(
 }
 
 pub(super) async fn issue_key(caller: &Caller, request: IssueKeyRequest) -> Result<IssueKeyResponse, Status> {
-    let IssueKeyRequest { base, targets, kind, .. } = request;
+    let IssueKeyRequest { base, targets, kind, no_history, .. } = request;
     let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
     let kind =
         kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job, public or none"))?;
+    let options = KeyOptions { kind, no_history };
     let mut response = IssueKeyResponse::default();
     if targets.is_empty() {
-        response.key = create_key(caller, base.unwrap_or_default(), None, kind).await?.key;
+        response.key = create_key(caller, base.unwrap_or_default(), None, options).await?.key;
     } else {
-        let created = create_bound_key(caller, CreateBoundKeyRequest { key: base, targets }, kind).await?;
+        let created = create_bound_key(caller, CreateBoundKeyRequest { key: base, targets }, options).await?;
         response.key = created.key;
         response.warnings = created.warnings;
     }
@@ -65,6 +82,8 @@ pub(super) async fn list_key_kinds(
         let mut response = ListKeyKindsResponse::default();
         response.kinds =
             marked.map(|key| (key.hash.id().to_string(), kind_to_proto(key.kind).into())).collect();
+        response.without_history =
+            keys.iter().filter(|key| key.no_history).map(|key| key.hash.id().to_string()).collect();
         response
     })
 }

@@ -1,7 +1,7 @@
 //! Target applications: bound keys and their payloads.
 
 use meridian_flags::objects::payload;
-use meridian_model::{KeyKind, Refusal, Targets};
+use meridian_model::{Refusal, Targets};
 use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest};
 use meridian_proto::config::GetConfigResponse;
 use meridian_proto::reason;
@@ -11,14 +11,14 @@ use meridian_serve::reads::payloads::{Audience, PayloadError};
 use tonic::{Code, Status};
 
 use super::caller::Caller;
-use super::keys::create_key;
+use super::keys::{KeyOptions, create_key};
 use super::objects::index;
 use crate::{status, wire};
 
 pub(super) async fn create_bound_key(
     caller: &Caller,
     request: CreateBoundKeyRequest,
-    kind: KeyKind,
+    options: KeyOptions,
 ) -> Result<CreateBoundKeyResponse, Status> {
     let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
     let at = lookup::environment_name(&key.project, &key.environment)?;
@@ -30,10 +30,15 @@ pub(super) async fn create_bound_key(
     let mut warnings = Vec::new();
     // During a rollout the key needs a payload of both releases. The warnings are those of the newest.
     for release in [directory.settled(&at), directory.release(&at, head)].into_iter().flatten() {
+        if release.format.is_opaque() {
+            return Err(Status::invalid_argument(format!(
+                "{at} is a text, which has no targets: create the key without one"
+            )));
+        }
         let index = index(caller, release).await?;
         warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
     }
-    let key = create_key(caller, key, Some(targets), kind).await?.key;
+    let key = create_key(caller, key, Some(targets), options).await?.key;
     Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The command generates the secret, so that a retry cannot lose it. The cluster stores only a hash.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -59,6 +60,9 @@ pub enum KeyCommand {
         /// For browsers and phones: it reads no rules, and can only have flags evaluated. Guards do not count it
         #[arg(long, conflicts_with_all = ["canary", "job"])]
         public: bool,
+        /// It reads no release that has been replaced. Use it for a key that stands in a page, and is not --public
+        #[arg(long)]
+        no_history: bool,
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
@@ -155,7 +159,17 @@ pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
 
 pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), Exit> {
     match command {
-        KeyCommand::Create { environment, label, targets, canary, job, public, validity, import } => {
+        KeyCommand::Create {
+            environment,
+            label,
+            targets,
+            canary,
+            job,
+            public,
+            no_history,
+            validity,
+            import,
+        } => {
             let (project, name) = environment.parts();
             let secret = import.secret(if public {
                 public_kind(client, project, name).await
@@ -180,11 +194,15 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 .or(public.then_some(KeyKind::Public));
             // Older nodes know only the first two calls.
             let created = match kind {
+                _ if no_history => {
+                    client.issue_key_without_history(request, targets.clone(), kind.unwrap_or_default()).await
+                }
                 None if targets.is_empty() => client.create_key(request).await.map(|key| (key, Vec::new())),
                 None => client.create_bound_key(request, targets.clone()).await,
                 Some(kind) => client.issue_key(request, targets.clone(), kind).await,
             };
-            let (key, warnings) = created.map_err(|error| import.failed(error, &hint))?;
+            let (key, warnings) =
+                created.map_err(|error| import.failed(error, &hint).hint_if_missing(&environment))?;
             for warning in warnings {
                 output.note(&format!("warning: {} ({})", clean(&warning.message), clean(&warning.rule)));
             }
@@ -197,6 +215,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                     key: &key,
                     targets: &targets,
                     kind: kind_option(kind.as_ref()),
+                    no_history,
                 };
                 imported.warn(client, output).await;
             }
@@ -212,10 +231,10 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                     false => format!("the rules of {} in {environment}", clean(&targets.join(", "))),
                 };
                 warn_of_visitors(output, &readable);
-                if targets.is_empty() || !job {
+                if targets.is_empty() || !job || !no_history {
                     output.note(&format!(
-                        "hint: run `meridian key revoke {}`, and create a key with `--target NAME --job`: \
-                         it reads only that application's rules, and its clients cannot revert a rollout",
+                        "hint: run `meridian key revoke {}`, and create a key with `--target NAME --job --no-history`: \
+                         it reads only that application's present rules, and its clients cannot revert a rollout",
                         clean(&key.id)
                     ));
                 }
@@ -227,9 +246,11 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
             let asked = ListKeysRequest { project, environment };
             let keys = client.keys_with_targets(asked.clone()).await?;
-            let kinds = client.key_kinds(asked).await?;
+            let kinds = client.key_kinds(asked.clone()).await?;
+            let without_history = BTreeSet::from_iter(client.keys_without_history(asked).await?);
             let keys = keys.into_iter().map(|(key, targets)| ListedKey {
                 kind: kind_option(kinds.get(&key.id)).unwrap_or("service"),
+                no_history: without_history.contains(&key.id),
                 key,
                 targets,
             });
@@ -273,11 +294,14 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
             } else {
                 let kind = kind_option(kinds.get(&old.id));
+                let without_history = client.keys_without_history(ListKeysRequest::default()).await;
                 let imported = Imported {
                     secret: &secret,
                     key: &key,
                     targets: &targets_of(client, &key, &old).await,
                     kind,
+                    no_history: without_history
+                        .is_ok_and(|ids| ids.contains(&old.id) || ids.contains(&key.id)),
                 };
                 imported.warn(client, output).await;
             }
@@ -297,6 +321,8 @@ struct ListedKey {
     key: SdkKey,
     targets: Vec<String>,
     kind: &'static str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    no_history: bool,
 }
 
 /// The option that creates a key of this kind. A service's key needs none.
@@ -338,7 +364,7 @@ fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
             "TARGETS",
             |row, _| if row.item.targets.is_empty() { "-".to_owned() } else { row.item.targets.join(", ") },
         ),
-        ("KIND", |row, _| row.item.kind.to_owned()),
+        ("KIND", |row, _| [row.item.kind, if row.item.no_history { ", no history" } else { "" }].concat()),
     ];
     list("keys", keys, COLUMNS)
 }
@@ -398,7 +424,7 @@ mod tests {
     #[test]
     fn key_output_matches_golden() {
         let used = |key, last_used_at_ms| WithLastUse {
-            item: ListedKey { key, targets: Vec::new(), kind: "job" },
+            item: ListedKey { key, targets: Vec::new(), kind: "job", no_history: false },
             last_used_at_ms,
             last_use_complete: true,
         };

@@ -240,7 +240,7 @@ async fn import(
             .create_key(request)
             .await
             .map_err(|error| CommandError::from(error).about("cannot import the key"))?;
-        Imported { secret: key, key: &created, targets: &[], kind: None }
+        Imported { secret: key, key: &created, targets: &[], kind: None, no_history: false }
             .warn_for_mirror(client, output)
             .await;
     }

@@ -37,6 +37,7 @@ impl Shop {
             label: String::new(),
             targets: None,
             kind: meridian_model::KeyKind::Service,
+            no_history: false,
             valid_for_ms: None,
         });
     }

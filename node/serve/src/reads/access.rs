@@ -128,14 +128,13 @@ impl Access {
         // A key that was revoked before a linearizable read must not read.
         let key = self.reauthorize(reader, &view.directory)?;
         let kind = key.map_or(KeyKind::Service, |key| key.kind);
+        let reads_history = key.is_none_or(|key| !key.no_history);
         // An agent's release is the payload already.
         let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
-            return Ok((Visible::whole(view, at, kind), stamp));
+            return Ok((Visible::whole(view, at, kind).with_history(reads_history), stamp));
         };
-        Ok((
-            Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads)).await?,
-            stamp,
-        ))
+        let bound = Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads));
+        Ok((bound.await?.with_history(reads_history), stamp))
     }
 
     /// A token reads as a service does.

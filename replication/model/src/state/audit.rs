@@ -124,14 +124,20 @@ impl State {
                 Some(_) => of(action::PURGE_ENVIRONMENT, owner, ""),
                 None => of(action::PURGE_PROJECT, owner, ""),
             },
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => Record {
-                subject: hash.id().to_string(),
-                ..at(
-                    action::CREATE_KEY,
-                    environment,
-                    key_detail(environment, prefix, &validity(*valid_for_ms), targets.as_ref(), *kind, label),
-                )
-            },
+            Mutation::CreateKey {
+                environment,
+                hash,
+                prefix,
+                label,
+                valid_for_ms,
+                targets,
+                kind,
+                no_history,
+            } => {
+                let terms = joined([if *no_history { "no history" } else { "" }, &validity(*valid_for_ms)]);
+                let detail = key_detail(environment, prefix, &terms, targets.as_ref(), *kind, label);
+                Record { subject: hash.id().to_string(), ..at(action::CREATE_KEY, environment, detail) }
+            }
             Mutation::RotateKey { id, hash, overlap_ms, valid_for_ms, .. } => {
                 let detail = format!("replaced by key {} after {overlap_ms} ms", hash.id());
                 self.about_key(action::ROTATE_KEY, *id, &joined([&detail, &validity(*valid_for_ms)]))
@@ -395,14 +401,14 @@ fn of(action: &str, owner: &Owner, detail: &str) -> Record {
 fn key_detail(
     environment: &EnvironmentRef,
     prefix: &str,
-    validity: &str,
+    terms: &str,
     targets: Option<&Targets>,
     kind: KeyKind,
     label: &str,
 ) -> String {
     let bound = targets.map_or_else(String::new, |targets| format!("bound to {targets}"));
     let kind = if kind == KeyKind::Service { "" } else { kind.as_str() };
-    joined([&format!("{prefix}… of {environment}"), kind, validity, &bound, label])
+    joined([&format!("{prefix}… of {environment}"), kind, terms, &bound, label])
 }
 
 fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narrowing: &Narrowing) -> String {

@@ -156,6 +156,7 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
         expires_at_ms: key.expires_at_ms,
         targets: key.target_names().to_vec(),
         kind: key.kind as u32,
+        no_history: key.no_history,
         replaces: super::facts::optional_bytes(key.replaces.map(|id| id.0)),
     }
     .encode_to_vec()
@@ -170,6 +171,7 @@ pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeEr
         label: row.label,
         targets: targets_from_proto(row.targets)?,
         kind: super::rollouts::nth(&KeyKind::ALL, row.kind, "kind")?,
+        no_history: row.no_history,
         replaces: super::facts::optional_array(&row.replaces, "replaces")?.map(crate::ids::KeyId),
         created_at_ms: row.created_at_ms,
         expires_at_ms: row.expires_at_ms,

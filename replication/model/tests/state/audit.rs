@@ -136,6 +136,7 @@ fn audit_detail_keeps_facts_despite_long_texts() {
             label,
             targets: None,
             kind: meridian_model::KeyKind::Service,
+            no_history: false,
             valid_for_ms,
         },
         &["visible-… of shop/live", "valid for 8 ms"],

@@ -81,6 +81,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
             environment, hash, prefix: "secret-a".into(), label: "app".into(), valid_for_ms,
             targets: meridian_model::Targets::new(["web", "ios"].into_iter().take(n)).ok(),
             kind: meridian_model::KeyKind::ALL[usize::from(hash.0[0]) % 4],
+            no_history: hash.0[0] % 3 == 2,
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
             Mutation::RotateKey { id, hash, prefix: "secret-b".into(), overlap_ms, valid_for_ms }

@@ -50,6 +50,7 @@ const FEATURES: &[Feature] = &[
         it.environments().any(|(at, _)| it.last_rollout(at).is_some_and(|last| !last.losses.is_empty()))
     }),
     (7, "state version 7", |it| it.state_version() >= 7),
+    (7, "a key without history", |it| it.keys().any(|key| key.no_history)),
     (7, "a policy whose stops skip the stages", |it| it.policies().any(|(_, policy)| policy.stops_now)),
 ];
 

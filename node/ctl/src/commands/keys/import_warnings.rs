@@ -20,6 +20,7 @@ pub(crate) struct Imported<'a> {
     pub(crate) targets: &'a [String],
     /// The option of `key create` for its kind, such as `public`.
     pub(crate) kind: Option<&'a str>,
+    pub(crate) no_history: bool,
 }
 
 /// What a token of Unleash spells out: `PROJECT:ENVIRONMENT.HASH`.
@@ -142,6 +143,7 @@ impl Imported<'_> {
         };
         let mut words = vec![environment.to_owned()];
         words.extend(self.kind.map(|kind| format!("--{kind}")));
+        words.extend(self.no_history.then(|| "--no-history".to_owned()));
         words.extend(targets.iter().map(|target| format!("--target {}", shell_word(target))));
         words
             .extend((!self.key.label.is_empty()).then(|| format!("--label {}", shell_word(&self.key.label))));

@@ -182,6 +182,11 @@ openapi BINARY=built *ARGS:
 cdn BINARY=built:
     node/tests/run.sh {{BINARY}} cdn
 
+# nginx gets its own configuration as a text. Needs Debian's nginx, else SKIPPED.
+[group("test"), private]
+text BINARY=built:
+    node/tests/run.sh {{BINARY}} text
+
 # A node behind HAProxy and nginx. Needs Debian's haproxy, nginx and libnginx-mod-stream, else SKIPPED.
 [group("test"), private]
 balancers BINARY=built:
@@ -255,6 +260,11 @@ terraform-local:
 [group("deploy"), private]
 terraform-hosts: deb
     PACKAGE=target/packaging/meridian.deb terraform/check.sh target/dist/meridian hosts opentofu
+
+# Check the law of the module hosts in generated lives of a cluster, from CI_SEED on. Needs Terraform, root and micromamba.
+[group("deploy"), private]
+terraform-seeds SEEDS="20": build-dist
+    SEEDS={{SEEDS}} terraform/check.sh target/dist/meridian seeds
 
 # Apply the released modules to a stand-in for AWS, upgrade them, and destroy the cluster.
 [group("deploy"), private]

@@ -21,6 +21,7 @@ pub enum Format {
     Statsig,
     Flagd,
     Unleash,
+    Text,
 }
 
 struct FormatRow {
@@ -37,6 +38,9 @@ struct FormatRow {
 
 impl Format {
     /// In the order of the variants. It grows with each format.
+    pub const KNOWN: &[Self] = &[Self::Json, Self::Statsig, Self::Flagd, Self::Unleash, Self::Text];
+
+    /// The formats whose documents are JSON. [`Self::KNOWN`] has the others too, because this type is released with its length.
     pub const ALL: [Self; 4] = [Self::Json, Self::Statsig, Self::Flagd, Self::Unleash];
 
     const fn row(self) -> FormatRow {
@@ -81,6 +85,16 @@ impl Format {
                 types: &[Type::Feature, Type::Segment],
                 has_client_keys: false,
             },
+            Self::Text => FormatRow {
+                name: "text",
+                number: 5,
+                state_version: 7,
+                description: "Any UTF-8 file, served byte for byte",
+                file_ending: ".text",
+                yaml_endings: &[],
+                types: &[],
+                has_client_keys: false,
+            },
         }
     }
 
@@ -117,6 +131,11 @@ impl Format {
         self.row().types
     }
 
+    /// Whether only the application reads a document. Each of its bytes then counts, even if it happens to be JSON.
+    pub const fn is_opaque(self) -> bool {
+        self.types().is_empty()
+    }
+
     /// Whether the vendor evaluates flags only for its client keys, which begin with `client-`.
     pub const fn has_client_keys(self) -> bool {
         self.row().has_client_keys
@@ -128,21 +147,23 @@ impl Format {
     }
 
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|format| format.as_str() == name)
+        Self::KNOWN.iter().copied().find(|format| format.as_str() == name)
     }
 
     /// The other direction of [`Self::number`]. `None` if the number is unspecified or unknown.
     pub fn from_proto(number: i32) -> Option<Self> {
-        Self::ALL.into_iter().find(|format| format.number() == number)
+        Self::KNOWN.iter().copied().find(|format| format.number() == number)
     }
 
-    /// Splits a file name into its stem and its format. The longest matching ending wins.
+    /// Splits a file name into its stem and its format. The longest matching ending wins. Text may have an unknown
+    /// ending behind its own, as in `live.text.yaml`, because editors and linters go by that.
     pub fn split_file_name(name: &str) -> Option<(&str, Self)> {
         let splits = |format: Self| {
             let endings = format.yaml_endings().iter().copied().chain([format.file_ending()]);
             endings.filter_map(move |ending| Some((name.strip_suffix(ending)?, format)))
         };
-        Self::ALL.into_iter().flat_map(splits).min_by_key(|(stem, _)| stem.len())
+        let known = Self::KNOWN.iter().copied().flat_map(splits).min_by_key(|(stem, _)| stem.len());
+        known.or_else(|| Some((name.rsplit_once('.')?.0.strip_suffix(Self::Text.file_ending())?, Self::Text)))
     }
 }
 
@@ -327,7 +348,7 @@ mod tests {
 
     #[test]
     fn formats_round_trip_and_agree_with_the_contract() {
-        for (position, format) in Format::ALL.into_iter().enumerate() {
+        for (position, format) in Format::KNOWN.iter().copied().enumerate() {
             assert_eq!(format as usize, position);
             assert_eq!(Format::from_proto(format.number()), Some(format));
             assert_eq!(Format::from_name(format.as_str()), Some(format));

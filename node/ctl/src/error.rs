@@ -10,6 +10,7 @@ use meridian_client::proto::{reason, rule};
 use serde::Serialize;
 
 use crate::exit;
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::text::{clean, millis, shell_word, span};
 
@@ -133,6 +134,14 @@ impl CommandError {
         self.hint(format!("`meridian project list` shows what there is; `meridian {command}` creates it"))
     }
 
+    /// Offers the format `text` for a file that is not JSON. A flag set gets no such offer, because SDKs could not read it.
+    pub(crate) fn hint_if_not_json(self, format: DocumentFormat, as_text: &str) -> Self {
+        if format != DocumentFormat::Json || self.findings.iter().all(|it| it.rule != rule::JSON_INVALID) {
+            return self;
+        }
+        self.hint(format!("correct the document. If your program reads this file as it is, {as_text}"))
+    }
+
     pub(crate) fn reason(self, reason: &str) -> Self {
         Self { reason: reason.into(), ..self }
     }
@@ -254,13 +263,15 @@ impl CommandError {
             }
             Error::NotFound { reason, .. } => {
                 let hint = match reason.as_str() {
-                    reason::NOTHING_PUBLISHED => "publish something with `meridian publish`",
+                    reason::NOTHING_PUBLISHED => "publish something with `meridian publish`, or begin with `meridian flag create PROJECT/ENV NAME --format FORMAT`",
+                    reason::UNKNOWN_PROJECT => "`meridian project list` shows what there is; `meridian project create NAME` creates it",
+                    reason::UNKNOWN_ENVIRONMENT => "`meridian project list` shows what there is; `meridian env create PROJECT/ENV` creates it",
                     reason::UNKNOWN_ID_LIST => "`meridian list show PROJECT/ENV` shows what there is",
                     reason::NOT_MIRRORED => "`meridian mirror status` shows what there is",
                     reason::NOT_EXPIRED => "`meridian expired list` shows what there is",
                     reason::UNKNOWN_ISSUER => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
                     reason::UNKNOWN_KEY => "`meridian key list` shows what there is",
-                    reason::UNKNOWN_OBJECT => "`meridian object list PROJECT/ENV` shows what there is; a new id is TYPE/NAME",
+                    reason::UNKNOWN_OBJECT => "`meridian object list PROJECT/ENV` shows what there is; `meridian flag create PROJECT/ENV NAME` adds a flag; a new id is TYPE/NAME",
                     reason::UNKNOWN_OPERATOR => "`meridian operator list` shows what there is",
                     reason::UNKNOWN_POLICY => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
                     reason::UNKNOWN_VERSION => "`meridian history PROJECT/ENV` shows what there is",
@@ -270,7 +281,7 @@ impl CommandError {
             }
             Error::Invalid { .. } | Error::Malformed { .. } => Self::new(Kind::Failed, message),
             Error::Unauthenticated { .. } => Self::new(Kind::NotAllowed, message)
-                .hint("give the operator token with --token-file, --token or MERIDIAN_TOKEN, choose a --context, or run `meridian login`"),
+                .hint("give the operator token with --token-file, --token or MERIDIAN_TOKEN, choose a --context, or run `meridian login`. For `meridian dev`, paste its `export` lines"),
             Error::PermissionDenied { .. } => Self::new(Kind::NotAllowed, message).hint(
                 "check that --token or MERIDIAN_TOKEN is meant for this cluster; an admin makes a token with `meridian \
                  operator create NAME --role ROLE`. An SDK key only reads its own environment",
@@ -292,7 +303,7 @@ impl CommandError {
             Error::Unavailable { message } if message.starts_with(Error::QUORUM_LOST) => Self::new(Kind::Unavailable, message)
                 .hint("nothing was changed, and nodes still serve their flags. `meridian status` names the missing voters, and `meridian help quorum-lost` is the runbook"),
             Error::Unavailable { .. } => Self::new(Kind::Unavailable, message)
-                .hint("nothing was changed; `meridian status` shows whether a node answers and whether the quorum is lost. Name other nodes with --endpoints or MERIDIAN_ENDPOINTS"),
+                .hint("nothing was changed; `meridian status` shows whether a node answers and whether the quorum is lost. Name other nodes with --endpoints or MERIDIAN_ENDPOINTS. Without a cluster, begin with `meridian dev`"),
             Error::Unknown { request_id, .. } => {
                 let hint = format!(
                     "the change may have been made: ask with `meridian outcome {request_id}`, or repeat the command with \

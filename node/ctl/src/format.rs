@@ -6,13 +6,23 @@ pub(crate) use meridian_client::proto::documents::Format as DocumentFormat;
 use serde::{Deserialize as _, Deserializer, Serializer, de};
 
 pub(crate) fn parser() -> impl TypedValueParser<Value = DocumentFormat> {
-    let values = DocumentFormat::ALL.map(|it| PossibleValue::new(it.as_str()).help(it.description()));
+    parser_of(DocumentFormat::KNOWN)
+}
+
+/// Takes the formats that have objects.
+pub(crate) fn object_parser() -> impl TypedValueParser<Value = DocumentFormat> {
+    parser_of(&DocumentFormat::ALL)
+}
+
+fn parser_of(formats: &'static [DocumentFormat]) -> impl TypedValueParser<Value = DocumentFormat> {
+    let values = formats.iter().map(|it| PossibleValue::new(it.as_str()).help(it.description()));
     PossibleValuesParser::new(values).try_map(|name| DocumentFormat::from_name(&name).ok_or("unknown format"))
 }
 
 pub(crate) fn file_endings() -> String {
-    let yaml = DocumentFormat::ALL.map(DocumentFormat::yaml_endings).concat();
-    [&DocumentFormat::ALL.map(DocumentFormat::file_ending)[..], &yaml].concat().join(" or ")
+    let own = DocumentFormat::KNOWN.iter().map(|format| format.file_ending());
+    let yaml = DocumentFormat::KNOWN.iter().flat_map(|format| format.yaml_endings()).copied();
+    Vec::from_iter(own.chain(yaml)).join(" or ")
 }
 
 pub(crate) fn serialize<S: Serializer>(format: &DocumentFormat, serializer: S) -> Result<S::Ok, S::Error> {

@@ -25,7 +25,8 @@ const MAX_PLAN_BYTES: u64 = 256 << 20;
 
 /// The document in this file, or on stdin for `-`, as the cluster will store it.
 pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, CommandError> {
-    converted(path, file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(|| too_large(path))?, format)
+    let read = if format.is_opaque() { exact_file } else { file };
+    converted(path, read(path, MAX_DOCUMENT_BYTES)?.ok_or_else(|| too_large(path))?, format)
 }
 
 /// Converts YAML and Kubernetes resources, if the format takes them. `path` names the document in errors.
@@ -74,8 +75,13 @@ pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Comm
     })
 }
 
-/// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
+/// Like [`exact_file`], without a byte order mark.
 pub(crate) fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
+    Ok(exact_file(path, limit)?.map(|bytes| without_byte_order_mark(&bytes).to_vec()))
+}
+
+/// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
+fn exact_file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
     let bytes = match path {
         "-" => take(io::stdin().lock(), limit),
         path => File::open(path).and_then(|file| take(file, limit)),
@@ -93,7 +99,7 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, CommandError> {
     }
     let read = take(io::stdin().lock(), MAX_SECRET_BYTES)
         .map_err(|error| CommandError::local(format!("cannot read the secret from stdin: {error}")))?;
-    let text = read.and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = read.and_then(|bytes| String::from_utf8(without_byte_order_mark(&bytes).to_vec()).ok());
     let text = text.ok_or_else(|| {
         CommandError::local("the input is not a secret: it is too long, or not text in UTF-8")
     })?;
@@ -103,7 +109,7 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, CommandError> {
 fn take(from: impl Read, limit: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     from.take(limit + 1).read_to_end(&mut bytes)?;
-    Ok((bytes.len() as u64 <= limit).then(|| without_byte_order_mark(&bytes).to_vec()))
+    Ok((bytes.len() as u64 <= limit).then_some(bytes))
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ pub(crate) enum Engine {
     Unleash,
 }
 
-/// In the order of [`Format::ALL`]. Plain JSON has no rules.
-const ENGINES: [Option<Engine>; Format::ALL.len()] =
-    [None, Some(Engine::Statsig), Some(Engine::Flagd), Some(Engine::Unleash)];
+/// In the order of [`Format::KNOWN`]. Plain JSON and text have no rules.
+const ENGINES: [Option<Engine>; Format::KNOWN.len()] =
+    [None, Some(Engine::Statsig), Some(Engine::Flagd), Some(Engine::Unleash), None];
 
 impl Engine {
     pub(crate) fn of(format: Format) -> Option<Self> {

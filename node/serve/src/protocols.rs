@@ -20,9 +20,9 @@ pub struct Protocol {
     unserved: fn(&str) -> Option<Refusal>,
 }
 
-/// In the order of [`Format::ALL`]. The native API serves every format.
-const PROTOCOLS: [Option<Protocol>; Format::ALL.len()] =
-    [None, Some(statsig::PROTOCOL), Some(flagd::PROTOCOL), Some(unleash::PROTOCOL)];
+/// In the order of [`Format::KNOWN`]. The native API serves every format.
+const PROTOCOLS: [Option<Protocol>; Format::KNOWN.len()] =
+    [None, Some(statsig::PROTOCOL), Some(flagd::PROTOCOL), Some(unleash::PROTOCOL), None];
 
 impl Protocol {
     fn all() -> impl Iterator<Item = Self> {

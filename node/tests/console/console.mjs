@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { axeFindsNothing } from "./accessibility.mjs";
 import { start } from "./browser.mjs";
 import { testTrouble } from "./flags-trouble.mjs";
-import { testFlags } from "./flags.mjs";
+import { testFlags, testText } from "./flags.mjs";
 import { testIncident } from "./incident.mjs";
 import { testRollouts } from "./rollouts.mjs";
 import { testRunbooks } from "./runbooks.mjs";
@@ -197,6 +197,7 @@ const PARTS = {
   front: testFrontPage,
   screenshots: () => screenshots && takeScreenshots({ ...tools, publish, directory: screenshots }),
   flags: () => testFlags(tools),
+  text: () => testText(tools),
   trouble: () => testTrouble(tools),
   incident: () => testIncident(tools),
   runbooks: () => testRunbooks(tools),

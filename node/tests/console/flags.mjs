@@ -38,6 +38,20 @@ export async function testFlags(tools) {
   for (const format of ["flagd", "statsig", "unleash"]) await tasks(tools, format, format === "statsig");
 }
 
+export async function testText({ meridian, newTab, put, step, tokenOf }) {
+  step("a text has no flags to edit, and its page follows the versions");
+  await meridian("project", "create", "files");
+  await meridian("env", "create", "files/nginx");
+  await put("files/nginx", "text", "events {}");
+  const tab = await newTab(await tokenOf("file-editor", "files"));
+  await tab.open("files/nginx");
+  await tab.sees("meridian get files/nginx");
+  await put("files/nginx", "text", "<b>events</b>");
+  await tab.sees("Applications get version 2");
+  await tab.inspect("text");
+  await tab.page.close();
+}
+
 async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByKeyboard) {
   const project = `${format}-shop`;
   await meridian("project", "create", project);

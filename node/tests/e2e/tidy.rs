@@ -197,14 +197,17 @@ fn only_its_own_modules_name_a_format() {
         let mut forbidden = ["formats::DocumentFormat", "Format::from(", "release.format()", "head.format()"]
             .map(str::to_owned)
             .to_vec();
-        for format in Format::ALL.into_iter().filter(|format| *format != Format::Json) {
+        for format in Format::KNOWN.iter().copied().filter(|format| *format != Format::Json) {
             let modules =
                 ["formats", "protocols", "evaluation/src"].map(|folder| format!("{folder}/{format}"));
             if TABLES.contains(&path) || modules.iter().any(|module| path.contains(module)) {
                 own_files += 1;
                 continue;
             }
-            forbidden.extend([format!("Format::{format:?}"), format!("\"{format}\"")]);
+            // Logs and outputs have a format `text` too.
+            let is_common_word = format == Format::Text;
+            forbidden.push(format!("{}Format::{format:?}", if is_common_word { "Document" } else { "" }));
+            forbidden.extend((!is_common_word).then(|| format!("\"{format}\"")));
             forbidden.extend(modules.map(|module| module.replace('/', "::")));
             forbidden.extend(format.types().iter().map(|of_type| format!("Type::{of_type:?}")));
         }

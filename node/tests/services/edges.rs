@@ -234,5 +234,7 @@ async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() 
     let request = bearing(FollowRequest { region: "a".to_owned(), ..Default::default() }, EDGES);
     let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
     assert_eq!(refusal(&next(&mut stream).await.unwrap_err()).reason, "upgrade-needed");
+    let status = node.admin().cluster_status(operator(Default::default())).await.unwrap().into_inner();
+    assert!(status.diagnoses.iter().any(|it| it.seen.contains("knows only state version 1")), "{status:?}");
     node.stop().await;
 }

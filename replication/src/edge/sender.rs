@@ -133,7 +133,8 @@ async fn encode(
         let document = replica.document(&release).await?;
         Ok::<_, ReadError>(document.map(|document| Arc::new(Served::new(release, document))))
     };
-    let new = match view.served(&at).filter(|served| served.release.digest == new.digest) {
+    let is_new = |release: &Release| release.digest == new.digest && release.format == new.format;
+    let new = match view.served(&at).filter(|served| is_new(&served.release)) {
         Some(served) => served.clone(),
         None => load(new).await?.ok_or(SendError::Behind)?,
     };

@@ -162,7 +162,6 @@ impl PeerService for Service {
         let stored = self.state.raft.membership();
         let members = stored.membership().nodes();
         let members: Vec<_> = members.map(|(id, member)| (*id, member.clone()).into_message()).collect();
-        let oldest_edge = self.state.catalog.edge_versions().oldest();
         Ok(Response::new(proto::IdentifyResponse {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node_id,
@@ -177,8 +176,7 @@ impl PeerService for Service {
                 .map_or(0, |at_ms| at_ms.max(1)),
             leader_peer_address,
             state_version: self.state.coordinator.max_state_version,
-            oldest_edge: oldest_edge
-                .map(|(state_version, address)| proto::EdgeVersion { state_version, address }),
+            oldest_edge: self.state.catalog.edge_versions().oldest_message(),
             settings: Some(self.state.coordinator.settings.clone()),
             recovery: self.state.recovery.clone(),
         }))

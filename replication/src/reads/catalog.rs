@@ -99,6 +99,9 @@ pub struct Served {
 
 impl Served {
     pub fn new(release: Arc<Release>, document: Document) -> Self {
+        // Documents are stored by digest, so these bytes may carry the format of another environment, which an older agent
+        // may not know.
+        let document = Document { format: release.format, ..document };
         Self { release, document, is_intact: OnceLock::new(), described: OnceLock::new() }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_proto::formats;
+use meridian_proto::raft::EdgeVersion;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -27,6 +28,10 @@ impl EdgeVersions {
         let reports = self.0.lock();
         let (version, (address, _)) = reports.iter().find(|(_, (_, at))| at.elapsed() < REPORT_LIFETIME)?;
         Some((*version, address.clone()))
+    }
+
+    pub(crate) fn oldest_message(&self) -> Option<EdgeVersion> {
+        self.oldest().map(|(state_version, address)| EdgeVersion { state_version, address })
     }
 }
 

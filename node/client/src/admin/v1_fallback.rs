@@ -272,7 +272,7 @@ fn publish_options(options: &Options) -> PublishOptions {
 
 fn format_number(name: &str) -> Result<i32, Status> {
     let format = Format::from_name(name).ok_or_else(|| {
-        let known = Format::ALL.map(Format::as_str).join(", ");
+        let known = Vec::from_iter(Format::KNOWN.iter().map(|format| format.as_str())).join(", ");
         Status::invalid_argument(format!("format {name:?} is unknown to this node: use one of {known}"))
     })?;
     match format.state_version() {

@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use meridian_proto::documents::Format;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -110,6 +111,10 @@ impl Snapshot {
                 mismatched.retain(|path| {
                     self.document.as_ref().is_ok_and(|old| find(old, path) == find(new, path))
                 });
+                self.reporter.applied(config.release.version);
+            }
+            // The application parses a text itself.
+            Err(_) if Format::from_proto(config.release.format).is_some_and(Format::is_opaque) => {
                 self.reporter.applied(config.release.version);
             }
             Err(why) => {

@@ -36,6 +36,10 @@ export async function listView(page) {
     environment.addEventListener("draft", () => redraw(empty, emptyView(page)), { signal });
     return empty;
   }
+  if (page.session.opaque_formats?.some((name) => name === watch.news.format)) {
+    watch.addEventListener("version", () => page.go(environment.address()), { signal });
+    return fileView(`${environment.project}/${environment.name}`, watch.news.release.version);
+  }
   const canCreate = page.session.formats.some(({ name }) => name === watch.news.format);
   /** @type {Record<string, string>} */
   const filters = Object.fromEntries(
@@ -328,5 +332,20 @@ function emptyView(page) {
       copies,
     ),
     h("ul", {}, drafted),
+  );
+}
+
+/**
+ * @param {string} at
+ * @param {number} version
+ */
+function fileView(at, version) {
+  const command = (/** @type {string} */ verb) => h("code", {}, `meridian ${verb} ${at}`);
+  return h(
+    "div",
+    { class: "panel blank" },
+    h("h1", {}, "A text file"),
+    h("p", {}, `Applications get version ${version} as it was published. It has no flags to edit here.`),
+    h("p", {}, command("get"), " prints it, and ", command("rollback"), " takes its last change back."),
   );
 }

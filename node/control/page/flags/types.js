@@ -7,7 +7,12 @@
  * @typedef {{ids: string[], by: string, message: string, time_ms: number, paused: boolean, ticket: string}} Queued
  * @typedef {{path: string, rule: string, message: string, id?: string, field?: string}} Finding
  * @typedef {Error & {status?: number, reason?: string, fact?: string, remedies?: string[], findings?: Finding[], inDoubt?: boolean}} Refusal
- * @typedef {{operator: string, may_publish: boolean, environments: string[], formats: {name: string, form: Abilities}[]}} Session
+ * @typedef {object} Session
+ * @property {string} operator
+ * @property {boolean} may_publish
+ * @property {string[]} environments
+ * @property {{name: string, form: Abilities}[]} formats
+ * @property {string[]} [opaque_formats] Their documents have no objects.
  */
 
 /**

@@ -47,6 +47,7 @@ pub(super) fn prepare_list(
             hit.pin.principal != writer.principal && matches!(hit.pin.pinned, Pinned::Ids { .. })
         });
         receipt.warnings.extend(warnings::of_hits(
+            directory,
             at,
             undone.as_slice(),
             &writer.principal,

@@ -179,8 +179,15 @@ impl Pins<'_> {
         receipt.off_in_document = off.map(|(id, _)| id).collect();
         let at = &self.write.at;
         let may_be_staged = self.may_be_staged(facts.origin);
-        let about_pins =
-            warnings::of_hits(at, &ruling.hits, &facts.principal, facts.origin, may_be_staged, self.now_ms);
+        let about_pins = warnings::of_hits(
+            directory,
+            at,
+            &ruling.hits,
+            &facts.principal,
+            facts.origin,
+            may_be_staged,
+            self.now_ms,
+        );
         let undid = about_pins.iter().filter(|warning| warnings::is_of_ended(warning));
         facts.undid = undid.take(MAX_RECORDED_WARNINGS).map(|warning| warning.message.clone()).collect();
         facts.ended_pins =

@@ -33,6 +33,11 @@ pub(super) async fn review_targets(
 ) -> Result<Vec<Finding>, WriteError> {
     let at = &write.at;
     let keys = Keys::of(directory, at);
+    if document.format.is_opaque() && !keys.bound.is_empty() {
+        return Err(WriteError::Invalid(format!(
+            "{at} has keys with targets, which cannot read a text: publish it in an environment of its own"
+        )));
+    }
     let Ok(new) = documents.index(document).await? else {
         return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
     };

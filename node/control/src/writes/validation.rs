@@ -60,7 +60,8 @@ pub(super) async fn validate(
     format: Format,
     plain: &Bytes,
 ) -> Result<Valid, WriteError> {
-    let plain = &plain.slice_ref(without_byte_order_mark(plain));
+    let plain =
+        &if format.is_opaque() { plain.clone() } else { plain.slice_ref(without_byte_order_mark(plain)) };
     admit_length(log, format, plain.len()).await?;
     let options = &log.write.options;
     let directory = &log.view().directory;

@@ -6,7 +6,6 @@ use std::io::{self, Write};
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
 use meridian_api::views::Release;
 use meridian_client::proto::admin::GetPayloadRequest;
@@ -20,7 +19,7 @@ use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{clean, millis};
 use crate::view::{View, line};
-use embed::embedded;
+use embed::Content;
 
 #[derive(Clone, Debug, Args)]
 pub struct Get {
@@ -173,8 +172,7 @@ pub(crate) struct Document {
     /// Unix milliseconds.
     fresh_as_of: Option<u64>,
     region: Option<String>,
-    #[serde(serialize_with = "embedded")]
-    document: Bytes,
+    document: Content,
     #[serde(flatten)]
     stamp: Option<Freshness>,
 }
@@ -197,7 +195,7 @@ impl From<Config> for Document {
             digest: release.digest,
             fresh_as_of: Some(freshness.fresh_as_of_ms),
             region: Some(freshness.region),
-            document,
+            document: Content { bytes: document, format: release.format },
             stamp: Some(Freshness {
                 revision: freshness.revision,
                 node: freshness.node,
@@ -210,7 +208,8 @@ impl From<Config> for Document {
 
 impl From<StoredRelease> for Document {
     fn from(StoredRelease { release, document }: StoredRelease) -> Self {
-        let config::Release { version, digest, .. } = release;
+        let config::Release { version, digest, format, .. } = release;
+        let document = Content { bytes: document, format };
         Self { version, digest, fresh_as_of: None, region: None, document, stamp: None }
     }
 }
@@ -227,7 +226,7 @@ impl Document {
 
 impl View for Document {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        to.write_all(&self.document)
+        to.write_all(&self.document.bytes)
     }
 }
 

@@ -3,7 +3,10 @@
 /// The document as text, or what it is instead.
 pub(super) fn text(document: &[u8]) -> Result<&str, String> {
     let kind = match document {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32: save it as UTF-8",
+        [0xff, 0xfe, 0, 0, ..]
+        | [0, 0, 0xfe, 0xff, ..]
+        | [1..=0xff, 0, 0, 0, ..]
+        | [0, 0, 0, 1..=0xff, ..] => "UTF-32: save it as UTF-8",
         [0xff, 0xfe, ..]
         | [0xfe, 0xff, ..]
         | [1..=0xff, 0, 1..=0xff, 0, ..]
@@ -11,7 +14,7 @@ pub(super) fn text(document: &[u8]) -> Result<&str, String> {
             "UTF-16, as `>` writes it in Windows PowerShell: save it as UTF-8"
         }
         [0x1f, 0x8b, ..] => "compressed with gzip: unpack it",
-        [b'P', b'K', 3, 4, ..] => "a zip archive or an Office file: save the JSON as plain text",
+        [b'P', b'K', 3, 4, ..] => "a zip archive or an Office file: save it as plain text",
         _ => {
             return std::str::from_utf8(document).map_err(|error| {
                 let at = error.valid_up_to();

@@ -45,7 +45,8 @@ pub struct Index {
 }
 
 impl Index {
-    /// Indexes a document that is JSON.
+    /// Indexes a document that is JSON, or an opaque one. That is all `rest`, with its digest as the value, so that pins and
+    /// histories see a change of any byte.
     pub fn new(format: Format, document: Bytes) -> Result<Self, TooManyObjects> {
         Self::scan(format, document, None)
     }
@@ -56,7 +57,8 @@ impl Index {
     }
 
     fn scan(format: Format, document: Bytes, earlier: Option<&Self>) -> Result<Self, TooManyObjects> {
-        let node = Node::checked(&document);
+        let stand_in = format.is_opaque().then(|| format!("\"sha256:{}\"", Digest::of(&document)));
+        let node = stand_in.as_deref().map_or_else(|| Node::checked(&document), Node::of);
         let outline = Outline::new(format, node, earlier.map(Self::root));
         let Scan { mut objects, mut references, conditions, rest_digest, rest_source, .. } =
             Scan::new(format, &document, Outlined { node, outline: &outline }, earlier)?;
@@ -174,7 +176,8 @@ impl Index {
     }
 
     pub(super) fn root(&self) -> Outlined<'_> {
-        Outlined { node: Node::checked(&self.document), outline: &self.outline }
+        let json = if self.format.is_opaque() { self.rest_source.as_bytes() } else { &self.document[..] };
+        Outlined { node: Node::checked(json), outline: &self.outline }
     }
 
     /// `None` also for an id that a list has twice, because the references of the two are mixed.

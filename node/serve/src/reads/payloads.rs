@@ -82,7 +82,9 @@ impl Held {
 /// The reader gets nothing then, and keeps the values that it has.
 #[derive(Debug, thiserror::Error)]
 pub enum PayloadError {
-    #[error("the release has too many objects or references for keys with targets: publish a smaller one")]
+    #[error(
+        "the release is text, or has too many objects or references for keys with targets: publish a smaller one, or use a key without targets"
+    )]
     TooManyObjects,
     #[error(transparent)]
     Index(#[from] objects::Error),
@@ -120,6 +122,10 @@ impl Payloads {
     }
 
     pub async fn of_served(&self, audience: &Audience, whole: &Served) -> Result<Arc<Payload>, PayloadError> {
+        // An empty payload would empty the application's file, and the whole text is more than the key may read.
+        if whole.release.format.is_opaque() {
+            return Err(PayloadError::TooManyObjects);
+        }
         let mut is_made = false;
         let make = async {
             is_made = true;
@@ -168,9 +174,8 @@ impl Payloads {
 
     async fn make(&self, audience: &Audience, whole: &Served) -> Result<Payload, objects::Error> {
         let worker = self.workers.clone().acquire_owned().await;
-        // Documents are stored by digest, so the same bytes may carry the format of another release.
         let format = whole.release.format;
-        let (objects, source) = (self.objects.clone(), Document { format, ..whole.document.clone() });
+        let (objects, source) = (self.objects.clone(), whole.document.clone());
         let targets = audience.targets.clone();
         let made = offload(move || {
             // The work outlasts a cancelled request.

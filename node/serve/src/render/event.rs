@@ -23,6 +23,11 @@ pub fn render(document: &[u8]) -> Bytes {
     event.into()
 }
 
+/// Renders a text as one JSON string, which keeps its line endings.
+pub(super) fn render_quoted(text: &[u8]) -> Bytes {
+    render(serde_json::Value::from(String::from_utf8_lossy(text)).to_string().as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -128,7 +128,13 @@ pub(super) fn source(given: Option<pb::MirrorSource>) -> Result<Source, Status> 
     let given = given.unwrap_or_default();
     let key = given.key_digest[..].try_into();
     let key = key.map_err(|_| Status::invalid_argument("key_digest is not a SHA-256: send its 32 bytes"))?;
-    Ok(Source { format: known_format(Format::from_name(&given.format))?, key: Digest(key) })
+    let format = known_format(Format::from_name(&given.format))?;
+    if format.is_opaque() {
+        return Err(Status::invalid_argument(
+            "a mirror copies flags, and a text has none: use `meridian apply`",
+        ));
+    }
+    Ok(Source { format, key: Digest(key) })
 }
 
 pub(super) fn look(look: SyncStatus) -> pb::Look {

@@ -19,6 +19,7 @@ pub(super) const MAX: usize = 100;
 
 /// `may_be_staged` says that the write may begin a rollout.
 pub(in crate::writes) fn of_hits(
+    directory: &Directory,
     at: &EnvironmentRef,
     hits: &[PinHit],
     principal: &str,
@@ -45,7 +46,10 @@ pub(in crate::writes) fn of_hits(
             (Effect::Overridden, _) if pin.principal == principal => return None,
             (Effect::Undone, Some(_)) if matches!(origin, Origin::Abort | Origin::Revert) => (
                 rule::STOP_ENDED,
-                format!("the stop ends with its rollout: {pin}{}", way_back(at, pin, may_be_staged)),
+                format!(
+                    "the stop ends with its rollout: {pin}{}",
+                    way_back(directory, at, pin, may_be_staged)
+                ),
             ),
             // An operator who names a flag may still not know that a colleague has switched it off, or why.
             (Effect::Undone | Effect::Overridden, _) => {
@@ -53,7 +57,7 @@ pub(in crate::writes) fn of_hits(
                 let stop = hits.iter().find(|hit| {
                     hit.pin.stop.is_some() && hit.pin.id == pin.id && hit.effect == Effect::Overridden
                 });
-                let way = way_back(at, stop.map_or(pin, |hit| &hit.pin), may_be_staged);
+                let way = way_back(directory, at, stop.map_or(pin, |hit| &hit.pin), may_be_staged);
                 (rule::PIN_ENDED, format!("this undoes a pinned change: {pin}{way}"))
             }
         };
@@ -68,7 +72,7 @@ pub(in crate::writes) fn of_hits(
 }
 
 /// The command that brings a pinned change back.
-fn way_back(at: &EnvironmentRef, pin: &Pin, may_be_staged: bool) -> String {
+fn way_back(directory: &Directory, at: &EnvironmentRef, pin: &Pin, may_be_staged: bool) -> String {
     if let Some(stop) = &pin.stop {
         let value = Some(&*stop.shown).filter(|shown| Digest::of(shown.as_bytes()) == stop.value);
         return format!("; {} puts it back", stop_command(at, &pin.id, value));
@@ -76,6 +80,9 @@ fn way_back(at: &EnvironmentRef, pin: &Pin, may_be_staged: bool) -> String {
     let id = as_argument(&pin.id);
     let command = match pin.cause {
         _ if pin.is_of_list() => return String::new(),
+        _ if directory.release(at, pin.version).is_some_and(|release| release.format.is_opaque()) => {
+            return format!("; `meridian rollback {at} --to {}` puts it back", pin.version);
+        }
         _ if pin.is_of_stop() || pin.is_reminder => format!("stop {at} {id}"),
         Cause::Off => format!("disable {at} {id}"),
         // A rollout refuses `flag rollback` for an object that it changes.

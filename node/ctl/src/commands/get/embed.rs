@@ -4,9 +4,27 @@ use bytes::Bytes;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::format::DocumentFormat;
+
+/// The bytes of a release.
+pub(super) struct Content {
+    pub(super) bytes: Bytes,
+    /// As in `Release.format`.
+    pub(super) format: i32,
+}
+
+impl Serialize for Content {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match DocumentFormat::from_proto(self.format).is_some_and(DocumentFormat::is_opaque) {
+            true => serializer.serialize_str(&String::from_utf8_lossy(&self.bytes)),
+            false => embedded(&self.bytes, serializer),
+        }
+    }
+}
+
 /// Serializes a document without its white space. Numbers keep their spelling and keys their order. Invalid
 /// JSON becomes a string, so that the line stays valid.
-pub(super) fn embedded<S: Serializer>(document: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+fn embedded<S: Serializer>(document: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     let parsed = serde_json::from_slice::<&RawValue>(document);
     match parsed.and_then(|json| RawValue::from_string(without_layout(json.get()))) {
         Ok(json) => json.serialize(serializer),

@@ -1,5 +1,6 @@
 //! Diffs of documents. They ignore layout, and show each number as it is written, because readers keep numbers that do
 //! not fit into 64 bits. The order of keys counts only in plain JSON, whose readers may take the first match.
+//! A text is compared line by line, as it is.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -27,9 +28,13 @@ const MAX_BYTES: usize = 256 << 10;
 /// Diffs two named documents.
 pub(crate) fn unified(format: Option<DocumentFormat>, from: (&str, &[u8]), to: (&str, &[u8])) -> String {
     let sorts = format != Some(DocumentFormat::Json);
+    let lines = |document: &[u8]| match format.is_some_and(DocumentFormat::is_opaque) {
+        true => visible(document),
+        false => formatted(document, sorts),
+    };
     similar::TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
-        .diff_lines(formatted(from.1, sorts), formatted(to.1, sorts))
+        .diff_lines(lines(from.1), lines(to.1))
         .unified_diff()
         .header(from.0, to.0)
         .to_string()
@@ -65,6 +70,12 @@ impl Excerpts {
             }
         }
     }
+}
+
+/// Keeps tabs, and escapes what a terminal would hide or obey, so that a changed line ending shows.
+fn visible(text: &[u8]) -> String {
+    let parts = Vec::from_iter(String::from_utf8_lossy(text).split('\t').map(clean_json));
+    parts.join("\t").replace('\u{feff}', "\\ufeff")
 }
 
 /// Formatted JSON; other bytes as they are.

@@ -5,6 +5,7 @@
 //! configs/shop/staging.statsig.json       a Statsig project
 //! configs/shop/staging.lists/beta.txt     the ID list beta of shop/staging
 //! configs/blog/production.flagd.json      a flagd flag set
+//! configs/blog/nginx.text.conf            any text, for environment nginx
 //! configs/shop/project.toml               the project's quota, and the policies of its environments
 //! configs/rollouts.toml                   the rollout policies
 //! ```
@@ -286,7 +287,10 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, CommandErro
                 "if it is a project, give the command the directory {}; otherwise let its name begin with a dot",
                 parent.display()
             ),
-            None => format!("name it ENVIRONMENT{}, or let its name begin with a dot", file_endings()),
+            None => format!(
+                "name it ENVIRONMENT{}, or let its name begin with a dot. A text may keep its ending, as in live.text.yaml",
+                file_endings()
+            ),
         };
         return Err(wrong("is not a config".to_owned()).hint(hint));
     };
@@ -347,13 +351,25 @@ mod tests {
             "shop/production.json",
             "shop/eu.west.statsig.json",
             "blog/live.flagd.json",
+            "blog/nginx.text.conf",
+            "blog/notes.text.md",
+            "blog/old.text.json",
+            "blog/robots.text",
+            "top.text",
             "shop/README.md",
             "shop/.gitkeep",
             ".git/config",
             "README.md",
             "plan.json",
         ];
-        let expected = ["blog/live Flagd", "shop/eu.west Statsig", "shop/production Json"];
+        let expected = [
+            "blog/live Flagd",
+            "blog/nginx Text",
+            "blog/old.text Json",
+            "blog/robots Text",
+            "shop/eu.west Statsig",
+            "shop/production Json",
+        ];
         assert_eq!(found(&files).unwrap(), expected);
     }
 

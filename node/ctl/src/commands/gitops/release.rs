@@ -214,7 +214,11 @@ pub(super) async fn plan(
     let (project, environment) = at.parts();
     let head = state.head(&name);
     let policy = policy.filter(|_| head.version > 0);
-    let dry_run = dry_run(client, state, &candidate, policy.as_ref(), overrides).await.map_err(about)?;
+    let dry_run = dry_run(client, state, &candidate, policy.as_ref(), overrides).await;
+    let dry_run = dry_run.map_err(|error| {
+        about(error)
+            .hint_if_not_json(format, &format!("name it {environment}.text or {environment}.text.jsonc"))
+    })?;
     let response = &dry_run.response;
     let aborts = (response.reverts_rollout > 0)
         .then_some(PlannedAbort { version: response.reverts_rollout, suffices: response.abort_suffices });
@@ -267,7 +271,7 @@ pub(super) async fn plan(
         digest: digest(&candidate.document),
         diff: unified(Some(format), (&shown, &before), (&file, &candidate.document)),
         document: String::from_utf8(candidate.document.into())
-            .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(path))?,
+            .map_err(|_| CommandError::local("is not UTF-8").about(path))?,
         request_id: Uuid::new_v4().to_string(),
         readers: Readers { regions: state.regions.clone(), sdk_keys },
         warnings: warnings.map(|finding| findings::line(&finding.clone().into())).collect(),

@@ -32,9 +32,9 @@ pub(super) struct Vendor {
     pub(super) fetch_lists: Option<FetchLists>,
 }
 
-/// In the order of [`DocumentFormat::ALL`].
-static VENDORS: [Option<Vendor>; DocumentFormat::ALL.len()] =
-    [None, Some(statsig::VENDOR), Some(flagd::VENDOR), Some(unleash::VENDOR)];
+/// In the order of [`DocumentFormat::KNOWN`].
+static VENDORS: [Option<Vendor>; DocumentFormat::KNOWN.len()] =
+    [None, Some(statsig::VENDOR), Some(flagd::VENDOR), Some(unleash::VENDOR), None];
 
 pub(super) fn vendor(format: DocumentFormat) -> Option<&'static Vendor> {
     VENDORS[format as usize].as_ref()

@@ -20,6 +20,7 @@ use crate::claimant::Claimant;
 
 mod full;
 mod let_go;
+mod lost;
 mod proxies;
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -175,8 +175,8 @@ class Run:
         rate, burst = self.limits["key_per_s"], self.limits["key_burst"]
         count = burst + rate - REQUESTS_OF_A_START[target.family]
         pollers = [Poller(target, first + number) for number in range(count)]
-        for poller in pollers:
-            poller.connection.connect()
+        # All at once, because a node closes a connection that waits long for its first request.
+        list(threads.map(lambda poller: poller.connection.connect(), pollers))
         began = time.monotonic()
         for poller in pollers:
             poller.ask()

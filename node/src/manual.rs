@@ -10,7 +10,7 @@ use meridian::http::runbooks::{self, PAGES, Page};
 use crate::cli::{Cli, hide_unused_options};
 
 /// In the order in which a new user reads them.
-const TUTORIALS: [&str; 3] = ["quick-start.md", "agent.md", "any-language.md"];
+const TUTORIALS: [&str; 4] = ["first-flag.md", "quick-start.md", "agent.md", "any-language.md"];
 
 /// The parts of `meridian help topics`, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -18,7 +18,7 @@ const DAILY: &[&str] = &[
 const FURTHER_HELP: &str = "\
 Commands find the cluster through MERIDIAN_ENDPOINTS and MERIDIAN_TOKEN.
 
-  meridian help quick-start  The first ten minutes
+  meridian help first-flag   The first ten minutes
   meridian help topics       The manual: tutorials, tasks and runbooks
   meridian COMMAND --help    One command, with examples
   meridian --help            All commands and options";

@@ -59,7 +59,7 @@ In another terminal:
   export MERIDIAN_ENDPOINTS={endpoints}
   export MERIDIAN_TOKEN={token}
 {exports}  {program} flag list {PROJECT}/{ENVIRONMENT}
-An SDK reads these flags with the key {sdk_key}. `{program} help quick-start` shows how.
+An SDK reads these flags with the key {sdk_key}. `{program} help first-flag` leads to your own.
 Ctrl-C stops everything. Logs and data: {data_dir}
 ",
         // The last region's node is seldom the first leader, which the quick start kills.

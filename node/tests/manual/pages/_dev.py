@@ -8,6 +8,13 @@ import compare
 from site_of_page import Site
 
 SAMPLE = Path(__file__).parents[3] / "src/commands/dev/sample.statsig.json"
+STATSIG = "statsig-python-core==0.24.2"
+
+# Commands need the shipped timeouts to leave a frozen node.
+AROUND_A_HALT = {
+    "kill -STOP": lambda site: site.run("export -n MERIDIAN_ATTEMPT_TIMEOUT"),
+    "kill -CONT": lambda site: site.run("export MERIDIAN_ATTEMPT_TIMEOUT"),
+}
 
 # The pages show the versions of a new cluster, and each earlier page has added some.
 compare.VOLATILE.append((re.compile(r"\b(version|term) \d+"), r"\1 N"))

@@ -149,7 +149,7 @@ check_hosts() {
     reason=$(install_packages pip "$target/moto-venv" 'moto[server,s3]>=5,<6') || skip "$part: $reason"
     reason=$(CARGO_TARGET_DIR=$target ../node/packaging/bootstrap.sh "$image") || skip "$part: $reason"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$image/usr/sbin/policy-rc.d"
-    or_skip chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends openssh-server'
+    or_skip chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends ca-certificates openssh-server'
     previous=${MERIDIAN_EARLIER:-$(../chaos/previous.sh)}
     "${isolated[@]}" tests/hosts/run.sh "$work/$part" "${1:-$(command -v terraform)}" "$image" "$binary" "$previous" \
         "$venv/bin/python" "$target/moto-venv/bin/moto_server"

@@ -66,6 +66,9 @@ check() {
         program=unpacked/usr/bin/meridian
     fi
     PATH=/usr/bin:$PATH "$program" check-config node.toml >/dev/null
+    if grep -q '^backup = .*"s3://' node.toml && is_unused /etc/ssl/certs; then
+        fail "backups to S3 need the system's authorities: install the package ca-certificates"
+    fi
     backups=$(<backups)
     [ -z "$backups" ] || is_unused "$backups" || [ -n "$(find "$backups" -maxdepth 1 -name '*.meridian')" ] ||
         runuser --user meridian -- test -w "$backups" ||

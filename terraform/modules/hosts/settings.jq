@@ -16,8 +16,17 @@ def from_toml:
 def place($id): {node_id: $id, region, zone: "a"};
 def ports: {grpc: "\(.address):7400", peer: "\(.address):7401"};
 
-def admit($listener; $addresses):
-    if .network[$listener].allow | length > 0 then .network[$listener].allow |= (. + $addresses | unique) else . end;
+# Whether this entry of a list holds the other entry, which it can tell only for a single IPv4 address.
+def holds($entry):
+    def number: reduce (split(".")[] | tonumber) as $byte (0; 256 * . + $byte);
+    . == $entry or ("\(.) \($entry)" | test("^([0-9]+[.]){3}[0-9]+/[0-9]+ ([0-9]+[.]){3}[0-9]+$")) and (
+        split("/") | pow(2; 32 - (.[1] | tonumber)) as $size | (.[0] | number / $size | floor) == ($entry | number / $size | floor));
+
+# Adds only what the list lacks, so that a new member of an allowed network restarts no node.
+def admit($listener; $entries):
+    (.network[$listener].allow // []) as $list
+    | [$entries[] | . as $entry | select(any($list[]; holds($entry)) | not)] as $missing
+    | if $list == [] or $missing == [] then . else .network[$listener].allow += ($missing | unique) end;
 
 # Takes what Terraform wants, and gives the configuration of one machine. An allow list always admits the members and the tunnel.
 def configuration($machine; $id; $token_hash):
@@ -31,11 +40,9 @@ def widen($configurations):
     reduce ("peer", "grpc", "http", "admin") as $listener (.;
         [$configurations[] | values | .network[$listener]] as $lists
         | .network[$listener] as $own
-        | ([$lists[].allow[]?] - ($own.allow // [])) as $missing
         | if $own.allow | length == 0 then .
           elif any($lists[]; .allow | length == 0) then .network[$listener].allow = []
-          elif $missing != [] then admit($listener; $missing)
-          else . end
+          else admit($listener; [$lists[].allow[]]) end
         | if $own.deny then .network[$listener].deny |= map(. as $entry | select(all($lists[]; any(.deny[]?; . == $entry)))) else . end);
 
 # These three keys matter only until a node has joined, so a change of the members restarts no node.

@@ -310,7 +310,7 @@ recover() {
 }
 step "the survivor recovers" recover
 step "it gets two new voters" apply
-step "three nodes vote" is "6:voter@1 12:voter@4 13:voter@6" members
+step "three nodes vote" is "6:voter@1 12:voter@6 13:voter@4" members
 step "they have the flags" meridian get shop/live
 
 secrets=()

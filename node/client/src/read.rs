@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures::future::select_all;
 use meridian_proto::config::Demand;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Error;
 use crate::attempts::{AttemptTime, Call};
@@ -19,6 +20,9 @@ use crate::call::{AnyRequest, AnyResponse, Caller, SharedMessage, SharedRpc, any
 use crate::health::Circuit;
 use crate::peer::Peer;
 use crate::retry_policy::AttemptError;
+
+/// Longer than a round trip around the world, and leaves time for another one within a deadline of a second.
+const SECOND_HEDGE_AFTER: Duration = Duration::from_millis(400);
 
 type Failures = Vec<(Arc<Peer>, AttemptError)>;
 
@@ -226,48 +230,55 @@ impl Caller {
         self.counters.hedges.fetch_add(1, Relaxed);
         tracing::trace!(slow = %first.peer.label, hedge = %hedge_target.label, ?hedge_delay, "hedging");
         let second = start(hedge_target);
-        self.either(mode, first, second, start, others).await
+        self.first_success(mode, vec![first, second], start, others).await
     }
 
-    /// Returns the first success, or all failures. A failed attempt is replaced while the other one is
-    /// silent, because the hedge may have hit a dead connection too.
-    async fn either(
+    /// Returns the first success, or all failures. The hedge may have hit a faulty node too. So a failed attempt is
+    /// replaced while another one is silent, and a long silence of all gets one more hedge.
+    async fn first_success(
         &self,
         mode: ReadMode,
-        mut one: Attempt,
-        mut other: Attempt,
+        mut attempts: Vec<Attempt>,
         start: impl Fn(Arc<Peer>) -> Attempt,
         others: &mut VecDeque<Arc<Peer>>,
     ) -> Result<AnyResponse, Failures> {
         let mut failures = Failures::new();
+        let second_hedge_at = Instant::now() + SECOND_HEDGE_AFTER;
+        let mut may_hedge = true;
         loop {
-            let response = tokio::select! {
-                response = one.end() => response,
-                response = other.end() => {
-                    std::mem::swap(&mut one, &mut other);
-                    response
+            let ends = select_all(attempts.iter_mut().map(|attempt| Box::pin(attempt.end())));
+            let ended = tokio::select! {
+                (response, at, _) = ends => Some((at, response)),
+                () = sleep_until(second_hedge_at), if may_hedge => None,
+            };
+            let (budget, counter) = match ended {
+                Some((_, Ok(response))) => return Ok(record_refusals(failures, response)),
+                Some((at, Err(failure))) => {
+                    let peer = attempts.remove(at).peer;
+                    if matches!(&failure, AttemptError::Final(error) if !error.may_be_outdated()) {
+                        return Err(vec![(peer, failure)]);
+                    }
+                    let has_answered = matches!(failure, AttemptError::Final(_));
+                    failures.push((peer, failure));
+                    if attempts.is_empty() {
+                        return Err(failures);
+                    }
+                    if has_answered {
+                        may_hedge = false;
+                        continue;
+                    }
+                    (self.retry_budget(mode), &self.counters.retries)
+                }
+                None => {
+                    may_hedge = false;
+                    (&self.hedges, &self.counters.hedges)
                 }
             };
-            let failure = match response {
-                Ok(response) => return Ok(record_refusals(failures, response)),
-                Err(failure) => failure,
-            };
-            if matches!(&failure, AttemptError::Final(error) if !error.may_be_outdated()) {
-                return Err(vec![(one.peer, failure)]);
-            }
-            let has_answered = matches!(failure, AttemptError::Final(_));
-            failures.push((one.peer, failure));
-            let next =
-                hedge_target(others, &other.peer).filter(|_| !has_answered && self.retry_budget(mode).take());
-            let Some(next) = next.and_then(|at| others.remove(at)) else { break };
-            self.counters.retries.fetch_add(1, Relaxed);
-            one = start(next);
-        }
-        match other.end().await {
-            Ok(response) => Ok(record_refusals(failures, response)),
-            Err(failure) => {
-                failures.push((other.peer, failure));
-                Err(failures)
+            let silent = &attempts[attempts.len() - 1].peer;
+            let next = hedge_target(others, silent).filter(|_| budget.take());
+            if let Some(next) = next.and_then(|at| others.remove(at)) {
+                counter.fetch_add(1, Relaxed);
+                attempts.push(start(next));
             }
         }
     }

@@ -87,6 +87,19 @@ async fn hedge_failure_is_replaced_while_first_is_silent() {
     assert_eq!((counts.hedges, counts.retries), (1, 1), "{counts:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn read_outlives_any_two_silent_nodes_of_five() {
+    for silent in (0..5).flat_map(|one| (0..one).map(move |other| [one, other])) {
+        let act = |index| if silent.contains(&index) { Act::Hang } else { Act::Serve };
+        let nodes = [0, 1, 2, 3, 4].map(|index| Node::start(act(index)));
+        let endpoints =
+            nodes.iter().zip(["a", "a", "b", "b", "c"]).map(|(node, region)| node.in_region(region));
+        let options = Options { region: Some("a".to_owned()), ..Options::new(Vec::from_iter(endpoints)) };
+        let client = Client::new(Options { deadline: Duration::from_secs(1), ..options }).unwrap();
+        assert_eq!(read_at_once(&client, 1).await, [true], "{silent:?} are silent");
+    }
+}
+
 /// One read has to find out whether a node that failed serves again.
 #[tokio::test(start_paused = true)]
 async fn trial_read_hedges_without_hedge_budget() {

@@ -78,17 +78,17 @@ fn message_holds_no_value() {
 
 #[test]
 fn script_gets_each_change_in_order_and_hears_of_a_gap() {
-    let at = Fixture::empty("handed");
+    let at = Fixture::empty("posted");
     at.run("flag create ENV cart --format unleash").ok();
-    hand_over(&at, "handed").ok();
+    hand_over(&at, "posted").ok();
     at.run("flag ramp ENV cart 10").ok();
     at.run("key create ENV").ok();
     at.run("flag ramp ENV cart 50 --message $(id)'\"").ok();
     at.write("down", "");
-    assert_eq!(hand_over(&at, "handed").code, 1);
+    assert_eq!(hand_over(&at, "posted").code, 1);
     fs::remove_file(at.path("down")).unwrap();
-    hand_over(&at, "handed").ok();
-    hand_over(&at, "handed").ok();
+    hand_over(&at, "posted").ok();
+    hand_over(&at, "posted").ok();
     assert_eq!(taken(&at, "changes"), json!([["cart: nobody → 10 %"], ["cart: 10 % → 50 %"]]));
     assert!(fs::read_to_string(at.path("text")).unwrap().ends_with(": $(id)'\""));
 
@@ -99,12 +99,12 @@ fn script_gets_each_change_in_order_and_hears_of_a_gap() {
         at.write("cursor", cursor);
         at.write("taken", "");
         at.run(&format!("flag ramp ENV cart {share}")).ok();
-        hand_over(&at, "handed").ok();
+        hand_over(&at, "posted").ok();
         assert_eq!(taken(&at, "action"), json!(["gap", "publish", "publish"]));
     }
     hand_over(&at, "other").fails(1, &["another --project"]);
     at.write("cursor", "notes");
-    hand_over(&at, "handed").fails(1, &["is not a cursor"]);
+    hand_over(&at, "posted").fails(1, &["is not a cursor"]);
 }
 
 #[test]

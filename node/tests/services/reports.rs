@@ -36,13 +36,13 @@ async fn rollout_asks_for_report_and_rejection_reverts_it() {
     let request = SetRolloutPolicyRequest { policy, force: true, ..Default::default() };
     node.admin().set_rollout_policy(operator(request)).await.unwrap();
     let mut first = stream(&node, "7", 0).await;
-    assert!(hear(&mut first, "\n\n").await.ends_with("id: 1\ndata: [1]\n\n"));
+    assert!(hear(&mut first, "}\n\n").await.ends_with(&format!("id: 1\ndata: [1]\n\n{ASKED}10}}\n\n")));
 
     node.publish(Format::Json, "[2]").await;
     assert_eq!(hear(&mut first, "}\n\n").await, format!("id: 2\ndata: [2]\n\n{ASKED}10}}\n\n"));
     assert_eq!(report(&node, KEY, "7", r#"{"version":2,"rejected":"too large"}"#).await.0, 204);
     until("the version is reverted", async || node.version().await == 3).await;
-    assert_eq!(hear(&mut first, "\n\n").await, "id: 3\ndata: [1]\n\n");
+    assert_eq!(hear(&mut first, "}\n\n").await, format!("id: 3\ndata: [1]\n\n{ASKED}10}}\n\n"));
 
     // A resumed stream is asked too, and a stream without an id is not.
     node.publish(Format::Json, "[4]").await;

@@ -39,6 +39,9 @@ pub(crate) struct Dialect {
     pub(crate) fails_while_off: fn(&Index, &Object) -> bool,
     /// Whether SDKs report the names that they miss, and the version in which they do.
     pub(super) reports_missing_names: bool,
+    /// The keys that lead to the values that applications parse, with `*` for every member. Rules are left out, because
+    /// their operands change type in ordinary edits.
+    pub(super) typed_values: Option<&'static [&'static str]>,
     /// A text search that spares most publishes an index.
     pub(crate) may_name_targets: fn(&str) -> bool,
     /// How an object gets a target.

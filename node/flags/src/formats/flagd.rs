@@ -52,6 +52,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     stop: &stop::STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
+    typed_values: Some(&["flags", "*", "variants"]),
     may_name_targets: |document| document.contains("flagSetId"),
     target_hint: "name it in `metadata.flagSetId`",
     payload: objects::payload,

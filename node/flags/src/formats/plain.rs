@@ -30,6 +30,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     stop: &STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
+    typed_values: Some(&[]),
     may_name_targets: |_| false,
     target_hint: "plain JSON has no targets",
     // `rest` stays out too, because that may be the whole document.

@@ -50,6 +50,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     stop: &stop::STOPPING,
     fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
     reports_missing_names: true,
+    typed_values: Some(&["*", "*", "defaultValue"]),
     may_name_targets: payload::may_name_targets,
     target_hint: "name it in `targetAppIDs`",
     payload: payload::payload,

@@ -5,8 +5,14 @@ use super::path::Path;
 use super::{Findings, not_json, plain, rule};
 
 /// An index takes a text for one string of plain JSON.
-pub(super) static DIALECT: Dialect =
-    Dialect { title: "a text file", empty: "", top_level: None, conditions: None, ..plain::DIALECT };
+pub(super) static DIALECT: Dialect = Dialect {
+    title: "a text file",
+    empty: "",
+    top_level: None,
+    conditions: None,
+    typed_values: None,
+    ..plain::DIALECT
+};
 
 pub(super) fn check(document: &[u8], findings: &mut Findings) {
     if let Err(cause) = not_json::text(document) {

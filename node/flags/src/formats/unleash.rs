@@ -45,6 +45,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     stop: &stop::STOPPING,
     fails_while_off: |_, _| true,
     reports_missing_names: false,
+    typed_values: None,
     may_name_targets: |document| document.contains("\"project\""),
     target_hint: "name it in a feature's `project`",
     payload: objects::payload,

@@ -6,7 +6,7 @@ use meridian_model::document::Format;
 
 use crate::formats::json::{Kind, Node};
 use crate::formats::path::Path;
-use crate::formats::{Finding, rule};
+use crate::formats::{Finding, dialect, rule};
 
 /// As for the other rules.
 const MAX_FINDINGS: usize = 10;
@@ -19,27 +19,17 @@ const ANY: &str = "*";
 
 /// Whether applications parse values of this format.
 pub fn has_typed_values(format: Format) -> bool {
-    values_of(format).is_some()
+    dialect(format).typed_values.is_some()
 }
 
 /// Compares two checked documents. `null` fits every type.
 pub fn changed_types(format: Format, old: &[u8], new: &[u8]) -> Vec<Finding> {
     let mut search = Search { findings: Vec::new(), way: &[] };
-    if let Some(way) = values_of(format) {
+    if let Some(way) = dialect(format).typed_values {
         search.way = way;
         search.compare(Node::checked(old), Node::checked(new), &Path::Root, 0);
     }
     search.findings
-}
-
-/// The keys that lead to the values. Rules are left out, because their operands change type in ordinary edits.
-fn values_of(format: Format) -> Option<&'static [&'static str]> {
-    match format {
-        Format::Json => Some(&[]),
-        Format::Flagd => Some(&["flags", ANY, "variants"]),
-        Format::Statsig => Some(&[ANY, ANY, "defaultValue"]),
-        _ => None,
-    }
 }
 
 struct Search {

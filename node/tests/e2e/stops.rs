@@ -59,7 +59,7 @@ fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
     ] {
         let staged = Fixture::staged(project, format, &document.to_string());
         let gives = format!("cart gives {value} until `meridian flag resume");
-        staged.run(&format!("{STOP}{option}")).says(&[&gives, "before:", "no client"]);
+        staged.run(&format!("{STOP}{option}")).says(&[&gives, "  cart: ", "no client"]);
         let repeated = staged.run(STOP).ok();
         assert!(
             repeated.contains("unchanged") && repeated.contains(&gives) && !repeated.contains("stop/"),

@@ -60,7 +60,11 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
     ] {
         let proxy = Proxy::thin(Relay(sizes).start(), bytes_per_s);
         let endpoints = [proxy.address.into(), Relay(&[DOCUMENT_BYTES]).start().into()];
-        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream().duplex();
+        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream();
+        // The fallback for an older node takes a second round trip, which the trickle does not fit into one attempt.
+        if bytes_per_s == THIN {
+            upstream = upstream.duplex();
+        }
         let prover = upstream.prover();
         let proving = async {
             loop {

@@ -36,7 +36,7 @@ jobs:
           - name: third-parties
             parts: openapi unleash kubernetes terraform-upgrade
           - name: terraform
-            parts: terraform-hosts terraform-runbook
+            parts: terraform-hosts terraform-seeds terraform-runbook
           - name: packages
             parts: release-steps cargo-install macos-check
           - name: bench-reads

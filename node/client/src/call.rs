@@ -226,12 +226,14 @@ impl Caller {
         let connect_timeout = peer.timeouts().for_connecting(self.attempt_timeout);
         let stubs = self.stubs_by(peer, Instant::now() + connect_timeout).await?;
         let sent = Instant::now();
-        let until = sent + self.attempt_timeout;
+        let until = sent + peer.timeouts().for_stream(self.attempt_timeout);
         let connection = stubs.connection.clone();
         let token = stubs.authorization.clone();
         let request = stubs.request(message);
         peer.asked();
-        let failure = match timeout_at(until, send(stubs, request)).await {
+        let opened = timeout_at(until, send(stubs, request)).await;
+        peer.timeouts().tried_stream(opened.is_err());
+        let failure = match opened {
             Ok(Ok(response)) => {
                 peer.pushed();
                 let messages = Messages::new(response.into_inner(), connection.channel.clone());

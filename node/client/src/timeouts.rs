@@ -16,13 +16,20 @@ pub(crate) struct Timeouts {
     usual_ping: Duration,
     ping: Duration,
     has_connect_expired: bool,
+    has_stream_expired: bool,
     /// The slowest step of opening the last connection.
     round_trip: Duration,
 }
 
 impl Timeouts {
     pub(crate) fn new(ping: Duration) -> Self {
-        Self { usual_ping: ping, ping, has_connect_expired: false, round_trip: Duration::ZERO }
+        Self {
+            usual_ping: ping,
+            ping,
+            has_connect_expired: false,
+            has_stream_expired: false,
+            round_trip: Duration::ZERO,
+        }
     }
 
     /// Grows a timeout for connecting. It doubles only once, because each trial of a lost node costs a call that long.
@@ -33,6 +40,15 @@ impl Timeouts {
     /// The timeout of one step of connecting. A step is a round trip, so it gets at least the time of a ping.
     pub(crate) fn for_step(&self) -> Duration {
         self.for_connecting(CONNECT_TIMEOUT.max(self.usual_ping))
+    }
+
+    /// Grows a timeout for opening a stream, which takes an agent two round trips at a node before 0.5.0.
+    pub(crate) fn for_stream(&self, usual: Duration) -> Duration {
+        if self.has_stream_expired { usual.saturating_mul(2) } else { usual }
+    }
+
+    pub(crate) fn tried_stream(&mut self, has_expired: bool) {
+        self.has_stream_expired = has_expired;
     }
 
     pub(crate) fn round_trip(&self) -> Duration {

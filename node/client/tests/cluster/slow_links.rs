@@ -61,7 +61,7 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
         let proxy = Proxy::thin(Relay(sizes).start(), bytes_per_s);
         let endpoints = [proxy.address.into(), Relay(&[DOCUMENT_BYTES]).start().into()];
         let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream();
-        // The fallback for an older node takes a second round trip, which the trickle does not fit into one attempt.
+        // The fallback for an older node takes a second round trip, which the trickle does not fit into the first attempt.
         if bytes_per_s == THIN {
             upstream = upstream.duplex();
         }
@@ -88,6 +88,16 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
         };
         assert_eq!(streams, Some(expected_streams), "{sizes:?} at {bytes_per_s} bytes a second");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn agent_reaches_an_older_node_over_a_round_trip_of_a_second() {
+    let proxy = Proxy::thin(Relay(&[0]).start(), 3_000);
+    let mut upstream = Client::new(Options::new([proxy.address.into()])).unwrap().agent_upstream().duplex();
+    let first_message = async {
+        while !matches!(upstream.next(FollowRequest::default).await.unwrap(), UpstreamEvent::Message(_)) {}
+    };
+    timeout(Duration::from_secs(30), first_message).await.expect("the agent gets a stream");
 }
 
 /// A fresh node whose streams bring a change of each of these sizes, and then nothing.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Fixture, http_get, http_post_with, until};
+use crate::support::{CommandOutput, Fixture, gates, http_get, http_post_with, until};
 
 fn with_flag(project: &str, format: &str) -> Fixture {
     let at = Fixture::empty(project);
@@ -173,4 +173,16 @@ fn alert_stops_a_flag_and_neither_resumes_it_nor_undoes_a_resume() {
             metrics.lines().filter(|line| line.starts_with("meridian_rollouts_interventions_total"));
         counts.any(|line| line.contains("stop") && !line.ends_with(" 0"))
     });
+}
+
+#[test]
+fn plan_and_apply_name_the_stop_that_over_would_end() {
+    let at = Fixture::empty("ramped-in-git");
+    at.write("ENV.statsig.json", gates(&[("cart", true)]));
+    at.run("apply DIR").ok();
+    at.run("flag ramp ENV cart 5").ok();
+    at.run("flag stop ENV cart --now --reason INC-7").ok();
+    at.says("plan DIR", 2, &["INC-7", "--over gate/cart"]);
+    at.run("apply DIR").fails(4, &["by hand", "INC-7", "--over gate/cart"]);
+    at.run("apply DIR --over gate/cart").ok();
 }

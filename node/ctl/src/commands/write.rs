@@ -106,10 +106,10 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
         }
         1..=MAX_IDS_IN_HINT => {
             let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
-            format!("{keep}to undo the pinned change, add:{over}")
+            format!("{keep}to undo the pinned change and any stop of its object, add:{over}")
         }
         _ => format!(
-            "{keep}to undo the pinned changes, add --over ID for each object, or end the pins with \
+            "{keep}to undo the pinned changes and stops, add --over ID for each object, or end the pins with \
              `meridian pin remove PROJECT/ENV ID --reason TEXT`"
         ),
     };

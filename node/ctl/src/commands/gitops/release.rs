@@ -196,6 +196,9 @@ impl Undoes {
                 objects.push(ChangedByHand::pinned(pin, history));
             }
         }
+        // `--over` lifts all pins of an object, so the user must see its stop before choosing that.
+        let needs_over = |id: &str| dry_run.stops.iter().any(|pin| pin.id == id && !pin.taken_back);
+        undoes.pins.extend(dry_run.kept.iter().filter(|stop| needs_over(&stop.id)).cloned());
         Ok(undoes)
     }
 }

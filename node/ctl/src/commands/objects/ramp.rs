@@ -122,7 +122,8 @@ async fn guard(
             CommandError::new(Kind::RolloutEnded, format!("{id} is stopped, because at {share} % its check {why}"))
                 .reason("stopped")
                 .hint(format!(
-                    "after the correction, run `meridian flag ramp {flag} 0`, `meridian flag resume {flag}`, and this command"
+                    "after the correction, run `meridian flag ramp {flag} 0`. Wait until all regions serve that share, because \
+                     a resume serves the share that they have. Then run `meridian flag resume {flag}`, and this command"
                 ))
         }
         End::Overtaken => {

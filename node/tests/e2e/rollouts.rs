@@ -270,6 +270,8 @@ fn wait_for_hanging_client_lists_it_as_laggard() {
     let line = ["watch", &case.name, "--endpoints", &case.cluster.grpc["eu-west"]];
     let mut client = Process::start_with(&[("MERIDIAN_TOKEN", key.trim())], line);
     client.line().unwrap();
+    // The client has version 1 only when its report has arrived, and it prints before it reports.
+    case.run("rollout wait ENV --version 1 --until clients:100% --wait-for 2m").ok();
     signal(client.pid(), Signal::STOP);
     case.publish(2, "").ok();
     case.advance();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use meridian_proto::admin::*;
-use meridian_proto::config::{Demand, Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
+use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
 use meridian_proto::statsig::ConfigSpecResponse;
 use tokio::time::Instant;
 use tonic::Code::{
@@ -22,7 +22,7 @@ const HEARD_WITHIN: Duration = Duration::from_secs(2);
 const ALICE: &str = "token-of-alice-the-first";
 const ALICE_AGAIN: &str = "token-of-alice-the-second";
 
-async fn watch(node: &Node, credential: &str) -> Streaming<WatchConfigResponse> {
+async fn watch(node: &impl GrpcServer, credential: &str) -> Streaming<WatchConfigResponse> {
     let mut stream = node.watch(credential).await;
     next(&mut stream).await.unwrap();
     stream
@@ -79,16 +79,10 @@ async fn revocation_ends_streams_on_every_node() {
     let leader = cluster.leader_node().await;
     let alice = leader.add_operator(ALICE, Role::Reader, &["shop"]).await;
 
-    // Linearizable, so that a lagging node already knows the new token.
-    let request = || WatchConfigRequest {
-        project: shop(),
-        environment: live(),
-        demand: Some(Demand { linearizable: true, ..Default::default() }),
-        ..Default::default()
-    };
     let mut streams = Vec::new();
     for (node, credential) in cluster.nodes.iter().flat_map(|node| [(node, ALICE), (node, KEY)]) {
-        streams.push(past_first(node.config().watch_config(bearing(request(), credential)).await).await);
+        until("the node knows the token", async || node.reads(ALICE).await.is_ok()).await;
+        streams.push(watch(node, credential).await);
     }
     let revoke = RevokeOperatorRequest { id: alice.id, ..Default::default() };
     leader.admin().revoke_operator(operator(revoke)).await.unwrap();

@@ -25,6 +25,7 @@ const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// Fields that describe the moment or the node's settings, and not the stored data.
 const PASSING: &[&str] = &[
     "age_ms",
+    "client_count",
     "common",
     "degraded",
     "fresh_as_of",

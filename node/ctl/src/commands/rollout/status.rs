@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use meridian_api::rollouts::DescribedRollout;
-use meridian_api::views::{Rollout, Stage, is_running};
+use meridian_api::views::{ClientCount, Rollout, Stage, is_running};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::time_unit::time_unit;
 use crate::commands::environments::{self, Environment};
@@ -32,7 +33,27 @@ pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Ou
         Some(at) => environments::glance(client, Some(at)).await.pop(),
         None => None,
     };
-    output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale, environment })
+    let served = served(client, &listed).await;
+    output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale, served, environment })
+}
+
+/// `None` while a rollout runs, because its stages have the counts. Also `None` if the look-up fails or finds nothing.
+async fn served(client: &Client, listed: &admin::ListRolloutsResponse) -> Option<Served> {
+    let row = listed.environments.first()?;
+    let version = row.newest_version;
+    if listed.may_be_stale || version == 0 || row.rollout.as_ref().is_some_and(|it| is_running(it.state())) {
+        return None;
+    }
+    let asked = ListRolloutsRequest {
+        project: row.project.clone(),
+        environment: row.environment.clone(),
+        running: false,
+        version,
+    };
+    let described =
+        timeout(environments::glance_time(client), client.describe_rollouts(asked)).await.ok()?.ok()?;
+    let count = ClientCount::new(&described.base?.progress?, described.progress.as_ref());
+    Some(Served { sentence: count.sentence_with_share(&format!("version {version}"))?, version, count })
 }
 
 /// Completes the answer to a step, which lacks the additions. The step is committed, so a failed look-up is ignored.
@@ -66,14 +87,27 @@ struct Status {
     /// The policy of the named environment.
     policy: Option<String>,
     may_be_stale: bool,
+    #[serde(rename = "client_count", skip_serializing_if = "Option::is_none")]
+    served: Option<Served>,
     /// The pins and the queue of the named environment.
     #[serde(skip_serializing_if = "Option::is_none")]
     environment: Option<Environment>,
 }
 
+/// The clients of the version that all regions serve.
+#[derive(Serialize)]
+struct Served {
+    #[serde(skip)]
+    sentence: String,
+    version: u64,
+    #[serde(flatten)]
+    count: ClientCount,
+}
+
 impl View for Status {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.write_rollouts(now_ms, to)?;
+        self.served.iter().try_for_each(|served| writeln!(to, "{}", clean(&served.sentence)))?;
         self.environment.iter().try_for_each(|environment| environment.write_briefly(to))
     }
 }

@@ -27,6 +27,7 @@ use crate::config::Config;
 #[cfg(not(feature = "simulation"))]
 use crate::config::Listen;
 use meridian_serve::counters;
+use meridian_serve::uptake::RosterFile;
 
 use crate::events::peer_activity;
 use crate::observability::{host_status, slo, telemetry};
@@ -190,9 +191,11 @@ async fn run_with(
     let (admin, _stops_admin) =
         frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;
 
+    let has_run_before = config.data_dir.join("identity").exists();
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
+    let roster = RosterFile::open(&config.data_dir, has_run_before, access.uptake.clients.clone()).await?;
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
     peer_activity::respond_to_peers(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
     let replica = access.replica.clone();
@@ -247,6 +250,7 @@ async fn run_with(
         frontend.start_console_listener(&config, listener, &console, &tasks)?;
     }
     tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
+    tasks.spawn("roster", Policy::Dispensable, roster.close_on(stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(probe_keys, stopping.clone()));
     tasks.spawn("vitals", Policy::Dispensable, host_status::run(vitals, handle.clone(), stopping.clone()));

@@ -129,6 +129,7 @@ mod health;
 mod history;
 mod latency;
 mod metadata;
+mod name;
 mod options;
 mod patch;
 mod peer;
@@ -181,6 +182,8 @@ pub use failover::{AllStale, StaleAlarm};
 pub use health::Circuit;
 pub use history::History;
 pub use meridian_proto as proto;
+#[doc(hidden)]
+pub use name::NAME_METADATA;
 pub use options::Options;
 pub use reader::Reader;
 pub use report::Reporter;

@@ -3,6 +3,8 @@
 mod calls;
 mod survey;
 
+use std::ffi::OsStr;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use self::survey::Survey;
 use crate::call::{Caller, any_request, downcast};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::history::HeldRevision;
+use crate::name::{self, NAME_METADATA};
 use crate::peer::Peer;
 use crate::retry_policy::{AttemptError, classify};
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
@@ -71,6 +74,7 @@ pub enum UpstreamEvent {
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
     role: Role,
+    name: Option<u64>,
     /// Shared with each [`FreshnessProver`].
     connected: Arc<Mutex<Option<Connected>>>,
     calls: StreamCalls,
@@ -138,6 +142,7 @@ impl Upstream {
         Self {
             stream: ReconnectingStream::new(caller.clone(), probe(caller, role, held.clone())),
             role,
+            name: None,
             connected: Arc::default(),
             calls: StreamCalls::default(),
             stale_after: DEFAULT_STALE_AFTER,
@@ -172,6 +177,13 @@ impl Upstream {
         self
     }
 
+    /// Lets the nodes take this agent for the successor of an earlier one that kept its copy in the same directory.
+    #[doc(hidden)]
+    pub fn keeping(mut self, directory: &Path) -> Self {
+        self.name = name::of_keeper(directory, OsStr::new(""));
+        self
+    }
+
     /// Records the revision of the caller's copy, so that the upstream leaves the nodes of an earlier history.
     pub fn holds(&self, revision: u64) {
         self.held.raise(revision);
@@ -202,10 +214,13 @@ impl Upstream {
     /// An error is a node's definite response, such as a token without the edge role. Another call retries
     /// after a pause, at the next node.
     pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<UpstreamEvent, Error> {
-        let Self { role, takes_patch, .. } = *self;
+        let Self { role, name, takes_patch, .. } = *self;
         let calls = self.is_duplex.then(|| self.calls.clone());
         let send = move |stubs: Stubs, request: Request<FollowRequest>| {
             let mut request = role.introduce(request, formats::STATE);
+            if let Some(name) = name {
+                request.metadata_mut().insert(NAME_METADATA, name.into());
+            }
             if takes_patch {
                 request
                     .metadata_mut()

@@ -1,5 +1,6 @@
 //! Streams the config of one environment. On a move the new stream opens before the old one closes.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use tonic::metadata::MetadataValue;
 use crate::call::{Caller, any_request, downcast, lost};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::history::HeldRevision;
+use crate::name::{self, NAME_METADATA};
 use crate::peer::Peer;
 use crate::report::{ReportTask, Reporter};
 use crate::retry_policy::AttemptError;
@@ -87,6 +89,7 @@ pub struct Watch {
     held_revision: HeldRevision,
     /// Ties the reports to the streams of this watch.
     client_id: u64,
+    name: Option<u64>,
     pub(crate) reporter: Reporter,
     reports_applied: bool,
     /// Starts with the first stream.
@@ -141,6 +144,7 @@ impl Watch {
             progress: Progress::default(),
             held_revision,
             client_id: fastrand::u64(1..),
+            name: None,
             reporter: Reporter::default(),
             reports_applied: true,
             report_task: None,
@@ -173,6 +177,13 @@ impl Watch {
         if let Some(held) = held {
             self.hold(held);
         }
+        self
+    }
+
+    /// Lets the nodes take this watch for the successor of an earlier one that kept the same file. The path is absolute.
+    #[doc(hidden)]
+    pub fn keeping(mut self, file: &Path) -> Self {
+        self.name = file.parent().and_then(|directory| name::of_keeper(directory, file.file_name()?));
         self
     }
 
@@ -211,8 +222,12 @@ impl Watch {
     /// Like [`Watch::next`], but includes heartbeats.
     pub(crate) async fn listen(&mut self) -> Result<Update, Error> {
         let (client_id, is_reconnect) = (self.client_id, self.report_task.is_some());
+        let name = self.name;
         let send = move |stubs: Stubs, mut request: Request<WatchConfigRequest>| async move {
             request.metadata_mut().insert(CLIENT_ID_METADATA, client_id.into());
+            if let Some(name) = name {
+                request.metadata_mut().insert(NAME_METADATA, name.into());
+            }
             request.metadata_mut().insert(REPORTS_METADATA, MetadataValue::from_static("true"));
             if is_reconnect {
                 request.metadata_mut().insert(RECONNECT_METADATA, MetadataValue::from_static("true"));

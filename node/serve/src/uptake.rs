@@ -10,6 +10,7 @@
 //! | `client_id` | how a client names its process |
 //! | `agent` | an agent that follows this node, and its clients |
 //! | `roster` | the clients of one key that were lost or refused |
+//! | `saved`, `roster_file` | the rosters across a restart |
 //! | `progress` | which clients of one key have a version |
 //! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
@@ -19,7 +20,7 @@
 //! | `edges` | the same counts from the edges behind this node |
 //! | `local` | what an agent tells its upstream about its clients |
 //!
-//! The counts begin at 0 after a restart.
+//! The counts for rollouts begin at 0 after a restart.
 
 use std::cell::LazyCell;
 use std::convert::Infallible;
@@ -55,6 +56,8 @@ mod record;
 mod reports;
 mod roll_call;
 mod roster;
+mod roster_file;
+mod saved;
 
 pub use agent::{Permit, TrackedAgent};
 pub use baselines::Baselines;
@@ -68,6 +71,8 @@ pub use record::{Delivery, Report, SUDDEN_MS};
 pub use roll_call::{Missing, roll_call};
 pub(crate) use roster::stable_hash;
 pub use roster::{MISSING_MS, REFUSED_MS, Refused};
+pub use roster_file::RosterFile;
+pub use saved::SavedRosters;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 

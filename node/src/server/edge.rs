@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use futures::FutureExt as _;
 use meridian_ctl::{Connection, Reloaded, TlsFiles};
 use meridian_replication::platform;
+use meridian_serve::uptake::RosterFile;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -109,6 +110,13 @@ pub(super) async fn run_with(
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
+    // An agent saves no roster, because its applications usually restart with it.
+    if let Follower::Edge = follower {
+        let has_run_before = access.replica.catalog().view().revision > 0;
+        let roster =
+            RosterFile::open(&config.data_dir, has_run_before, access.uptake.clients.clone()).await?;
+        tasks.spawn("roster", Policy::Dispensable, roster.close_on(stopping.clone()));
+    }
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
     frontend.push_metrics(&config, metrics, &tasks)?;

@@ -89,6 +89,11 @@ pub(crate) async fn open(
         Follower::Edge => edge::open(data_dir, cluster_id, region, ask).await?,
         Follower::Agent { key } => edge::open_for_key(data_dir, key, region, ask).await?,
     };
+    // The directory exists only now.
+    let upstream = match follower {
+        Follower::Edge => upstream,
+        Follower::Agent { .. } => upstream.keeping(data_dir),
+    };
     let sync = UpstreamSync {
         new_token: Arc::default(),
         upstream: upstream.stale_after(config.freshness.degraded_after).taking_patches().duplex(),

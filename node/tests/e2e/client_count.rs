@@ -1,6 +1,8 @@
 //! What stops, waits and the status say about real clients. `count_law` in `meridian-control` generates the fleets.
 
-use crate::support::{CommandOutput, ManualCluster, Process, until};
+use rustix::process::Signal;
+
+use crate::support::{CommandOutput, ManualCluster, Process, signal, until};
 
 const ON: &str = r#"{"cart": true, "pool": 8}"#;
 const STOP: &str = "flag stop shop/live cart --now --reason INC-7";
@@ -50,17 +52,47 @@ fn rejection_without_a_policy_holds_the_wait_and_shows_until_the_rollback() {
 }
 
 #[test]
-fn agent_without_clients_counts_and_a_restarted_node_admits_its_gap() {
+fn rejected_stop_gets_no_advice_to_roll_back_and_ends_with_its_client() {
+    let cluster = ManualCluster::seeded(1, ON);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.json");
+    let key = run(&cluster, "key create shop/live").ok();
+    let mut follow = Process::start_with(
+        &[("MERIDIAN_ENDPOINTS", &*cluster.endpoints()), ("MERIDIAN_TOKEN", key.trim())],
+        ["follow", "shop/live", path.to_str().unwrap(), "--check", "grep -q true {}"],
+    );
+    follow.line().unwrap();
+    run(&cluster, STOP).ok();
+    until("the status warns", || run(&cluster, "status").stdout.contains("do not roll it back"));
+    let is_listed = || run(&cluster, "rollout status shop/live").ok().contains("rejects it");
+    until("the count has the rejection", is_listed);
+    follow.kill();
+    until("the rejection has ended", || {
+        cluster.nodes[0].metric("meridian_config_rejecting_clients") == Some(0.0) && !is_listed()
+    });
+}
+
+#[test]
+fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
     let mut cluster = ManualCluster::seeded(1, ON);
     let key = run(&cluster, "key create shop/live").ok();
     let mut agent = cluster.agent(0, &cluster.endpoints(), key.trim());
     agent.start_ready();
-    run(&cluster, &format!("{STOP} --wait clients:100%")).says(&["1 of 1 clients (100.0 %) have version 2"]);
-    agent.kill();
-    until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
-
+    signal(agent.pid(), Signal::STOP);
+    let roster = cluster.nodes[0].data_dir.join("roster");
+    until("the node has saved the agent", || {
+        std::fs::read(&roster).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("shop"))
+    });
     cluster.nodes[0].kill();
     cluster.nodes[0].start_ready();
-    run(&cluster, &format!("{STOP} --wait"))
-        .says(&["earlier clients are unknown after the recent start of node 1"]);
+    until("the agent holds the wait", || {
+        let late = run(&cluster, &format!("{STOP} --wait clients:100% --wait-for 1s"));
+        late.code == 11 && late.stdout.contains("is missing: it is an agent")
+    });
+
+    agent.kill();
+    agent.start_ready();
+    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+    agent.kill();
+    until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
 }

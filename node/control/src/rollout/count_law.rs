@@ -13,7 +13,8 @@ use meridian_api::views::ClientCount;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
 use meridian_serve::uptake::{
-    self, ClientId, Clients, Counted, Delivery, Holds, Poll, Refused, Report, TrackedAgent, TrackedStream,
+    self, ClientId, Clients, Counted, Delivery, Holds, Poll, Refused, Report, SavedRosters, TrackedAgent,
+    TrackedStream,
 };
 
 use super::survey::{Node, Survey};
@@ -65,6 +66,10 @@ enum Bug {
     SilentHasLeft,
     SentIsApplied,
     NoSightings,
+    RestartLosesRoster,
+    FirstStartMissesRoster,
+    RestartChangesName,
+    EndedStillRejects,
 }
 
 #[derive(Debug, PartialEq)]
@@ -82,6 +87,9 @@ struct Server {
 #[derive(Clone, Copy, Debug)]
 struct Client {
     kind: Kind,
+    /// Only the name outlasts a restart.
+    id: u64,
+    name: u64,
     /// The server of its agent.
     agent: Option<usize>,
     holds: Version,
@@ -107,6 +115,15 @@ enum Tracked {
     Agent(Box<TrackedAgent>),
 }
 
+impl Tracked {
+    fn send_away(mut self) {
+        match &mut self {
+            Self::Stream(stream) => stream.is_ended_by_node = true,
+            Self::Agent(agent) => agent.cut(),
+        }
+    }
+}
+
 struct World {
     random: Rng,
     bug: Option<Bug>,
@@ -116,17 +133,30 @@ struct World {
     servers: Vec<Server>,
     clients: Vec<Client>,
     connections: Vec<Connection>,
+    /// Those that [`Bug::EndedStillRejects`] keeps until the next version.
+    kept: Vec<Connection>,
 }
 
 impl World {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let at = uptake::parse("shop/live").unwrap();
-        let (now_s, servers, clients, connections) = Default::default();
-        let mut world =
-            Self { random: Rng::with_seed(seed), bug, now_s, at, version: 1, servers, clients, connections };
+        let (now_s, servers, clients, connections, kept) = Default::default();
+        let mut world = Self {
+            random: Rng::with_seed(seed),
+            bug,
+            now_s,
+            at,
+            version: 1,
+            servers,
+            clients,
+            connections,
+            kept,
+        };
         for server in 0..NODES + world.random.usize(..3) {
-            let now_s = world.now_s.clone();
-            let clients = Arc::new(Clients::new(move || now_s.load(Relaxed) * 1_000));
+            let clients = world.boot();
+            if bug == Some(Bug::FirstStartMissesRoster) {
+                clients.restore(SavedRosters::lost(), 0);
+            }
             world.servers.push(Server { clients, serves: 1 });
             if server >= NODES {
                 world.start(Kind::Agent(server), None);
@@ -142,14 +172,24 @@ impl World {
         world
     }
 
+    /// The counters of a server that starts now.
+    fn boot(&self) -> Arc<Clients> {
+        let now_s = self.now_s.clone();
+        let started_s = now_s.load(Relaxed);
+        Arc::new(Clients::new(move || (now_s.load(Relaxed) - started_s) * 1_000))
+    }
+
     fn start_any(&mut self, agent: Option<usize>) {
         let kind = self.random.choice(KINDS).unwrap();
         self.start(kind, agent);
     }
 
     fn start(&mut self, kind: Kind, agent: Option<usize>) {
+        let id = self.random.u64(1..);
         self.clients.push(Client {
             kind,
+            id,
+            name: id,
             agent,
             holds: 0,
             excused: 0,
@@ -161,11 +201,67 @@ impl World {
 
     fn publish(&mut self) {
         self.version += 1;
+        self.kept.clear();
         self.servers[..NODES].iter_mut().for_each(|node| node.serves = self.version);
     }
 
     fn connection_of(&self, client: usize) -> Option<usize> {
         self.connections.iter().position(|it| it.client == client && it.dead_since_s.is_none())
+    }
+
+    /// A node crashes or stops in order, and starts with what it has saved. A hung client does not notice that.
+    fn restart_node(&mut self) {
+        let node = self.random.usize(..NODES);
+        let is_crash = self.random.bool();
+        let mut open = Vec::new();
+        for connection in self.connections.extract_if(.., |it| it.server == node) {
+            let is_alive = connection.dead_since_s.is_none();
+            let client = &mut self.clients[connection.client];
+            if is_alive && client.fault == Some(Fault::Hangs) {
+                client.fault = Some(Fault::Away);
+            }
+            if is_alive && !is_crash { connection.tracked.send_away() } else { open.push(connection) }
+        }
+        let saved = match self.bug {
+            Some(Bug::RestartLosesRoster) => SavedRosters::lost(),
+            _ => self.servers[node].clients.save(),
+        };
+        drop(open);
+        let down_s = self.random.u64(..4);
+        self.now_s.fetch_add(down_s, Relaxed);
+        self.servers[node].clients = self.boot();
+        self.servers[node].clients.restore(saved, down_s * 1_000);
+    }
+
+    /// An operator ends a faulty client. An agent or `follow` starts again in the same place.
+    fn kill_faulty_client(&mut self) {
+        let faulty = (0..self.clients.len()).filter(|number| self.clients[*number].fault.is_some());
+        let Some(number) = self.random.choice(Vec::from_iter(faulty)) else { return };
+        let Client { kind, agent, fault, .. } = self.clients[number];
+        match kind {
+            Kind::Agent(own) => {
+                // The count cannot know the applications that do not return to a restarted agent.
+                self.clients.iter_mut().filter(|it| it.agent == Some(own)).for_each(|it| it.fault = None);
+                self.connections.retain(|it| it.server != own);
+                self.servers[own].clients = self.boot();
+            }
+            Kind::Reporter => {}
+            _ if self.connection_of(number).is_some() => self.clients[number].has_ended = true,
+            _ => return,
+        }
+        // An agent is on the same host, so it sees each connection close.
+        let closes =
+            |it: &mut Connection| it.client == number && (it.dead_since_s.is_none() || agent.is_some());
+        let closed = Vec::from_iter(self.connections.extract_if(.., closes));
+        if self.bug == Some(Bug::EndedStillRejects) && fault == Some(Fault::Rejects) {
+            self.kept.extend(closed);
+        }
+        let client = &mut self.clients[number];
+        client.fault = None;
+        client.id = self.random.u64(1..);
+        if self.bug == Some(Bug::RestartChangesName) {
+            client.name = client.id;
+        }
     }
 
     /// Lets one thing happen to a healthy client.
@@ -188,10 +284,9 @@ impl World {
                 return self.start_any(None);
             }
             (_, Some(index)) => {
-                match &mut self.connections.remove(index).tracked {
-                    _ if self.bug == Some(Bug::SentAwayHasLeft) => {}
-                    Tracked::Stream(stream) => stream.is_ended_by_node = true,
-                    Tracked::Agent(agent) => agent.cut(),
+                let connection = self.connections.remove(index);
+                if self.bug != Some(Bug::SentAwayHasLeft) {
+                    connection.tracked.send_away();
                 }
                 absence
             }
@@ -235,9 +330,12 @@ impl World {
         let server = client.agent.unwrap_or_else(|| self.random.usize(..NODES));
         let Server { clients, serves: version } = &self.servers[server];
         let counted = Counted { at: &self.at, id: KEY, is_canary: false };
-        let name = number as u64 + 1;
-        let address =
-            IpAddr::from(Ipv4Addr::from_bits(if client.kind == Kind::BehindNat { 0 } else { name as u32 }));
+        let Client { id, name, .. } = *client;
+        let address = IpAddr::from(Ipv4Addr::from_bits(if client.kind == Kind::BehindNat {
+            0
+        } else {
+            number as u32 + 1
+        }));
         if client.fault == Some(Fault::Refused) {
             return clients.refused(counted, address, Refused::Request);
         }
@@ -258,8 +356,8 @@ impl World {
                 return clients.poll(KEY, || Some(counted), poll, || delivery(*version));
             }
             Kind::Agent(_) => Tracked::Agent(Box::new(TrackedAgent::new(clients, counted, name, address))),
-            Kind::Reporter => open(ClientId { id: name, promises_reports: true, ..named }),
-            Kind::Released | Kind::Mute => open(ClientId { id: name, ..named }),
+            Kind::Reporter => open(ClientId { id, promises_reports: true, ..named }),
+            Kind::Released | Kind::Mute => open(ClientId { id, ..named }),
             Kind::Session => open(named),
             Kind::Nameless | Kind::BehindNat => open(ClientId::default()),
         };
@@ -279,7 +377,7 @@ impl World {
         let client = &mut self.clients[connection.client];
         let version = self.servers[connection.server].serves;
         let server = self.servers[connection.server].clients.clone();
-        let id = connection.client as u64 + 1;
+        let id = client.id;
         let reports = matches!(client.kind, Kind::Reporter | Kind::Released);
         if std::mem::replace(&mut connection.sent, version) < version {
             match &mut connection.tracked {
@@ -304,7 +402,7 @@ impl World {
         if let (Kind::Agent(own), Tracked::Agent(agent)) = (client.kind, &mut connection.tracked) {
             self.servers[own].serves = version;
             let local = &self.servers[own].clients;
-            let report = local.local_with(&self.at, version, local.uptime_ms(), id << 32);
+            let report = local.local_with(&self.at, version, local.uptime_ms(), own as u64);
             let counted = Counted { at: &self.at, id: KEY, is_canary: false };
             agent.take_report(&report, counted, &delivery, &|| Some(Box::new(|| false)));
             connection.has_reported = true;
@@ -353,6 +451,14 @@ impl World {
         }
     }
 
+    /// Whether `status` names a rejection. A node cannot know better while it holds a dead connection.
+    fn has_rejections(&self) -> bool {
+        self.connections.iter().all(|it| it.dead_since_s.is_none())
+            && self.servers[..NODES]
+                .iter()
+                .any(|node| !node.clients.rejections(|_| Some(self.version)).is_empty())
+    }
+
     fn breach(&self, breach: Breach, count: &ClientCount, client: Option<&Client>) -> Breach {
         println!(
             "at {:?} s: {:?}; {client:?}",
@@ -370,6 +476,10 @@ fn delivery(version: Version) -> Delivery {
 /// Returns the number of counts that said "all".
 fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
     let mut world = World::new(seed, bug);
+    let count = world.count();
+    if !count.is_certain() {
+        return Err(world.breach(Breach::NeedlessDoubt, &count, None));
+    }
     let mut complete = 0;
     for _ in 0..3 {
         let rarity = world.random.u32(4..40);
@@ -377,16 +487,25 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
             if world.random.u32(..rarity) == 0 {
                 world.disturb();
             }
+            match world.random.u32(..100) {
+                0 => world.restart_node(),
+                1..4 => world.kill_faulty_client(),
+                _ => {}
+            }
             if world.random.u32(..12) == 0 {
                 world.publish();
             }
             world.pass(1);
             complete += usize::from(world.judge()?);
         }
+        world.kill_faulty_client();
         world.clients.iter_mut().for_each(|client| client.fault = None);
-        world.publish();
+        // A new version would hide what the nodes still hold against this one.
+        if world.random.bool() {
+            world.publish();
+        }
         world.pass(CALM_S);
-        if !world.judge()? {
+        if !world.judge()? || world.has_rejections() {
             let count = world.count();
             return Err(world.breach(Breach::NeedlessDoubt, &count, None));
         }
@@ -417,6 +536,10 @@ fn planted_bugs_of_the_count_are_noticed() {
         (Bug::SilentHasLeft, Breach::FalseAll),
         (Bug::SentIsApplied, Breach::FalseAll),
         (Bug::NoSightings, Breach::NeedlessDoubt),
+        (Bug::RestartLosesRoster, Breach::FalseAll),
+        (Bug::FirstStartMissesRoster, Breach::NeedlessDoubt),
+        (Bug::RestartChangesName, Breach::NeedlessDoubt),
+        (Bug::EndedStillRejects, Breach::NeedlessDoubt),
     ] {
         let expected = Err(breach);
         assert!((0..300).any(|seed| run(seed, Some(bug)) == expected && run(seed, None).is_ok()), "{bug:?}");

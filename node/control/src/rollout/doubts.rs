@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_model::{EnvironmentRef, KeyKind, Version};
+use meridian_model::facts::ObjectEdit;
+use meridian_model::pin::Cause;
+use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
 use meridian_proto::relay::{Rejection, Roster};
@@ -41,16 +43,18 @@ impl Survey {
                 Vec::from_iter(answers.iter().filter(|(node, counts)| applies(node, counts.roster.as_ref())));
             some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
         };
+        // A node marks the clients that it has not saved like those for which it has no room.
+        let is_young = |node: &Node| node.uptime_ms < MISSING_MS;
         let doubts = [
             rejection,
             clients("missing", &awaited),
             clients("not counted", &others),
-            nodes("the roster of clients has overflowed on", &|_, roster| {
-                roster.is_some_and(|it| it.has_overflowed || it.is_crowded)
+            nodes("the roster of clients has overflowed on", &|node, roster| {
+                roster.is_some_and(|it| it.has_overflowed || it.is_crowded && !is_young(node))
             }),
             nodes("an older program keeps no roster of missing clients on", &|_, roster| roster.is_none()),
-            nodes("earlier clients are unknown after the recent start of", &|node, _| {
-                self.has_forgotten(node, at)
+            nodes("some clients may be unknown after the recent start of", &|node, roster| {
+                roster.is_some_and(|it| it.is_crowded && is_young(node))
             }),
         ];
         additions.doubts = doubts.into_iter().flatten().collect();
@@ -69,15 +73,20 @@ impl Survey {
             let sum = sums.entry(at).or_insert_with(|| Rejection { clients: 0, ..rejection.clone() });
             sum.clients = sum.clients.saturating_add(rejection.clients);
         }
-        sums.into_iter().map(|(at, sum)| (at, diagnosis(sum))).collect()
+        let diagnoses = sums.into_iter().map(|(at, sum)| {
+            let is_stop = self.is_stop(&at, sum.version);
+            (at, diagnosis(sum, is_stop))
+        });
+        diagnoses.collect()
     }
 
-    /// Whether clients from before its start could still be missing. There were none if all keys are younger.
-    fn has_forgotten(&self, node: &Node, at: &EnvironmentRef) -> bool {
-        let started_ms = self.now_ms.saturating_sub(node.uptime_ms.saturating_add(node.age_ms));
-        let mut keys =
-            self.directory.keys_of(at).filter(|key| matches!(key.kind, KeyKind::Service | KeyKind::Canary));
-        node.uptime_ms < MISSING_MS && keys.any(|key| key.created_at_ms < started_ms)
+    /// Whether this version stops a flag or switches one off.
+    fn is_stop(&self, at: &EnvironmentRef, version: Version) -> bool {
+        let Some(release) = self.directory.release(at, version) else { return false };
+        let provenance = &release.provenance;
+        let is_own = |pinned: Version| pinned == version || Some(pinned) == provenance.twin;
+        self.directory.pins(at).any(|(_, pin)| pin.cause == Cause::Off && is_own(pin.version))
+            || provenance.changed.iter().flat_map(|ids| &ids.first).any(|it| it.edit == ObjectEdit::Off)
     }
 
     fn missing_text(&self, Missing { answer, key, absence }: &Missing) -> String {
@@ -86,15 +95,24 @@ impl Survey {
     }
 }
 
-fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection) -> Diagnosis {
+fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection, is_stop: bool) -> Diagnosis {
     let who = if clients == 1 { "1 client rejects".to_owned() } else { format!("{clients} clients reject") };
+    let way_out = match is_stop {
+        true => {
+            "the version stops a flag, which stays on at each such client, so do not roll it back".to_owned()
+        }
+        false => format!("`meridian rollback {at}` takes the version back"),
+    };
+    let action = match is_stop {
+        true => "repair the clients now, or publish a correction that keeps the stop",
+        false => "roll back or publish a correction before the next deployment",
+    };
     let seen = format!(
         "{who} {at} version {version} ({reason:.128}), so a client that restarts without its own copy has no config; \
-         `meridian rollback {at}` takes the version back"
+         {way_out}"
     );
     let advice = format!(
-        "roll back or publish a correction before the next deployment. \
-         `meridian rollout wait {at} --version {version} --until clients:100% --wait-for 1s` lists the clients"
+        "{action}. `meridian rollout wait {at} --version {version} --until clients:100% --wait-for 1s` lists the clients"
     );
     // The released enum of subjects cannot gain a variant.
     Diagnosis {

@@ -44,8 +44,6 @@ pub struct Survey {
     pub(super) kept: Baselines,
     /// By environment and version. Their `answer` is an index into `nodes`.
     pub(super) missing: BTreeMap<(String, Version), Vec<Missing>>,
-    /// Unix milliseconds when the nodes were asked.
-    pub(super) now_ms: u64,
 }
 
 /// A member or an edge.
@@ -196,10 +194,8 @@ impl Survey {
     }
 
     pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
-        let now_ms = handle.now_ms();
         let responses = handle.uptake(request).await;
-        let mut survey =
-            Self { directory: handle.catalog().view().directory.clone(), now_ms, ..Self::default() };
+        let mut survey = Self { directory: handle.catalog().view().directory.clone(), ..Self::default() };
         let mut edges = Vec::new();
         for (listed, response) in responses {
             let Ok(region) = listed.member.region.parse() else { continue };

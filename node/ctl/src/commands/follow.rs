@@ -78,7 +78,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     if args.check.as_ref().is_some_and(|check| !check.contains("{}")) {
         output.note("warning: the check does not see the new version, because it has no {}");
     }
-    let newest = Newest::start(client, &args.environment, file.path.exists(), output);
+    let newest = Newest::start(client, &args.environment, &file.path, output);
     let mut follower =
         Follower { installer: Installer::new(&args, file, output), newest, attempts: Attempts::default() };
     loop {

@@ -49,12 +49,12 @@ struct Mirrored {
 }
 
 impl TrackedAgent {
-    pub fn new(clients: &Arc<Clients>, counted: Counted<'_>, id: u64, address: IpAddr) -> Self {
+    pub fn new(clients: &Arc<Clients>, counted: Counted<'_>, name: u64, address: IpAddr) -> Self {
         let mut agent = Self {
             clients: clients.clone(),
             key: clients.key(counted),
             serial: clients.next_serial(),
-            record: AgentRecord::new(Visit { name: id, address: Some(address), began: 0 }),
+            record: AgentRecord::new(Visit { name, address: Some(address), began: 0 }),
             open: BTreeMap::new(),
             next_serial: 0,
             cut_at: None,
@@ -70,6 +70,7 @@ impl TrackedAgent {
         let mut ledger = self.key.ledger.lock();
         ledger.roster.opened(self.record.visit);
         ledger.agents.insert(self.serial, self.record);
+        self.clients.note_change();
     }
 
     pub fn sent(&mut self, version: Version) {
@@ -192,7 +193,10 @@ impl Drop for TrackedAgent {
         let AgentRecord { visit, streams, .. } = self.record;
         let mut ledger = self.key.ledger.lock();
         ledger.agents.remove(&self.serial);
-        ledger.roster.closed(self.serial, Ended { visit, at, ending, has: 0, agent_streams: Some(streams) });
+        ledger
+            .roster
+            .closed(self.serial, Ended { agent_streams: Some(streams), ..Ended::new(visit, at, ending) });
+        self.clients.note_change();
     }
 }
 

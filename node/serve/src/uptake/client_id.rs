@@ -1,6 +1,7 @@
 //! How a client tells its process from others.
 
 use axum::http::{HeaderMap, HeaderName};
+use meridian_client::NAME_METADATA;
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA, REPORTS_METADATA};
 
 use super::roster::stable_hash;
@@ -17,7 +18,7 @@ pub(crate) static SESSION_IDS: [HeaderName; 3] = [
 pub struct ClientId {
     /// 0 for a client that cannot report.
     pub id: u64,
-    /// A hash of its session's id, as in its polls. 0: it has none.
+    /// A hash of its lasting name, or else of its session's id, as in its polls. 0: it has none.
     pub name: u64,
     /// It answers each request for a report.
     pub promises_reports: bool,
@@ -40,7 +41,8 @@ impl ClientId {
 
     /// For a protocol without reports.
     pub(crate) fn of_session(headers: &HeaderMap) -> Self {
-        let session = SESSION_IDS.iter().find_map(|name| headers.get(name)).filter(|id| !id.is_empty());
-        Self { name: session.map_or(0, |id| stable_hash(id.as_bytes())), ..Self::default() }
+        let session = || SESSION_IDS.iter().find_map(|name| headers.get(name));
+        let name = headers.get(NAME_METADATA).or_else(session).filter(|id| !id.is_empty());
+        Self { name: name.map_or(0, |id| stable_hash(id.as_bytes())), ..Self::default() }
     }
 }

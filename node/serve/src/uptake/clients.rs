@@ -25,6 +25,7 @@ use super::roster::{REFUSED_MS, Refused, Room, Roster};
 use super::{local, progress};
 use crate::millis;
 
+mod restart;
 mod tracked;
 
 pub use tracked::TrackedStream;
@@ -63,6 +64,10 @@ pub struct Clients {
     pollers: AtomicUsize,
     /// The entries of all rosters.
     entries: Arc<AtomicUsize>,
+    /// Rises when a stream or an agent comes or goes.
+    changes: AtomicU64,
+    /// Until when clients of an earlier run may be absent from the rosters.
+    incomplete_until: AtomicU64,
     /// Until when a key of this slot has refused clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
@@ -128,22 +133,21 @@ impl Key {
         }
     }
 
-    /// Adds the clients that reject the served version, and those that have ended with that.
+    /// Adds the connected clients that reject the served version.
     fn add_rejections(&self, sum: &mut Rejection) {
         let ledger = self.ledger.lock();
         if !self.may_have_rejections.swap(false, Relaxed) {
             return;
         }
-        let mut add = |stream: &Stream| {
-            let Some(reason) = stream.rejected.as_deref() else { return };
+        for (place, (_, stream)) in &ledger.streams {
+            let stream = stream.lock();
+            let Some(reason) = stream.rejected.as_deref() else { continue };
             self.may_have_rejections.store(true, Relaxed);
-            if stream.record.sent == sum.version {
+            if stream.record.sent == sum.version && !ledger.is_replaced(*place) {
                 sum.clients += 1;
                 reason.clone_into(&mut sum.reason);
             }
-        };
-        ledger.departed.iter().for_each(|departed| add(&departed.stream));
-        ledger.streams.values().for_each(|(_, stream)| add(&stream.lock()));
+        }
     }
 }
 
@@ -156,9 +160,20 @@ impl Default for Clients {
 
 impl Clients {
     pub fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let (index, serial, streams, pollers, entries, ended) = Default::default();
+        let (index, serial, streams, pollers, entries, changes, incomplete_until, ended) = Default::default();
         let refused_until = Box::new([const { AtomicU64::new(0) }; REFUSAL_SLOTS]);
-        Self { clock: Box::new(clock), index, serial, streams, pollers, entries, refused_until, ended }
+        Self {
+            clock: Box::new(clock),
+            index,
+            serial,
+            streams,
+            pollers,
+            entries,
+            changes,
+            incomplete_until,
+            refused_until,
+            ended,
+        }
     }
 
     pub fn uptime_ms(&self) -> u64 {
@@ -206,6 +221,7 @@ impl Clients {
         let stream = ledger.open(place, Stream::new(record, origin, Reporting::of(id, promises_reports)));
         drop(ledger);
         self.streams.fetch_add(1, Relaxed);
+        self.note_change();
         TrackedStream {
             clients: self.clone(),
             key,
@@ -396,11 +412,9 @@ impl Clients {
 
     /// How far a version has come, with the lists for a roll call.
     pub fn roster(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
-        self.count(
-            VersionUptake { roster: Some(relay::Roster::default()), ..VersionUptake::default() },
-            at,
-            version,
-        )
+        let is_crowded = self.uptime_ms() < self.incomplete_until.load(Relaxed);
+        let roster = Some(relay::Roster { is_crowded, ..relay::Roster::default() });
+        self.count(VersionUptake { roster, ..VersionUptake::default() }, at, version)
     }
 
     fn count(&self, mut sum: VersionUptake, at: &EnvironmentRef, version: Version) -> VersionUptake {
@@ -414,7 +428,7 @@ impl Clients {
     }
 
     /// The environments whose clients reject the version that `served` names.
-    pub(super) fn rejections(&self, served: impl Fn(&EnvironmentRef) -> Option<Version>) -> Vec<Rejection> {
+    pub fn rejections(&self, served: impl Fn(&EnvironmentRef) -> Option<Version>) -> Vec<Rejection> {
         let index = self.index.read();
         let rejections = index.environments.iter().filter_map(|(at, environment)| {
             let mut sum = Rejection { version: served(at)?, ..Rejection::default() };

@@ -55,7 +55,7 @@ pub(super) struct Ledger {
     has_single_fetches_until: u64,
 }
 
-/// A client that hung or rejected its version, and whose stream has ended. It is evidence against that version.
+/// A client that hung or rejected its version, and whose stream has ended. It is evidence against a rollout.
 pub(super) struct Departed {
     at: u64,
     pub(super) id: u64,
@@ -117,8 +117,7 @@ impl Ledger {
         // An agent keeps the roster of its own streams.
         if let Origin::Direct { .. } = stream.origin {
             let has = if stream.reporting == Reporting::Always { stream.has() } else { 0 };
-            self.roster
-                .closed(place.1, Ended { visit: stream.visit(), at: now, ending, has, agent_streams: None });
+            self.roster.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) });
         }
         let is_cut = ending == Ending::SentAway;
         let has_hung = stream.is_overdue(now);
@@ -202,6 +201,8 @@ impl Ledger {
     /// Forgets the counts of any rollout but the running one, and ends that are older than an hour.
     pub(super) fn forget(&mut self, running: Option<Version>, now: u64) {
         self.trial.take_if(|trial| Some(trial.rollout) != running);
+        self.departed
+            .retain(|it| running.is_some_and(|rollout| it.stream.record.exposure_to(rollout).is_some()));
         self.history.expire(now);
         self.restarts.expire(now);
         self.roster.expire(now);

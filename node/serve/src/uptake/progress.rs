@@ -7,7 +7,7 @@ use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{Absence, KeyRoster, LaggingClient, Sighting, VersionUptake};
 use prost::Message as _;
 
-use super::ledger::Ledger;
+use super::ledger::{Departed, Ledger};
 use super::legacy::Legacy;
 use super::poller::Polling;
 use super::record::{Origin, Standing, Stream};
@@ -22,8 +22,11 @@ const FIELD_BYTES: usize = 2;
 /// Adds the clients of one key to a node's answer. It lists them only if that has a roster.
 pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, version: Version, now: u64) {
     let mut count = Count { sum, listed: KeyRoster { key, ..KeyRoster::default() }, ledger, version, now };
-    for departed in ledger.departed.iter().filter(|it| it.has_left && it.stream.record.sent == version) {
-        count.add_stream(departed.id, &departed.stream, false);
+    // A client that has left counts only against a rollout, so that no wait ends before the guards have judged.
+    for Departed { id, stream, has_left, .. } in &ledger.departed {
+        if *has_left && stream.is_from_rollout && stream.record.sent == version {
+            count.add_stream(*id, stream, false);
+        }
     }
     for ((id, _), (_, stream)) in &ledger.streams {
         count.add_stream(*id, &stream.lock(), true);

@@ -132,7 +132,7 @@ pub(super) struct Stream {
     /// Its newest document is still on its way.
     pub(super) is_unread: bool,
     /// Whether a rollout brought its document.
-    is_from_rollout: bool,
+    pub(super) is_from_rollout: bool,
 }
 
 /// What a client says about a version.

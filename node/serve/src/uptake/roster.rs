@@ -37,17 +37,17 @@ pub(super) struct Roster {
     /// A refused client is an address, as it is for the limits.
     refused: BTreeMap<IpAddr, (Refusal, Place)>,
     room: Arc<Room>,
-    overflowed_until: u64,
-    crowded_until: u64,
+    pub(super) overflowed_until: u64,
+    pub(super) crowded_until: u64,
 }
 
 /// How a stream has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(super) enum Ending {
+    Silent = 0,
+    SentAway = 1,
     /// The client has closed it.
-    Left,
-    SentAway,
-    Silent,
+    Left = 2,
 }
 
 /// Who has opened a stream, and when.
@@ -62,6 +62,8 @@ pub(super) struct Visit {
 pub(super) struct Ended {
     pub(super) visit: Visit,
     pub(super) at: u64,
+    /// A stream of an earlier run has its own clock, which is ahead of the node's by this.
+    pub(super) ahead_ms: u64,
     pub(super) ending: Ending,
     /// What it has reported. A version that was only sent may have been lost with the connection.
     pub(super) has: Version,
@@ -139,15 +141,16 @@ impl Roster {
     pub(super) fn closed(&mut self, serial: u64, ended: Ended) {
         let id = if ended.visit.name == 0 { (0, serial) } else { (ended.visit.name, 0) };
         let has_left = ended.ending == Ending::Left;
+        let now = ended.at.saturating_sub(ended.ahead_ms);
         if let Some((known, _)) = self.ended.get_mut(&id) {
             if known.visit.began <= ended.visit.began {
                 *known = ended;
             }
-        } else if ended.is_needed(ended.at) {
+        } else if ended.is_needed(now) {
             match self.room.take(if has_left { MAX_LESSER_ENTRIES } else { MAX_ENTRIES }) {
                 Some(place) => drop(self.ended.insert(id, (ended, place))),
                 None if has_left => {}
-                None => self.overflowed_until = ended.at + MISSING_MS,
+                None => self.overflowed_until = now + MISSING_MS,
             }
         }
     }
@@ -194,10 +197,15 @@ impl Roster {
         all.filter(move |(_, refusal)| now < refusal.at + REFUSED_MS)
     }
 
+    pub(super) fn ended(&self) -> impl Iterator<Item = &Ended> {
+        self.ended.values().map(|(ended, _)| ended)
+    }
+
     /// Lists the ended streams.
     pub(super) fn list(&self, to: &mut KeyRoster, now: u64) {
-        for (ended, _) in self.ended.values() {
-            let Ended { visit, at, ending, has, agent_streams } = *ended;
+        for ended in self.ended() {
+            let Ended { visit, at, ahead_ms, ending, has, agent_streams } = *ended;
+            let now = now + ahead_ms;
             // A lost stream without a name may itself have been the return of a client.
             if visit.is_recent(now) && (ending == Ending::Left || visit.name == 0) {
                 to.sightings.push(visit.sighting(now));
@@ -214,7 +222,12 @@ impl Roster {
 }
 
 impl Ended {
+    pub(super) fn new(visit: Visit, at: u64, ending: Ending) -> Self {
+        Self { visit, at, ahead_ms: 0, ending, has: 0, agent_streams: None }
+    }
+
     fn is_needed(&self, now: u64) -> bool {
+        let now = now + self.ahead_ms;
         if self.ending == Ending::Left { self.visit.is_recent(now) } else { now < self.at + KEPT_MS }
     }
 }

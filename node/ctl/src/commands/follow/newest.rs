@@ -1,5 +1,6 @@
 //! Keeps the newest config of an environment. It goes on reading during a check or reload, so nothing queues up.
 
+use std::path::Path;
 use std::time::Duration;
 
 use meridian_client::proto::config::{Demand, GetConfigRequest};
@@ -25,18 +26,13 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    pub(super) fn start(
-        client: &Client,
-        environment: &EnvironmentName,
-        has_file: bool,
-        output: Output,
-    ) -> Self {
+    pub(super) fn start(client: &Client, environment: &EnvironmentName, file: &Path, output: Output) -> Self {
         let (project, environment) = environment.parts();
-        let mut watch = client.watch(&project, &environment, 0).patched(None);
+        let mut watch = client.watch(&project, &environment, 0).patched(None).keeping(file);
         let reporter = watch.manual_reports();
         let demand = Some(Demand { max_staleness_ms: Some(millis(MAX_STALENESS)), ..Demand::default() });
         let second_opinion =
-            has_file.then(|| GetConfigRequest { project, environment, demand, ..Default::default() });
+            file.exists().then(|| GetConfigRequest { project, environment, demand, ..Default::default() });
         let (sender, state) = watch::channel(Ok(None));
         let reader = Reader {
             client: client.clone(),

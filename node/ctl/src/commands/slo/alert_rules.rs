@@ -278,7 +278,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             &format!("{} > 0", aggregate("max", &[], "meridian_config_rejecting_clients")),
             "5m",
             TICKET,
-            "clients reject a served config, and have none after a restart: see meridian status, and use meridian rollback",
+            "clients reject a served config, and have none after a restart: meridian status says whether to roll back",
         ),
         alert(
             "MeridianMirrorBehind",

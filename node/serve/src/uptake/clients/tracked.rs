@@ -100,5 +100,6 @@ impl Drop for TrackedStream {
         }
         ledger.legacy.closed(&stream, self.opened_on, self.is_ended_by_node, now);
         ledger.close(self.place, stream, ending, now);
+        self.clients.note_change();
     }
 }

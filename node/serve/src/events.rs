@@ -66,7 +66,7 @@ const MAX_TEXT_BYTES: usize = 96;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sender {
     Server,
-    /// It has a public key, so any visitor can write such events.
+    /// It has a public key or a page's key, so any visitor can write such events.
     Visitor,
 }
 

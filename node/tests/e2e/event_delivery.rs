@@ -173,6 +173,31 @@ fn edges_and_agents_pass_events_up_and_spool_only_if_told() {
 }
 
 #[test]
+fn key_of_a_page_sends_as_a_visitor_on_each_route() {
+    let receiver = Receiver::start();
+    let cluster = ManualCluster::new(1);
+    configure(&cluster.nodes[0], &format!("[events]\nsink_url = \"{}/sink\"", receiver.url));
+    let cluster = cluster.start();
+    cluster.seed_release("1");
+    let node = &cluster.nodes[0];
+    for (name, options) in [("page", "--job --no-history"), ("job", "--job"), ("server", "--no-history")] {
+        let key = run(&cluster, &format!("key create shop/live {options}"));
+        assert_eq!(send(node, &key, named(name)), 202);
+        let counts =
+            json!({"appName": "shop", "bucket": {"toggles": {name: {"yes": 1, "no": 0}}}}).to_string();
+        let header = format!("authorization: {key}");
+        let answer =
+            http_post_with(&node.listen.http.to_string(), "/api/client/metrics", &[&header], &counts);
+        assert_eq!(answer.unwrap().0, 202);
+    }
+    until("all events arrive", || receiver.names_in_sink().len() == 6);
+    for line in &receiver.state.lock().unwrap().lines {
+        let is_of_page = line["event"]["eventName"].as_str().unwrap().ends_with("page");
+        assert_eq!(line["public_key"] == true, is_of_page, "{line}");
+    }
+}
+
+#[test]
 fn checks_without_exposures_are_a_use_unless_a_visitor_reports_them() {
     let cluster = ManualCluster::seeded(1, "1");
     run(&cluster, "env create shop/web");

@@ -87,8 +87,9 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
     let key = *reader.holder.hash();
     let open = access.open_stream(&reader, Some(caller.from))?;
     access.events.connected(&reader.environment, Some(caller.from));
-    let agent = access.agents.join(key, ClientId::from_headers(caller.headers).id);
-    agent.track(&reader, caller.from.ip(), access);
+    let client = ClientId::from_headers(caller.headers);
+    let agent = access.agents.join(key, client.id);
+    agent.track(&reader, client.name, caller.from.ip(), access);
     Ok(AgentStream {
         excerpts: Excerpts::new(access.replica.cluster_id(), key.id(), edge::digests(&request.held)?),
         takes_patch: edge::takes_patch(caller.headers),
@@ -144,7 +145,8 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let at = reader.environment.clone();
     let invalid = |error: BatchError| Status::invalid_argument(error.to_string());
     let intake = &caller.access.intake;
-    let mut room = intake.reserve(reader.claimant(), Some(caller.from), Sender::Server);
+    let sender = caller.access.sender_of(&reader);
+    let mut room = intake.reserve(reader.claimant(), Some(caller.from), sender);
     let bytes = room.read(body, PREFIX_BYTES + BATCH_BYTES + MAX_SDK_REQUEST_BYTES).await?;
     let SendEventsRequest { body, coding, session_id, is_of_public_key, environment } = decode(bytes)?;
     if environment.is_some_and(|named| named != at.to_string()) {
@@ -154,7 +156,7 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
         body,
         coding: Coding::named(&coding).map_err(invalid)?,
         session_id,
-        sender: if is_of_public_key { Sender::Visitor } else { Sender::Server },
+        sender: if is_of_public_key { Sender::Visitor } else { sender },
         is_counted: false,
         room,
     };

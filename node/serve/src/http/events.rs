@@ -21,7 +21,7 @@ use serde_json::json;
 use super::refusal::Refusal;
 use super::{KEY_PARAMETER, evaluation, parameter, repeatable};
 use crate::admission::Entry;
-use crate::auth::{self, Holder};
+use crate::auth;
 use crate::events::batch::{BatchError, MAX_BATCH_EVENTS};
 use crate::events::{Metrics, Sender};
 use crate::intake::{IntakeError, Upload};
@@ -88,8 +88,7 @@ impl Receiver {
             .or_else(|| parameter(&head, KEY_PARAMETER))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
         let reader = evaluation::evaluator(&self.access, entry, &key).await?;
-        let sender =
-            if matches!(reader.holder, Holder::PublicKey(_)) { Sender::Visitor } else { Sender::Server };
+        let sender = self.access.sender_of(&reader);
         let taken = self.take_from(entry, reader, sender, &head, body).await;
         taken.inspect_err(|refusal| {
             self.metrics.refused(sender, repeatable(refusal.status()), announced(&head))

@@ -12,7 +12,7 @@ use meridian_replication::Replica;
 use crate::admission::{Admission, Entry, Verdict, sender};
 use crate::auth::{Auth, Holder, Reason};
 use crate::claimant::Claimant;
-use crate::events::Events;
+use crate::events::{Events, Sender};
 use crate::intake::Intake;
 use crate::lifecycle::{Health, NotServingError, StreamEnd};
 use crate::objects::Objects;
@@ -142,6 +142,18 @@ impl Access {
         let view = self.replica.catalog().view();
         let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
         key.map_or(KeyKind::Service, |key| key.kind)
+    }
+
+    /// The key decides whose events a reader sends, because a visitor can choose the route.
+    pub(crate) fn sender_of(&self, reader: &Reader) -> Sender {
+        let view = self.replica.catalog().view();
+        let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
+        let is_of_page = key.is_some_and(|key| key.kind == KeyKind::Job && key.no_history);
+        if is_of_page || matches!(reader.holder, Holder::PublicKey(_)) {
+            Sender::Visitor
+        } else {
+            Sender::Server
+        }
     }
 
     pub fn open_stream(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, LimitError> {

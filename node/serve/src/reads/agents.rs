@@ -99,12 +99,12 @@ impl Drop for Agent {
 
 impl Agent {
     /// Records a new stream of the agent.
-    pub(crate) fn track(&self, reader: &Reader, address: IpAddr, access: &Access) {
+    pub(crate) fn track(&self, reader: &Reader, name: u64, address: IpAddr, access: &Access) {
         let mut tracked = self.tracked.lock();
         if let Some(tracked) = &mut *tracked {
             tracked.opened_stream();
         } else if let Some(counted) = reader.counted(&access.replica.catalog().view().directory) {
-            *tracked = Some(TrackedAgent::new(&access.uptake.clients, counted, self.id.1, address));
+            *tracked = Some(TrackedAgent::new(&access.uptake.clients, counted, name, address));
         }
     }
 

@@ -102,7 +102,7 @@ async fn supervise(
 ) -> anyhow::Result<()> {
     tokio::select! {
         ready = seed::until_ready(dir) => {
-            ready.context("the cluster did not become ready: pass --data-dir and read the logs there")?;
+            ready.with_context(|| format!("the cluster did not become ready: {}", dir.way_to_logs()))?;
         }
         exit = nodes.first_exit() => return Err(exit),
     }

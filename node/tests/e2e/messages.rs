@@ -108,6 +108,16 @@ fn script_gets_each_change_in_order_and_hears_of_a_gap() {
 }
 
 #[test]
+fn each_tail_of_an_unknown_project_warns() {
+    let at = Fixture::empty("misspelt");
+    for ran in
+        [hand_over(&at, "mispselt"), hand_over(&at, "mispselt"), at.run("audit tail --project mispselt")]
+    {
+        assert!(ran.code == 0 && ran.stderr.contains("no project mispselt"), "{ran:?}");
+    }
+}
+
+#[test]
 fn deletion_warns_as_its_dry_run_does() {
     let at = Fixture::empty("in-use");
     at.run("flag create ENV cart --format unleash").ok();

@@ -53,12 +53,14 @@ impl Reader {
         }
         if !self.command.follow && self.command.cursor.is_none() {
             let (mut cursor, records) = self.newest().await?;
+            self.warn_of_unknown_project(&cursor).await;
             return self.handle(&records, &mut cursor).await;
         }
         let mut cursor = match saved {
             Some(saved) => saved,
             None => self.newest().await?.0,
         };
+        self.warn_of_unknown_project(&cursor).await;
         // Before the first script, because a second start would otherwise begin at later records.
         self.save(&cursor)?;
         let mut scanned = None;
@@ -74,6 +76,17 @@ impl Reader {
                 Err(end) => return Err(end),
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// It is not an error, because the project may be created later. A cursor that has moved has found the project's records.
+    async fn warn_of_unknown_project(&self, cursor: &Cursor) {
+        let project = &self.project;
+        if !project.is_empty()
+            && cursor.sequence == 0
+            && self.client.projects().await.is_ok_and(|all| all.iter().all(|it| it.name != *project))
+        {
+            warn(&format!("this token sees no project {project}: see `meridian project list`"), self.format);
         }
     }
 

@@ -40,7 +40,7 @@ pub(super) struct DataDir {
     /// An extra node that the user can start by hand.
     pub(super) spare: Site,
     voters: usize,
-    _temporary: Option<TempDir>,
+    temporary: Option<TempDir>,
 }
 
 /// The content of `cluster.json`. It never changes, because ports and regions are part of the membership.
@@ -89,7 +89,7 @@ impl DataDir {
         };
         let sites = (0..).zip(names).map(|(index, name)| site(index, name, "a")).collect::<Result<_, _>>()?;
         let spare = site(names.len(), &names[names.len() - 1], "b")?;
-        let dir = Self { path, record, sites, spare, voters, _temporary: temporary };
+        let dir = Self { path, record, sites, spare, voters, temporary };
         dir.renew_certificates()
             .context("cannot renew the certificates: remove them, or choose another --data-dir")?;
         Ok(dir)
@@ -108,6 +108,14 @@ impl DataDir {
 
     pub(super) fn certificates(&self) -> Option<CertificateDir> {
         (self.record.tls != Encryption::None).then(|| CertificateDir::at(self.path.join("certificates")))
+    }
+
+    /// A temporary directory is gone when the user reads the error.
+    pub(super) fn way_to_logs(&self) -> String {
+        match self.temporary {
+            Some(_) => "pass --data-dir and read the logs there".to_owned(),
+            None => format!("read the logs in {}", self.path.display()),
+        }
     }
 
     pub(super) fn config_file(&self, name: &str) -> PathBuf {

@@ -17,7 +17,9 @@ pub fn describe(old: &Index, new: &Index, id: &str) -> String {
     let what = match (edit, rules::audience(old, id), rules::audience(new, id)) {
         (ObjectEdit::Added, _, Some(after)) => format!("added for {after}"),
         (ObjectEdit::Deleted, Some(before), _) => format!("{before} → deleted"),
+        (ObjectEdit::On, Some(before), Some(after)) if before != after => format!("{before} → {after} (on)"),
         (_, Some(before), Some(after)) if before != after => format!("{before} → {after}"),
+        (ObjectEdit::Set, Some(_), Some(_)) if let Some(change) = dormant_change(old, new, id) => change,
         (ObjectEdit::Set, ..) => match changed_members(old, new, id) {
             Some(members) => format!("{members} changed"),
             None => return outline(id, edit),
@@ -37,6 +39,13 @@ pub fn outline(id: &str, edit: ObjectEdit) -> String {
         ObjectEdit::Off => "switched off",
     };
     format!("{}: {what}", name(id))
+}
+
+/// Describes a change of the rules of a flag that stays off or stopped.
+fn dormant_change(old: &Index, new: &Index, id: &str) -> Option<String> {
+    let before = rules::dormant_audience(old, id)?;
+    let after = rules::dormant_audience(new, id)?;
+    (before != after).then(|| format!("{before} → {after} (once its rules apply)"))
 }
 
 /// A segment of Unleash keeps its type, because its name is a number.

@@ -93,7 +93,16 @@ pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfte
 /// The users for which an object is on, without the values of its conditions, apart from countries. `None` if it has other values
 /// than on and off.
 pub(crate) fn audience(index: &Index, id: &str) -> Option<String> {
-    let mut flag = stored(index, id)?;
+    audience_of(index, stored(index, id)?)
+}
+
+/// The [`audience`] that the rules of a flag give once it is on. `None` for a flag that is on.
+pub(crate) fn dormant_audience(index: &Index, id: &str) -> Option<String> {
+    let flag = stored(index, id).filter(|flag| flag.state != State::Active)?;
+    audience_of(index, Flag { state: State::Active, ..flag })
+}
+
+fn audience_of(index: &Index, mut flag: Flag) -> Option<String> {
     let mut values = flag.variants.iter().map(|variant| &variant.value).chain(&flag.facts.stop_value);
     if !values.all(|value| value.parse::<bool>().is_ok()) {
         return None;

@@ -47,14 +47,14 @@ mod validation;
 
 use std::sync::Arc;
 
-pub(crate) use error::{Conflict, WriteError};
+pub(crate) use error::{Conflict, WriteError, describe_pin};
 pub(crate) use interventions::Interventions;
 pub(crate) use log::check_working_leader;
 use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use mirror::{Overdue, State as MirrorState, SyncStatus, must_mirror};
 pub(crate) use objects::resolve as resolve_changes;
-pub(crate) use queue::describe as describe_queued;
+pub(crate) use queue::{describe as describe_queued, waits_for_operator};
 pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
 pub(crate) use request::{
     Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,

@@ -98,6 +98,18 @@ fn abort_pauses_the_queue_and_resume_drops_untested_text() {
 }
 
 #[test]
+fn queued_stop_outlasts_the_abort_of_a_rollout_that_changes_its_flag() {
+    let team = Team::staged("queue-stop");
+    team.ann.with_file("flag set ENV FILE", &json!({"entry/cart": {"enabled": true, "max": 3}})).ok();
+    team.bob.run("flag stop ENV cart --queue").ok();
+    team.bob.run("flag enable ENV banner --queue").ok();
+    let aborted = team.ann.run("rollout abort ENV --reason bad");
+    assert!(aborted.stderr.contains("paused with 1 change (entry/banner on)"), "{aborted:?}");
+    until("the stop leaves the queue", || queue(&team).len() == 1);
+    assert_eq!(team.served()["cart"], json!({"enabled": false}));
+}
+
+#[test]
 fn removed_change_ends_its_wait_with_13() {
     let team = rolling_out("queue-remove");
     let late = team.bob.run("flag disable ENV cart --queue --wait-for 1ms");

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::hints::advised;
 use crate::support::{CommandOutput, Fixture, gates, http_get, http_post_with, until};
 
 fn with_flag(project: &str, format: &str) -> Fixture {
@@ -82,26 +83,49 @@ fn no_user_loses_the_flag_on_the_way_up() {
 #[test]
 fn failed_check_stops_the_flag_and_a_corrected_one_is_launched() {
     let at = with_flag("ramp-stops", "flagd");
-    ramp(&at, "1,10,50", "echo {flag} is slow; test {share} -lt 10")
+    let failed = ramp(&at, "1,10,50", "echo {flag} is slow; test {share} -lt 10")
         .fails(13, &["flag/cart is stopped, because at 10 % its check failed: cart is slow"]);
     assert_eq!(history(&at)[..3], ["cart: 10 % → nobody (off)", "cart: 1 % → 10 %", "cart: nobody → 1 %"]);
     ramp(&at, "100", "true").fails(1, &["flag/cart is stopped"]);
-    assert!(at.run("flag ramp ENV cart 0").stderr.contains("applies only after `meridian flag resume"));
-    at.run("flag resume ENV cart").ok();
+    assert!(
+        at.run(advised(&failed, "flag ramp")).stderr.contains("applies only after `meridian flag resume")
+    );
+    at.run(advised(&failed, "flag resume")).ok();
+    assert_eq!(
+        history(&at)[..2],
+        ["cart: nobody (off) → nobody (on)", "cart: 10 % → nobody (once its rules apply)"]
+    );
     ramp(&at, "100", "true").says(&["is at 100 %"]);
     assert_eq!(history(&at)[0], "cart: nobody → everybody");
 }
 
 #[test]
+fn resume_does_not_overtake_a_queued_correction() {
+    let at = with_flag("ramp-corrected", "statsig");
+    at.run("rollout use ENV slow").ok();
+    at.run("flag ramp ENV cart 50").ok();
+    at.run("flag stop ENV cart --now --reason slow").ok();
+    at.run("flag ramp ENV cart 0 --queue").says(&["cart: 50 % → nobody (once its rules apply)"]);
+    let resume = "flag resume ENV cart --now --reason mended";
+    at.run(resume).fails(4, &["is still queued", "--again"]);
+    at.run("flag enable ENV cart --now --reason mended --dry-run").says(&["meridian queue list"]);
+    at.run(&format!("{resume} --again")).ok();
+    at.run("flag list ENV").says(&["ends with the rollout of 2: stopped"]);
+}
+
+#[test]
 fn change_of_a_colleague_during_a_check_ends_the_ramp() {
-    for (project, change, description) in [
-        ("ramp-edited", "ramp ENV cart 3", "cart: nobody → 3 %"),
-        ("ramp-disabled", "disable ENV cart", "cart: nobody → nobody (off)"),
+    let changed = "another write has changed feature/cart";
+    let off = "cart: nobody → nobody (off)";
+    for (project, change, why, description) in [
+        ("ramp-edited", "ramp ENV cart 3", changed, "cart: nobody → 3 %"),
+        ("ramp-disabled", "disable ENV cart", changed, off),
+        ("ramp-overtaken", "stop ENV cart -m INC-7", "stopped feature/cart in version 2: INC-7", off),
     ] {
         let at = with_flag(project, "unleash");
         let command =
             format!("'{}' flag {}", env!("CARGO_BIN_EXE_meridian"), change.replace("ENV", &at.environment));
-        ramp(&at, "10,100", &command).fails(13, &["another write has changed feature/cart"]);
+        ramp(&at, "10,100", &command).fails(13, &[why]);
         assert_eq!(history(&at), [description, "cart: added for nobody"]);
     }
 }

@@ -74,6 +74,11 @@ fn text_from_git_does_not_undo_a_rollback() {
     }
     at.run("rollback ENV").ok();
     at.run("apply DIR").fails(5, &["--again"]);
+    let colleague = at.operator("text-git-ann --role publisher --project text-git");
+    let refusal = colleague
+        .run(&format!("publish ENV {} --format text", at.path("text-git/live.text.yaml").display()))
+        .fails(5, &["rolled the document back", "--again"]);
+    assert!(!refusal.contains("--keep-pins"), "{refusal}");
     at.write("ENV.text.yaml", "port:  2\n");
     at.says("plan DIR", 2, &["+port:  2"]);
     at.run("apply DIR").ok();

@@ -373,7 +373,7 @@ class Review {
     else if (cause === "rollout-running") {
       text = `${sentence(fact)} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
     } else if (remedies.includes("again")) {
-      text = cause === "mirrored" ? sentence(fact) : "The same change was rolled out before, and taken back.";
+      text = cause === "reverted-before" ? "The same change was rolled out before, and taken back." : sentence(fact);
       way = goOn({ again: true });
     } else if (remedies.includes("accept")) {
       text = "This change looks like a mistake.";

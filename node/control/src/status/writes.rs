@@ -10,7 +10,7 @@ use crate::status::{
     advice_of, barrier, because, busy, invalid_document, object, propose, read, refusal, with_advice,
     with_findings,
 };
-use crate::writes::{Conflict, WriteError};
+use crate::writes::{Conflict, WriteError, describe_pin};
 
 impl From<WriteError> for Status {
     fn from(error: WriteError) -> Self {
@@ -52,7 +52,7 @@ pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Sta
     let is_take_back = pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack);
     let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
     let findings =
-        pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, pin.to_string()).at(&pin.id));
+        pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, describe_pin(pin)).at(&pin.id));
     let unheld = unheld.map(|id| {
         Finding::error(rule::STOP_UNFORCED, "the document cannot hold this stop".to_owned()).at(id)
     });
@@ -79,6 +79,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::UntestedObject(_) | Conflict::Undo { .. } | Conflict::UntestedVersion { .. } => {
             reason::ROLLOUT_RUNNING
         }
+        Conflict::AheadOfQueue { .. } => reason::OBJECT_CONFLICT,
         Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
         Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,

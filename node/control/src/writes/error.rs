@@ -1,8 +1,9 @@
 //! Why a write was not made, or why its outcome is unknown.
 
 use meridian_flags::formats::Finding;
-use meridian_flags::objects::{Id, ObjectError};
+use meridian_flags::objects::{Id, ObjectError, REST};
 use meridian_flags::pins::PinHit;
+use meridian_model::pin::{Pin, Pinned};
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
@@ -22,7 +23,7 @@ pub(crate) enum WriteError {
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
     /// `pins` is never empty. `unheld` is a stop among them that the document cannot hold.
-    #[error("{at} is left as it is, because {}{}{}", .pins[0].pin, more_pins(.pins.len() - 1), way_out(.at, &.pins[0], .unheld.as_deref()))]
+    #[error("{at} is left as it is, because {}{}{}", describe_pin(&.pins[0].pin), more_pins(.pins.len() - 1), way_out(.at, &.pins[0], .unheld.as_deref()))]
     Pinned { at: EnvironmentRef, pins: Vec<PinHit>, unheld: Option<Id> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
@@ -145,6 +146,11 @@ pub(crate) enum Conflict {
     OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
     #[error("{}: {}; to resume anyway, add --again", .correction.fact(.id), .correction.way_out(.at))]
     AheadOfMirror { at: EnvironmentRef, id: Id, correction: Correction },
+    #[error(
+        "{}: resume it when that change has left `meridian queue list {at}`; to resume anyway, add --again",
+        ahead_of_queue(.id)
+    )]
+    AheadOfQueue { at: EnvironmentRef, id: Id },
 }
 
 /// Why the newest version may lack what a mirror's source has of a stopped flag.
@@ -206,6 +212,9 @@ impl WriteError {
             Self::Conflict(Conflict::AheadOfMirror { id, correction, .. }) => {
                 Advice::new(&correction.fact(id), &[Remedy::Again])
             }
+            Self::Conflict(Conflict::AheadOfQueue { id, .. }) => {
+                Advice::new(&ahead_of_queue(id), &[Remedy::Again])
+            }
             _ => return None,
         })
     }
@@ -249,6 +258,10 @@ fn after_step(at: &EnvironmentRef, step: Option<OperatorStep>) -> String {
     }
 }
 
+fn ahead_of_queue(id: &str) -> String {
+    format!("a change that reaches {} is still queued, so a resume would serve the older rules", Shown(id))
+}
+
 fn untested_object(id: &str) -> String {
     format!(
         "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once",
@@ -273,6 +286,16 @@ fn first(findings: &[Finding]) -> String {
 
 pub(super) fn and_more(count: usize) -> String {
     if count == 0 { String::new() } else { format!(" and {count} more") }
+}
+
+/// Who did what, and why. A text has no objects, so the id of its pin means nothing to an operator.
+pub(crate) fn describe_pin(pin: &Pin) -> String {
+    match &pin.pinned {
+        Pinned::Object { fields, .. } if &*pin.id == REST && fields.iter().all(|it| it.path.is_empty()) => {
+            Pin { id: "the document".into(), ..pin.clone() }.to_string()
+        }
+        Pinned::Object { .. } | Pinned::WholeList | Pinned::Ids { .. } => pin.to_string(),
+    }
 }
 
 /// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.

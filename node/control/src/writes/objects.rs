@@ -72,6 +72,7 @@ pub(super) async fn prepare_objects(
             );
         }
     }
+    resumes::refuse_ahead_of_queue(attempt, &derived, waits_for.is_some())?;
     // After a restore, clients may hold lost versions, which only a new version replaces.
     // A resume that changes nothing in the newest document still has to wait, because an abort would change that.
     let has_waiting_resume = waits_for.is_some() && derived.changes.contains(&ObjectChange::Resume);

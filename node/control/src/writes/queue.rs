@@ -11,10 +11,11 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Origin};
 use meridian_model::issuer::Principal;
-use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
+use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
 use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
+use meridian_replication::failpoint::planted;
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
@@ -40,6 +41,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The part of a message that names the objects of one queued change.
 const MAX_NAMED_BYTES: usize = 256;
+
+/// An older stop may have outlived its incident, as after an undelete.
+const MAX_URGENT_AGE_MS: u64 = 24 * 60 * 60 * 1_000;
 
 type Numbered = (u64, Arc<QueuedChange>);
 
@@ -126,14 +130,45 @@ pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Re
     Ok(())
 }
 
+/// The log pauses all queued changes when a rollout ends early. The leader still releases the urgent stops among them.
+pub(crate) fn waits_for_operator(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> bool {
+    change.is_paused && (!is_urgent_stop(directory, at, change) || planted("abort-holds-queued-stop"))
+}
+
+pub(super) fn is_due(directory: &Directory, at: &EnvironmentRef) -> bool {
+    due_changes(directory, at).next().is_some()
+}
+
+fn due_changes<'a>(
+    directory: &'a Directory,
+    at: &'a EnvironmentRef,
+) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> {
+    let is_idle = directory.running_rollout(at).is_none();
+    directory.queue(at).filter(move |(_, change)| is_idle && !waits_for_operator(directory, at, change))
+}
+
+/// Whether a change only stops flags, and is still wanted. It takes no text from the document on which it was made, so it
+/// fits each later one. A stop that names a value may be a launch.
+fn is_urgent_stop(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> bool {
+    let Some(environment) = directory.environment(at) else { return false };
+    let floor = environment.version_floor;
+    // An operator may have resumed the flag in the history that a restore has lost.
+    let is_restored = floor > 0
+        && directory
+            .releases(at, floor..Version::MAX)
+            .next()
+            .is_none_or(|first| first.time_ms > change.time_ms);
+    let age_ms = directory.clock_ms().unwrap_or(0).saturating_sub(change.time_ms);
+    change.objects.iter().all(|object| object.change == ObjectChange::Stop(None))
+        && age_ms < MAX_URGENT_AGE_MS
+        && !is_restored
+}
+
 /// A staged write waits for a queue that is due, because it would hold that up for another rollout.
 pub(super) fn let_queue_go_first(attempt: &Attempt<'_>) -> Result<(), WriteError> {
     let at = &attempt.write.at;
     let is_operator = matches!(attempt.sender.author, Author::Operator(_));
-    if is_operator
-        && attempt.write.options.mode == Mode::Commit
-        && attempt.directory.due_changes(at).next().is_some()
-    {
+    if is_operator && attempt.write.options.mode == Mode::Commit && is_due(attempt.directory, at) {
         return Err(WriteError::Busy(format!(
             "the queued changes of {at} go first: see `meridian queue list {at}`"
         )));
@@ -151,9 +186,7 @@ impl Writes {
                 continue;
             }
             let view = self.handle().catalog().view();
-            for at in
-                view.directory.queues().iter().filter(|at| view.directory.due_changes(at).next().is_some())
-            {
+            for at in view.directory.queues().iter().filter(|at| is_due(&view.directory, at)) {
                 if let Err(error) = self.release_queue(at).await {
                     tracing::warn!(environment = %at, %error, "the queue was not released in this round");
                 }
@@ -188,7 +221,7 @@ impl Writes {
         let mut fit = Vec::new();
         let mut retreats = Vec::new();
         let mut drops = Vec::new();
-        for (number, change) in view.directory.due_changes(at) {
+        for (number, change) in due_changes(&view.directory, at) {
             match self.judge(&view, &sender, at, change).await? {
                 Verdict::Fits => fit.push((number, change.clone())),
                 Verdict::GoesFirst => retreats.push((number, change.clone())),
@@ -239,7 +272,9 @@ impl Writes {
         let head = directory.find_environment(at)?.head;
         let write = write_of(at, head, &[change]);
         let job = Job::new(&self.0, sender, &write);
-        if let Ok(newest) = job.documents.index_of(&*directory.find_release(at, head)?).await? {
+        if !is_urgent_stop(directory, at, change)
+            && let Ok(newest) = job.documents.index_of(&*directory.find_release(at, head)?).await?
+        {
             let ids = change.objects.iter().map(|object| object.id.clone()).collect();
             let mut now = change.objects.iter().zip(value_digests(newest, ids).await?);
             if let Some((object, _)) = now.find(|(object, digest)| object.digest != *digest) {

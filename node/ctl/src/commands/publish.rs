@@ -106,7 +106,7 @@ pub struct Rollback {
 pub struct Overrides {
     #[command(flatten)]
     pub accepted: Accepted,
-    /// Allow what a rollback, an abort or a revert took away, and a resume ahead of a mirror
+    /// Allow what a rollback, an abort or a revert took away, and a resume ahead of a correction
     #[arg(long)]
     pub again: bool,
     /// Why a check or the rollout policy is overridden, for the audit log

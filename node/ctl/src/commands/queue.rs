@@ -16,7 +16,7 @@ use crate::flags::{self, Retry, or_empty};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
-use crate::text::{age, counted};
+use crate::text::{age, clean, counted};
 use crate::view::{View, line};
 
 #[derive(Clone, Debug, Subcommand)]
@@ -84,10 +84,15 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
 pub(super) async fn note_if_paused(client: &Client, at: &EnvironmentName, output: Output) {
     let Ok(mut details) = environments::details(client, Some(at), |_| true).await else { return };
     let queue = details.take(|environment| &mut environment.queue);
-    if let paused @ 1.. = queue.iter().filter(|change| change.item.paused).count() {
+    let paused = Vec::from_iter(queue.iter().filter(|it| it.item.paused).map(|it| it.item.message.as_str()));
+    if !paused.is_empty() {
+        const MAX_NAMED: usize = 3;
+        let more = if paused.len() > MAX_NAMED { "; …" } else { "" };
         output.note(&format!(
-            "the queue is paused with {}: `meridian queue list {at}` shows it, and `meridian queue resume {at}` lets it go on",
-            counted(paused, "change")
+            "the queue is paused with {} ({}{more}): `meridian queue list {at}` shows it, and `meridian queue resume {at}` \
+             lets it go on",
+            counted(paused.len(), "change"),
+            clean(&paused[..paused.len().min(MAX_NAMED)].join("; "))
         ));
     }
 }

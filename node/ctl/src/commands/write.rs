@@ -4,6 +4,7 @@ use bytes::Bytes;
 use clap::Args;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Document, Options, WriteRequest, WriteResponse};
+use meridian_client::proto::documents::REST;
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, Error};
 
@@ -71,8 +72,14 @@ pub(super) async fn send(
     let keeps_pins = request.options.as_ref().is_some_and(|options| options.keep_pins);
     let written = client.write(request).await;
     let is_unheld = written.as_ref().is_err_and(|error| has_finding(error, rule::STOP_UNFORCED));
-    let keep =
-        if keeps_pins || is_unheld { String::new() } else { format!("--keep-pins {keep_pins_does}; ") };
+    // A text has no object that the leader could leave out.
+    let has_no_object =
+        matches!(&written, Err(Error::Refused { findings, .. }) if findings.iter().all(|it| it.path == REST));
+    let keep = if keeps_pins || is_unheld || has_no_object {
+        String::new()
+    } else {
+        format!("--keep-pins {keep_pins_does}; ")
+    };
     match written {
         Err(error)
             if has_finding(&error, rule::PIN_STOPS)

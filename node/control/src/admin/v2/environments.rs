@@ -169,6 +169,6 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
 pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     let mut message = environment(directory, at);
     message.pins = directory.listed_pins(at).map(|pin| wire::pin(pin)).collect();
-    message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
+    message.queue = directory.queue(at).map(|(_, change)| wire::queued(directory, at, change)).collect();
     message
 }

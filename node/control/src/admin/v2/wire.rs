@@ -1,13 +1,14 @@
 //! Converts origins, pins and queued changes from the model to the contract.
 
 use meridian_flags::pins::{Effect, PinHit};
-use meridian_model::RequestId;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin};
 use meridian_model::queue::QueuedChange;
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, RequestId};
 use meridian_proto::admin_v2 as pb;
 
-use crate::writes::describe_queued;
+use crate::writes::{describe_pin, describe_queued, waits_for_operator};
 
 pub(super) fn origin(origin: Option<Origin>) -> pb::Origin {
     match origin {
@@ -38,7 +39,7 @@ pub(super) fn pin(pin: &Pin) -> pb::Pin {
     message.is_emergency = pin.is_emergency;
     message.ends_with = pin.ends_with.unwrap_or(0);
     message.summary = pin.summary();
-    message.text = pin.to_string();
+    message.text = describe_pin(pin);
     message.gives = pin.stop.as_ref().map(|stop| stop.shown.clone()).unwrap_or_default();
     message
 }
@@ -55,13 +56,13 @@ pub(super) fn pin_hit(hit: &PinHit) -> pb::MetPin {
     message
 }
 
-pub(super) fn queued(change: &QueuedChange) -> pb::QueuedChange {
+pub(super) fn queued(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> pb::QueuedChange {
     let mut message = pb::QueuedChange::default();
     message.ids = change.objects.iter().map(|object| object.id.to_string()).collect();
     message.by.clone_from(&change.by);
     message.message = describe_queued(change);
     message.time_ms = change.time_ms;
-    message.is_paused = change.is_paused;
+    message.is_paused = waits_for_operator(directory, at, change);
     message.ticket = ticket(change.ticket);
     message
 }

@@ -26,7 +26,7 @@ use crate::writes::log::Log;
 use crate::writes::pins::PinCheck;
 use crate::writes::publish::prepare_publish;
 use crate::writes::validation::{Valid, id_lists, validate};
-use crate::writes::{NamedChange, Write, WriteError};
+use crate::writes::{NamedChange, Write, WriteError, queue};
 
 /// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
 const OLDER_PATIENCE: Duration = Duration::from_secs(600);
@@ -226,7 +226,7 @@ fn wait_for_turn(attempt: &Attempt<'_>) -> Option<SyncStatus> {
     };
     let text = match directory.running_rollout(at) {
         Some(running) => format!("the document waits for the rollout of version {}", running.version),
-        None if directory.due_changes(at).next().is_some() => "the queued changes go first".to_owned(),
+        None if queue::is_due(directory, at) => "the queued changes go first".to_owned(),
         None if is_within(0, MINUTE_MS) && is_within(RELEASES_PER_HOUR - 1, 60 * MINUTE_MS) => {
             format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} releases")
         }

@@ -1,6 +1,6 @@
 //! Plans the end of stops, and tells the operator what each flag then serves (ADR 0039).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, pub
 use meridian_flags::pins::{held, stop_of};
 use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
-use meridian_model::queue::{Intent, ObjectChange};
+use meridian_model::queue::{Intent, ObjectChange, QueuedChange};
 use meridian_model::{Shown, Version};
 use meridian_replication::failpoint::planted;
 
@@ -17,7 +17,7 @@ use super::Derived;
 use super::stops::MAX_WARNINGS;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::{Correction, as_argument};
-use crate::writes::{Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
+use crate::writes::{Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
 
 /// Each one holds an index in memory.
 const MAX_EARLIER_DOCUMENTS: usize = 4;
@@ -100,6 +100,48 @@ impl Resumes {
         };
         self.0.iter().filter(|(id, resume)| is_same(id, resume)).map(|(id, _)| id.clone()).collect()
     }
+}
+
+/// Refuses a resume that would overtake the flag's queued correction, because users would get the older rules.
+pub(super) fn refuse_ahead_of_queue(
+    attempt: &Attempt<'_>,
+    derived: &Derived,
+    joins_queue: bool,
+) -> Result<(), Conflict> {
+    let Write { at, options, .. } = attempt.write;
+    let is_operator = matches!(attempt.sender.author, Author::Operator(_));
+    if options.again || !is_operator || planted("resume-ahead-of-queue") {
+        return Ok(());
+    }
+    let pins = attempt.pins().all();
+    for (id, change) in derived.ids.iter().zip(&derived.changes) {
+        if change.intent() == Intent::Resume
+            && stop_of(&pins, id).is_some()
+            && !is_off(derived, id)
+            && queued_corrections(attempt, derived, id).iter().any(|it| it.is_paused || !joins_queue)
+        {
+            return Err(Conflict::AheadOfQueue { at: at.clone(), id: id.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// The queued changes of a flag, of the entry around it and of the segments that it uses, unless they only switch on.
+fn queued_corrections<'a>(attempt: &Attempt<'a>, derived: &Derived, id: &Id) -> Vec<&'a QueuedChange> {
+    let queue = || attempt.directory.queue(&attempt.write.at).map(|(_, change)| &**change);
+    if queue().next().is_none() {
+        return Vec::new();
+    }
+    let document = &derived.draft.newest.new;
+    let used = document.indirectly_from(&[&**id], |reference| reference.connection.follows());
+    let mut ids = BTreeSet::from_iter(used.iter().map(|reference| reference.to.clone()));
+    ids.insert(id.clone());
+    ids.extend(document.owner(id));
+    let corrects = |change: &&QueuedChange| {
+        let mut objects = change.objects.iter().filter(|object| ids.contains(&object.id));
+        objects.any(|object| !matches!(object.change, ObjectChange::Resume | ObjectChange::Switch(true)))
+    };
+    queue().filter(corrects).collect()
 }
 
 /// Refuses a resume that may overtake the flag's correction at a mirror's source, because users would get the older rules.
@@ -224,6 +266,11 @@ fn of_enable(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
     {
         texts.push(format!(
             "the regions that the rollout has not reached get its older rules; {resume} would keep the stop there"
+        ));
+    }
+    if !queued_corrections(attempt, derived, &pin.id).is_empty() {
+        texts.push(format!(
+            "users get its older rules, because a change is still in `meridian queue list {at}`"
         ));
     }
     texts.into_iter().map(|text| Finding::warning(rule::STOP_NOT_RESUMED, text)).collect()

@@ -12,7 +12,7 @@ use meridian_model::{Digest, EnvironmentRef, Shown};
 
 use super::MAX_RECORDED_WARNINGS;
 use crate::writes::Receipt;
-use crate::writes::error::{as_argument, stop_command};
+use crate::writes::error::{as_argument, describe_pin, stop_command};
 
 /// Further pins are only counted, so that the receipt stays small.
 pub(super) const MAX: usize = 100;
@@ -58,7 +58,7 @@ pub(in crate::writes) fn of_hits(
                     hit.pin.stop.is_some() && hit.pin.id == pin.id && hit.effect == Effect::Overridden
                 });
                 let way = way_back(directory, at, stop.map_or(pin, |hit| &hit.pin), may_be_staged);
-                (rule::PIN_ENDED, format!("this undoes a pinned change: {pin}{way}"))
+                (rule::PIN_ENDED, format!("this undoes a pinned change: {}{way}", describe_pin(pin)))
             }
         };
         Some(Finding::warning(rule, message).at(Shown(&pin.id)))

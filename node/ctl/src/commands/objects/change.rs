@@ -158,6 +158,8 @@ pub(super) fn with_hint(
                  to undo what is rolling out, run `meridian rollout abort {at} --reason TEXT`"
             ));
         }
+        // The message names the ways out.
+        reason::OBJECT_CONFLICT if advice.offers(Remedy::Again) => "",
         reason::OBJECT_CONFLICT if may_queue => &format!(
             "`meridian queue list {at}` shows the queued changes, and `meridian object get {at} ID` the newest objects"
         ),
@@ -212,8 +214,9 @@ fn words(changed: &Changed) -> Vec<String> {
             [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
         Vec::from_iter(sides.map(|(side, words)| format!("  {id} {side} {words}")))
     };
-    let is_described = changed.description.ends_with(&format!(": {before} → {after}"))
-        || changed.description.ends_with(&format!(": added for {after}"));
+    let is_described =
+        changed.description.trim_end_matches(" (on)").ends_with(&format!(": {before} → {after}"))
+            || changed.description.ends_with(&format!(": added for {after}"));
     let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
     if let Some(elsewhere) = elsewhere {
         lines.insert(0, "in the regions that the rollout has reached:".to_owned());

@@ -124,8 +124,12 @@ fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 4] {
         .last_change
         .as_ref()
         .map(|Entry { release, .. }| format!("{} by {}", age(now_ms, release.time_ms), release.author));
-    let pin = additions.pins.last().map(|Pin { summary, by, time_ms, reason, .. }| {
-        format!("{summary}, {} by {by}: {reason}", age(now_ms, *time_ms)).trim_end_matches(": ").to_owned()
+    let pin = additions.pins.last().map(|Pin { summary, by, time_ms, reason, ends_with, .. }| {
+        let end =
+            ends_with.map(|version| format!("ends with the rollout of {version}: ")).unwrap_or_default();
+        format!("{end}{summary}, {} by {by}: {reason}", age(now_ms, *time_ms))
+            .trim_end_matches(": ")
+            .to_owned()
     });
     let mark = if additions.fault.is_some() { "FAULT: " } else { "" };
     [

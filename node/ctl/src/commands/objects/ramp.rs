@@ -117,22 +117,29 @@ async fn guard(
             let text = format!("done: {id} of {at} is at {share} %, and has passed its check");
             return output.show(&line(answer, |_, _| text.clone()));
         }
-        End::NotBegun(why) => CommandError::local(format!("the ramp does not begin, because its check {why}")),
-        End::Stopped(why) => {
-            CommandError::new(Kind::RolloutEnded, format!("{id} is stopped, because at {share} % its check {why}"))
-                .reason("stopped")
-                .hint(format!(
-                    "after the correction, run `meridian flag ramp {flag} 0`. Wait until all regions serve that share, because \
-                     a resume serves the share that they have. Then run `meridian flag resume {flag}`, and this command"
-                ))
+        End::NotBegun(why) => {
+            CommandError::local(format!("the ramp does not begin, because its check {why}"))
         }
+        End::Stopped(why) => CommandError::new(
+            Kind::RolloutEnded,
+            format!("{id} is stopped, because at {share} % its check {why}"),
+        )
+        .reason("stopped")
+        .hint(format!(
+            "after the correction, run `meridian flag ramp {flag} 0 --queue --wait`, \
+                     `meridian flag resume {flag} --queue --wait`, and this command"
+        )),
         End::Overtaken => {
-            CommandError::new(Kind::RolloutEnded, format!("the ramp ends, because another write has changed {id}"))
+            let why = launch.foreign_stop.unwrap_or_else(|| format!("another write has changed {id}"));
+            CommandError::new(Kind::RolloutEnded, format!("the ramp ends, because {why}"))
                 .reason("superseded")
                 .hint(format!("`meridian flag history {flag}` shows it"))
         }
-        End::Late => CommandError::new(Kind::NotInTime, format!("not in time: {id} stays at {share} %, without a check"))
-            .hint("the same command goes on from there"),
+        End::Late => CommandError::new(
+            Kind::NotInTime,
+            format!("not in time: {id} stays at {share} %, without a check"),
+        )
+        .hint("the same command goes on from there"),
     };
     Err(error.into())
 }

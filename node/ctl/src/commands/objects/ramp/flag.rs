@@ -21,8 +21,9 @@ pub(in crate::commands::objects) struct Flag {
     pub(super) is_staged: bool,
     /// The origin whose files the environment follows.
     pub(super) source: Origin,
+    /// Who has stopped it, and why.
+    pub(super) stop: Option<String>,
     rules: Value,
-    is_stopped: bool,
 }
 
 impl Flag {
@@ -58,6 +59,7 @@ impl Flag {
             .ok_or(Error::Malformed { missing: "object" })?;
         let environment = described.environment.unwrap_or_default();
         let last_change = additions.last_change.and_then(|entry| entry.release);
+        let stop = environment.pins.iter().rfind(|pin| pin.id == object.id && !pin.gives.is_empty());
         let as_text = |_| Value::from(String::from_utf8_lossy(&object.text));
         Ok(Self {
             name: additions.name,
@@ -67,7 +69,7 @@ impl Flag {
                 && last_change.map_or(described.last_changes_pending, |it| it.version >= described.rollout),
             source: environment.source(),
             rules: serde_json::from_slice(&additions.rules).unwrap_or_default(),
-            is_stopped: environment.pins.iter().any(|pin| pin.id == object.id && !pin.gives.is_empty()),
+            stop: stop.map(|pin| pin.text.clone()),
             id: object.id,
         })
     }
@@ -98,7 +100,7 @@ impl Flag {
 
     /// A ramp never switches a flag on, because a job that runs again would undo a colleague's kill switch.
     pub(super) fn why_inactive(&self, at: &EnvironmentName) -> Option<String> {
-        let (state, command) = if self.is_stopped { ("stopped", "resume") } else { ("off", "enable") };
+        let (state, command) = if self.stop.is_some() { ("stopped", "resume") } else { ("off", "enable") };
         let id = shell_word(&self.id);
         (self.rules["state"] != "active").then(|| {
             format!("{id} is {state}, so its share applies only after `meridian flag {command} {at} {id}`")

@@ -31,6 +31,8 @@ pub(super) struct OnCluster<'a> {
     pub(super) operator: DescribedOperator,
     /// As the ramp has found or left it, in the newest version that the ramp has seen.
     pub(super) flag: Flag,
+    /// The stop of a colleague or an alert that has ended the ramp.
+    pub(super) foreign_stop: Option<String>,
     command: &'a str,
     output: Output,
     last_note: String,
@@ -45,7 +47,16 @@ impl<'a> OnCluster<'a> {
     ) -> Result<Self, CommandError> {
         let flag = Flag::read_newest(client, &ramp.environment, &ramp.id).await?;
         let operator = operators::own(client).await?;
-        Ok(Self { client, ramp, operator, flag, command, output, last_note: String::new() })
+        Ok(Self {
+            client,
+            ramp,
+            operator,
+            flag,
+            foreign_stop: None,
+            command,
+            output,
+            last_note: String::new(),
+        })
     }
 
     pub(super) fn step_request(&self, share: f64) -> Result<WriteRequest, CommandError> {
@@ -99,7 +110,10 @@ impl Launch for OnCluster<'_> {
     async fn look(&mut self) -> Result<Seen, CommandError> {
         match Flag::read(self.client, &self.ramp.environment, &self.flag.id, 0).await {
             Ok(flag) if flag.version < self.flag.version => Ok(Seen::Unsettled),
-            Ok(flag) if flag.content != self.flag.content => Ok(Seen::Changed),
+            Ok(flag) if flag.content != self.flag.content => {
+                self.foreign_stop = flag.stop;
+                Ok(Seen::Changed)
+            }
             Ok(flag) => {
                 self.flag = flag;
                 Ok(if self.flag.is_staged { Seen::Unsettled } else { Seen::Everywhere })

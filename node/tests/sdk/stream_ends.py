@@ -15,8 +15,8 @@ from testbed import Environment
 
 ENDS = 10
 STREAMS = "meridian_config_streams"
-# Unleash's SDK for Node polls for good after five ends in a minute.
-STREAM_AGE_MS = {"streaming": 19_000, "grpc": 5_000}
+# An event stream must last a minute. Otherwise Unleash's SDK for Python doubles its pause, and those for Java and Node may poll.
+STREAM_AGE_MS = {"streaming": 82_000, "grpc": 5_000}
 # Covers an SDK's jitter and a busy machine. A pause that doubles exceeds it after five ends.
 TOLERANCE_S = 10
 
@@ -39,7 +39,10 @@ def measure(client, matrix):
     name = f"{'flag' if client.format == 'flagd' else flag.type}/{flag.name}"
 
     def stop_after(count):
-        for _ in range(count):
+        wait_for_end(node, transport)
+        for _ in range(count - 1):
+            # A stream lasts at least three quarters of its age, and reading the metrics of a dozen nodes slows the SDKs.
+            time.sleep(0.7 * STREAM_AGE_MS[transport] / 1000)
             wait_for_end(node, transport)
         began = time.monotonic()
         node.meridian("flag", "stop", environment.name, name)

@@ -12,6 +12,11 @@ USERS = ["ann", "Jörg", "007", "user-0", "user-179999"]
 # More than the megabyte that bounds other admin requests.
 MANY = [f"user-{number}" for number in range(180_000)]
 
+# The manual names this fault.
+KEEP_DELETED_LIST = {"statsig-legacy-node", "statsig-lite-node", "statsig-legacy-ruby"}
+# These ask for lists only every 30 s.
+SLOW_POLLERS = {"statsig-legacy-node", "statsig-lite-node"}
+
 # A command, its ids, and the users who are in the list afterwards.
 STEPS = [
     ("add", ["ann"], ["ann"]),
@@ -37,13 +42,11 @@ def change(matrix, environment, command, ids):
 
 
 def expect(sdk, command, expected):
-    # statsig-node keeps a deleted list, as the manual says. It asks for lists only every 30 s.
-    is_statsig_node = sdk.client.name in ("statsig-legacy-node", "statsig-lite-node")
-    if is_statsig_node and command == "delete":
+    if command == "delete" and sdk.client.name in KEEP_DELETED_LIST:
         return
 
     def passing():
-        if is_statsig_node:
+        if sdk.client.name in SLOW_POLLERS:
             sdk.call("sync_id_lists")
         [answers] = sdk.evaluate([GATE], [{"userID": user} for user in USERS])
         return [user for user, answer in zip(USERS, answers, strict=True) if answer.value]

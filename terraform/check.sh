@@ -161,7 +161,7 @@ needs_opentofu() { reason=$(install_packages micromamba "$target/opentofu" opent
 life() {
     local tools=("$(command -v terraform)" "$target/opentofu/bin/tofu")
     "${isolated[@]}" python3 -Bu tests/hosts/seeds/seeds.py "$work/seeds" "$binary" "${tools[$1 % 2]}" "$@" >"$work/seed.log" 2>&1 ||
-        { grep '^==' "$work/seed.log"; tail -n 80 "$work/seed.log"; fail "seed $*: repeat it with CI_SEED=$1 SEEDS=1"; }
+        { sed -n '/^==/p' "$work/seed.log"; tail -n 80 "$work/seed.log"; fail "seed $*: repeat it with CI_SEED=$1 SEEDS=1"; }
     echo "seed $* with ${tools[$1 % 2]##*/}: as expected"
 }
 

@@ -80,6 +80,10 @@ def is_plain_move(story: Story, step: Step) -> bool:
     return not story.is_rack and "image" in step.changes and not (step.mistake or step.signal or story.legacy)
 
 
+def is_plain_replacement(story: Story, step: Step) -> bool:
+    return step.fault == "lost machine" and step.changes == ["setting"] and not (step.mistake or step.signal or story.legacy)
+
+
 BUGS = {
     "empty-machines-count-as-new": Bug(
         "apply.sh",
@@ -89,12 +93,10 @@ BUGS = {
         "destroyed a member",
     ),
     "members-change-before-lists": Bug(
-        "apply.sh",
-        "    refresh_nodes\n",
-        "",
-        lambda story, step: (
-            story.is_restricted and step.fault == "lost machine" and step.changes == ["setting"] and not step.mistake
-        ),
+        "steps/nodes.sh",
+        "refresh_nodes() {",
+        "refresh_nodes() { return 0",
+        lambda story, step: is_plain_replacement(story, step) and story.is_restricted,
         "a good configuration fails",
     ),
 }

@@ -3,12 +3,13 @@
 //! 1. A check or an alert leaves a rollout that only takes users out of that set, and aborts one that adds a user.
 //! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
 //! 3. A retreat begins in the first stage, and an operator's abort ends it.
+//! 4. A queued stop arrives however the rollout before it ends, and no resume overtakes a queued correction.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use meridian_chaos::random::Random;
 use meridian_client::Error;
 use meridian_client::proto::admin::{ObjectChange, object_change};
@@ -23,11 +24,12 @@ use super::calls::{Calls, mirror_source, new_id, options_with};
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
-use super::words::{MIRROR, Pace};
+use super::words::{MIRROR, Pace, STAGES, Ticket};
 use crate::nodes;
 use crate::plan::Plan;
 
 const STEPS: u64 = 40;
+const INCIDENTS: u64 = 4;
 const USERS: usize = 16;
 const SHARES: [u64; 3] = [0, 50, 100];
 const FORMATS: [Format; 3] = [Format::Statsig, Format::Flagd, Format::Unleash];
@@ -77,6 +79,11 @@ pub(super) async fn run(plan: Plan, journal: Rc<RefCell<Journal>>) -> Result<()>
             let name = format!("step {number} of retreats in {environment}, {}", run.format);
             run.journal.borrow_mut().note(name.clone());
             if has_mirror { run.mirror_step().await } else { run.operator_step().await }.context(name)?;
+        }
+        for number in (1..=INCIDENTS).filter(|_| !has_mirror) {
+            let name = format!("incident {number}, {}", run.format);
+            run.journal.borrow_mut().note(name.clone());
+            Box::pin(run.incident(number % 2 == 0)).await.context(name)?;
         }
     }
     Ok(())
@@ -129,6 +136,90 @@ impl Run {
         };
         self.write(what, Pace::Usual).await?;
         ensure!(self.regions[1..].iter().all(|region| *region == self.settled), "a change skips a stage");
+        Ok(())
+    }
+
+    /// The first flag fails beside a launch, which may be its own. Its stop or its correction goes through the queue.
+    async fn incident(&mut self, queues_stop: bool) -> Result<()> {
+        let flag = FLAGS[0];
+        self.finish_rollout().await?;
+        for flag in FLAGS {
+            self.write(stop_or_resume(flag, true), Pace::Now).await?;
+        }
+        self.shares = [50; _];
+        self.write(self.document(), Pace::Now).await?;
+        self.shares[self.random.below(2)] = 100;
+        self.write(self.document(), Pace::Usual).await?;
+        if self.random.one_in(2) {
+            self.advance(1).await?;
+        }
+        let ticket =
+            if queues_stop { self.queue_stop(flag).await? } else { self.queue_correction(flag).await? };
+        loop {
+            match self.calls.await_ticket(&ticket).await? {
+                Ticket::Waits => self.finish_rollout().await?,
+                Ticket::Released => break,
+                Ticket::Dropped(why) => bail!("the queue drops a retreat: {why}"),
+            }
+        }
+        if !queues_stop {
+            self.write(stop_or_resume(flag, true), Pace::Now).await?;
+            self.must_not_expose(flag).await?;
+        }
+        self.finish_rollout().await?;
+        self.must_not_expose(flag).await
+    }
+
+    /// Returns the ticket.
+    async fn queue_stop(&mut self, flag: Flag) -> Result<String> {
+        let ticket = self.queue(stop_or_resume(flag, false)).await?;
+        match self.random.below(4) {
+            0 => self.write(What::Abort(v2::Abort::default()), Pace::Usual).await?,
+            1 => _ = self.calls.fail_check().await?,
+            choice => {
+                self.shares[1] = 0;
+                self.write(self.document(), if choice == 2 { Pace::Replace } else { Pace::Now }).await?;
+            }
+        }
+        Ok(ticket)
+    }
+
+    /// Returns the ticket.
+    async fn queue_correction(&mut self, flag: Flag) -> Result<String> {
+        self.write(stop_or_resume(flag, false), Pace::Now).await?;
+        self.shares[0] = 0;
+        let change = object_change::Change::Put(self.object(0).to_string().into());
+        let mut objects = v2::Objects::default();
+        objects.changes = vec![ObjectChange { id: flags::id(self.format, flag.name), change: Some(change) }];
+        let ticket = self.queue(What::Objects(objects)).await?;
+        let mut options = options_with(Pace::Now);
+        options.reason = "simulated".into();
+        match self.send(OPERATORS[0], stop_or_resume(flag, true), options).await {
+            Ok(_) | Err(Error::Refused { .. }) => self.must_not_expose(flag).await.map(|()| ticket),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn queue(&self, what: What) -> Result<String> {
+        let mut options = options_with(Pace::Queue);
+        options.reason = "simulated".into();
+        options.again = true;
+        Ok(self.send(OPERATORS[0], what, options).await?.queued.context("the change is not queued")?.ticket)
+    }
+
+    async fn finish_rollout(&mut self) -> Result<()> {
+        self.look().await?;
+        let Some(first) = self.calls.stage().await? else { return Ok(()) };
+        for stage in first..=STAGES {
+            self.advance(stage).await?;
+        }
+        Ok(())
+    }
+
+    async fn must_not_expose(&mut self, flag: Flag) -> Result<()> {
+        self.look().await?;
+        let exposed = self.regions.iter().flatten().find(|(name, _)| *name == flag.name);
+        ensure!(exposed.is_none(), "a region exposes {exposed:?} after its retreat");
         Ok(())
     }
 

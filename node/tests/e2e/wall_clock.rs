@@ -6,3 +6,4 @@ mod bench;
 mod disks;
 mod drills;
 mod floods;
+mod quorum;

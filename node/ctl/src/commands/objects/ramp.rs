@@ -127,7 +127,7 @@ async fn guard(
         .reason("stopped")
         .hint(format!(
             "after the correction, run `meridian flag ramp {flag} 0 --queue --wait`, \
-                     `meridian flag resume {flag} --queue --wait`, and this command"
+             `meridian flag resume {flag} --queue --wait`, and this command"
         )),
         End::Overtaken => {
             let why = launch.foreign_stop.unwrap_or_else(|| format!("another write has changed {id}"));

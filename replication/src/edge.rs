@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A [`Sender`] streams from a member or from another edge, so edges can be chained. An [`EdgeReplica`]
-//! starts from its disk and serves from memory. Its revision never decreases, whichever upstream it follows.
+//! starts from its disk and serves from memory. Its revision and versions never decrease, whichever upstream it follows.
 //! It proves freshness like a member. The daemon provides the transport.
 //!
 //! An agent is an edge whose messages come from [`Excerpts`], and hold only what one SDK key may read.
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use meridian_model::row::RowKey;
-use meridian_model::{Document, KeyId, Name, Release};
+use meridian_model::{Document, EnvironmentRef, KeyId, Name, Release};
 use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
 use parking_lot::Mutex;
 
@@ -68,7 +68,7 @@ struct Inner {
 pub struct Receiver {
     edge: EdgeReplica,
     decoder: Decoder,
-    /// Whether the decoder's last state is the served one, so that its changes apply to that.
+    /// Whether the decoder's last state is the served one except for `kept`, so that its changes apply to that.
     is_in_step: bool,
     writer: Writer,
     /// Names the owner of the copy on disk.
@@ -77,8 +77,8 @@ pub struct Receiver {
     marked_at: Option<Instant>,
     /// The key of an agent's stream. `None` for an edge.
     key: Option<KeyId>,
-    /// Whether the agent has kept a newer release than the last one of its upstream.
-    is_ahead: bool,
+    /// The rows of the releases that are newer than those of the upstream.
+    kept: BTreeSet<Vec<u8>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -162,7 +162,7 @@ async fn open_as(
         beginning,
         marked_at: Some(Instant::now()),
         key,
-        is_ahead: false,
+        kept: BTreeSet::new(),
     };
     Ok((edge, receiver))
 }
@@ -208,20 +208,11 @@ impl Receiver {
             self.is_in_step = false;
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
         }
-        // An agent's upstreams serve their own regions' versions, so a later revision can have an older release. But a
-        // key that the copy does not know may not read what the copy has.
-        let keeps_releases = self.key.is_some_and(|key| before.directory.key_by_id(key).is_some());
-        let is_as_told = !(keeps_releases && keep_newer_releases(&before, &mut view));
-        if !std::mem::replace(&mut self.is_ahead, !is_as_told) && !is_as_told {
-            tracing::warn!(
-                "the upstream serves an older version, as before a stage or after a restore: the agent keeps its own \
-                 until a newer one is published"
-            );
-        }
-        let changed = match std::mem::replace(&mut self.is_in_step, is_as_told) && is_as_told {
+        let mut changed = match std::mem::replace(&mut self.is_in_step, true) {
             true => changed,
             false => before.difference(&view),
         };
+        self.keep_newer_releases(&before, &mut view, &mut changed);
         let view = Arc::new(view);
         if !changed.is_empty() || self.marked_at.is_none_or(|at| at.elapsed() >= MARK_INTERVAL) {
             self.marked_at = Some(Instant::now());
@@ -251,6 +242,34 @@ impl Receiver {
         self.key
     }
 
+    /// Puts back each release that `view` would replace with an older one, and corrects `changed`. A later revision has an
+    /// older release after a recovery or a restore, and for an agent also in another region.
+    fn keep_newer_releases(&mut self, before: &View, view: &mut View, changed: &mut BTreeSet<Vec<u8>>) {
+        let was_ahead = !self.kept.is_empty();
+        changed.append(&mut self.kept);
+        for key in &*changed {
+            let Ok(RowKey::Environment(at)) = RowKey::decode(key) else { continue };
+            let version = |view: &View| view.served(&at).map(|served| served.release.version);
+            let created_at_ms = |view: &View| view.directory.environment(&at).map(|it| it.created_at_ms);
+            let may_keep = match self.key {
+                // A key that the copy does not know may not read what the copy has.
+                Some(key) => before.directory.key_by_id(key).is_some(),
+                // The environment may be deleted, or a new one of that name.
+                None => created_at_ms(view) == created_at_ms(before),
+            };
+            if may_keep && version(view) < version(before) {
+                self.kept.extend(put_back(&at, before, view).iter().map(RowKey::encode));
+            }
+        }
+        changed.retain(|key| !self.kept.contains(key));
+        if !was_ahead && !self.kept.is_empty() {
+            tracing::warn!(
+                "the upstream serves an older version, as before a stage or after a restore: the local copy keeps its \
+                 own until a newer one is published"
+            );
+        }
+    }
+
     fn check_cluster(&mut self, found: &str) -> Result<(), TakeError> {
         let expected = self.edge.0.cluster_id.get_or_init(|| found.to_owned()).clone();
         if found != expected {
@@ -276,33 +295,26 @@ impl Receiver {
     }
 }
 
-/// Puts back each release of `before` that `view` would replace with an older one. Returns whether there was any.
-fn keep_newer_releases(before: &View, view: &mut View) -> bool {
-    let mut has_kept = false;
-    for (at, served) in &before.served {
-        let version = served.release.version;
-        if view.served(at).is_some_and(|told| told.release.version >= version) {
-            continue;
+/// Lets `view` serve what `before` serves in this environment. Returns the keys of the rows that it has copied.
+fn put_back(at: &EnvironmentRef, before: &View, view: &mut View) -> Vec<RowKey> {
+    let Some(served) = before.served(at) else { return Vec::new() };
+    let mut keys = vec![RowKey::Environment(at.clone()), RowKey::Release(at.clone(), served.release.version)];
+    // The upstream may lack a list that the release names, and SDKs take a missing list for an empty one.
+    for (name, list) in before.directory.id_lists_of(at) {
+        if view.directory.id_list(name).is_none() {
+            keys.push(RowKey::IdList(name.clone()));
+            let chunks = 0..list.chunk_count();
+            keys.extend(chunks.map(|index| RowKey::IdListChunk(name.clone(), index)));
         }
-        let mut keys = vec![RowKey::Environment(at.clone()), RowKey::Release(at.clone(), version)];
-        // The upstream sends the lists that its own payload names, and SDKs take a missing list for an empty one.
-        for (name, list) in before.directory.id_lists_of(at) {
-            if view.directory.id_list(name).is_none() {
-                keys.push(RowKey::IdList(name.clone()));
-                let chunks = 0..list.chunk_count();
-                keys.extend(chunks.map(|index| RowKey::IdListChunk(name.clone(), index)));
-            }
-        }
-        for key in keys {
-            // Only an upstream that has left out a row makes this miss one.
-            if let Some(row) = before.directory.edge_row(&key) {
-                view.directory.put_row(&key, &row).expect("an encoded row decodes");
-            }
-        }
-        view.served.insert_mut(at.clone(), served.clone());
-        has_kept = true;
     }
-    has_kept
+    for key in &keys {
+        // Only an upstream that has left out a row makes this miss one.
+        if let Some(row) = before.directory.edge_row(key) {
+            view.directory.put_row(key, &row).expect("an encoded row decodes");
+        }
+    }
+    view.served.insert_mut(at.clone(), served.clone());
+    keys
 }
 
 impl EdgeReplica {

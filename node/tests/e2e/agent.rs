@@ -173,7 +173,7 @@ fn agent_that_keeps_a_staged_version_keeps_its_lists() {
     cluster.transfer_leadership(2);
     cluster.nodes[0].kill();
     until("the agent has the list of another region", || list(&agent, &key, "web_users").is_some());
-    agent.wait_says("the agent keeps its own");
+    agent.wait_says("the local copy keeps its own");
     agent.kill();
     agent.start_ready();
     assert!(get(&agent, "/v2/download_config_specs", &key).1.contains("other_users"));

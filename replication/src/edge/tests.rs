@@ -230,6 +230,47 @@ async fn edge_ahead_of_its_upstream_is_not_fresh() {
     }
 }
 
+/// The upstream's revision rises while its version jumps at random, as by restores and publishes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chained_edges_keep_a_lost_version_until_a_newer_one_or_a_deletion() {
+    let member = Member::start().await;
+    member.apply(Mutation::CreateProject { project: at("live").project }).await;
+    // The first view lacks the environment, and the second one has no release.
+    let mut views = vec![Arc::new(View::default())];
+    let publishes = (1..=4).map(|number: u8| publish("live", &number.to_string()));
+    for mutation in [Mutation::CreateEnvironment { environment: at("live") }].into_iter().chain(publishes) {
+        member.apply(mutation).await;
+        views.push(member.handle.catalog().view());
+    }
+    member.handle.stop().await;
+
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (upstream, _) = opened(dirs[0].path()).await;
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut expected = 0;
+    for start in 0..10 {
+        let (first, mut to_first) = opened(dirs[1].path()).await;
+        let (second, mut to_second) = opened(dirs[2].path()).await;
+        assert_same(&views[expected], &first.catalog().view());
+        let mut from_upstream = follow(&upstream, &mut to_first);
+        let mut from_first = follow(&first, &mut to_second);
+        for revision in (1..=6).map(|step| 6 * start + step) {
+            let told = random.usize(..views.len());
+            expected = if told == 0 { 0 } else { expected.max(told) };
+            let view = View { revision, ..View::clone(&views[told]) };
+            let changed = upstream.catalog().view().difference(&view);
+            upstream.catalog().publish(view, [], changed.iter().map(Vec::as_slice));
+            if random.bool() {
+                from_upstream = follow(&upstream, &mut to_first);
+            }
+            catch_up(&mut from_upstream, &mut to_first, revision).await;
+            catch_up(&mut from_first, &mut to_second, revision).await;
+            assert_same(&views[expected], &first.catalog().view());
+            assert_same(&views[expected], &second.catalog().view());
+        }
+    }
+}
+
 fn publish(environment: &str, text: &str) -> Mutation {
     let document = Document::seal(Format::Json, text.to_owned().into());
     Mutation::Publish {

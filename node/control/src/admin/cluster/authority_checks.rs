@@ -25,14 +25,18 @@ fn of_file(reports: &[NodeReport], is_for_learners: bool) -> Option<Diagnosis> {
     if ids.len() < 2 {
         return None;
     }
+    let unknown = members(reports, |all| !all.iter().any(|it| it.is_own));
+    let unneeded = if unknown.is_some() { "may still be needed" } else { "is needed by no member" };
     let mut facts = Vec::new();
     for id in ids.iter().take(MAX_NAMED) {
         let needing = members(reports, |all| all.iter().any(|it| it.id == *id && it.is_own));
-        facts.push(format!("{id} is needed by {}", needing.as_deref().unwrap_or("no member")));
+        facts.push(
+            needing
+                .map_or_else(|| format!("{id} {unneeded}"), |members| format!("{id} is needed by {members}")),
+        );
         let lacking = members(reports, |all| !all.is_empty() && all.iter().all(|it| it.id != *id));
         facts.extend(lacking.map(|members| format!("{id} is not trusted by {members}")));
     }
-    let unknown = members(reports, |all| !all.iter().any(|it| it.is_own));
     facts.extend(unknown.map(|members| format!("the authority of {members} is unknown")));
     let setting = if is_for_learners { "peer_tls.learner_ca_file" } else { "peer_tls.ca_file" };
     let seen = format!("{setting} has {} authorities: {}", ids.len(), facts.join("; "));
@@ -80,7 +84,7 @@ mod tests {
         );
         assert_eq!(
             seen(&["Ba", ""]),
-            "b is needed by node 1; a is needed by no member; the authority of node 2 is unknown"
+            "b is needed by node 1; a may still be needed; the authority of node 2 is unknown"
         );
     }
 }

@@ -21,13 +21,19 @@ STREAM_AGE_MS = {"streaming": 82_000, "grpc": 5_000}
 TOLERANCE_S = 10
 
 
-def wait_for_end(node, transport):
-    def ended_calls():
-        return sum(value for name, value in node.metrics().items() if 'code="UNAVAILABLE"' in name)
-
+def ended_streams(node, transport):
+    metrics = node.metrics()
     if transport == "grpc":
-        before = ended_calls()
-        until(lambda: ended_calls() > before, "the end of a stream", WITHIN_S, 0.2)
+        return sum(value for name, value in metrics.items() if 'code="UNAVAILABLE"' in name)
+    return metrics['meridian_http_answers_total{status="200"}'] - metrics[STREAMS]
+
+
+def wait_for_ends(node, transport, count):
+    """Returns just after the last end. It looks seldom before that, because reading the metrics of a dozen nodes slows the SDKs."""
+    last = ended_streams(node, transport) + count
+    until(lambda: ended_streams(node, transport) >= last - 1, "the earlier ends", count * WITHIN_S, 2)
+    if transport == "grpc":
+        until(lambda: ended_streams(node, transport) >= last, "the end of a stream", WITHIN_S, 0.2)
     else:
         until(lambda: node.metrics()[STREAMS], "a stream", WITHIN_S, 0.2)
         until(lambda: not node.metrics()[STREAMS], "its end", WITHIN_S, 0.2)
@@ -39,11 +45,7 @@ def measure(client, matrix):
     name = f"{'flag' if client.format == 'flagd' else flag.type}/{flag.name}"
 
     def stop_after(count):
-        wait_for_end(node, transport)
-        for _ in range(count - 1):
-            # A stream lasts at least three quarters of its age, and reading the metrics of a dozen nodes slows the SDKs.
-            time.sleep(0.7 * STREAM_AGE_MS[transport] / 1000)
-            wait_for_end(node, transport)
+        wait_for_ends(node, transport, count)
         began = time.monotonic()
         node.meridian("flag", "stop", environment.name, name)
         application.see(False, "stop")

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `survey` | asks all nodes, and sums their counts for operators |
 //! | `doubts` | the missing and the rejecting clients of a survey |
+//! | `ended_keys` | the clients of revoked and expired keys |
 //! | `groups` | sums a survey by region and SDK key |
 //! | `rule` | judges the counts of one such group |
 //! | `judge` | decides on a rollout from its groups, without I/O or a clock |
@@ -28,6 +29,7 @@ mod controller;
 #[cfg(test)]
 mod count_law;
 mod doubts;
+mod ended_keys;
 mod groups;
 mod judge;
 mod losses;

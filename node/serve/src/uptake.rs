@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use meridian_client::FreshnessProver;
-use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name};
+use meridian_model::{EnvironmentRef, KeyKind, Name};
 use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
 use meridian_proto::relay::{NodeUptake, Rejection, ReportUptakeRequest, UptakeQuestion, VersionUptake};
 use meridian_replication::{Catalog, Handle, Replica};
@@ -67,7 +67,7 @@ pub use clients::{Clients, Counted, Exposed, TrackedStream};
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
 pub use poller::{Holds, Poll};
-pub use record::{Delivery, Report, SUDDEN_MS};
+pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
 pub use roll_call::{Missing, roll_call};
 pub(crate) use roster::stable_hash;
 pub use roster::{MISSING_MS, REFUSED_MS, Refused};
@@ -298,16 +298,10 @@ impl Uptake {
             });
             let question =
                 UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
-            let mut counts = match roster_bytes {
+            let counts = match roster_bytes {
                 Some(_) => self.clients.roster(&at, *version),
                 None => self.clients.progress(&at, *version),
             };
-            // An operator has sent the clients of a revoked key away for good.
-            if let Some(roster) = &mut counts.roster {
-                roster
-                    .keys
-                    .retain(|listed| view.directory.key_by_id(KeyId(listed.key.to_be_bytes())).is_some());
-            }
             Some(VersionUptake { question: Some(question), serves, trial, ..counts })
         });
         let mut versions = Vec::from_iter(versions);

@@ -60,7 +60,7 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
     fs::write(configs.join("shop/live.json"), "2").unwrap();
     let configs = configs.to_str().unwrap();
     // The second publish comes from git, and has the bytes that the restored cluster serves already.
-    for document in ["911", "2"] {
+    for (lost, document) in [("90", "911"), ("911", "2")] {
         let of_edge = events(&edge, &bearer, held);
         let node = &mut cluster.nodes[0];
         node.kill();
@@ -70,9 +70,21 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
         let next = said.json()["continuation"]["next_version"].as_u64().unwrap();
         node.start_ready();
         let (node, poll) = (&cluster.nodes[0], format!("{CONFIG}?since={held}"));
-        until("the edge drops the lost version", || get(&edge, CONFIG).1 == "2");
         assert_eq!([node, &edge].map(|it| get(it, &poll).0), [204; 2]);
         let of_node = events(node, &bearer, held);
+        until("no holder of the lost version counts as updated", || {
+            let wait = "rollout wait shop/live --version 2 --until clients:100% --wait-for 1s";
+            let late = cluster.meridian(&Vec::from_iter(wait.split(' ')));
+            late.stderr.contains("not in time: 0 of")
+                && ["that no member knows", "that its node does not know"]
+                    .iter()
+                    .all(|why| late.stdout.contains(why))
+        });
+        until("the edge follows the restored node", || {
+            let headers = [&*bearer, "meridian-linearizable: true"];
+            http_get_with(&edge.listen.http.to_string(), CONFIG, &headers).unwrap().0 == 200
+        });
+        assert_eq!(get(&edge, CONFIG).1, lost);
 
         let began = Instant::now();
         let said =

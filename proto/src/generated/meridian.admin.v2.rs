@@ -1242,6 +1242,9 @@ pub struct ProgressAdditions {
     /// For people: the clients that are missing or reject the version, and what the nodes do not know.
     #[prost(string, repeated, tag = "5")]
     pub doubts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A member or an edge has fallen silent in the last 15 minutes, so `clients` lacks its clients.
+    #[prost(bool, tag = "6")]
+    pub has_silent_node: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -309,9 +309,12 @@ pub struct Roster {
     /// The node has lost streams or agents that it does not list.
     #[prost(bool, tag = "4")]
     pub has_overflowed: bool,
-    /// It does not list all pollers or refused clients.
+    /// It has no room for all pollers or refused clients.
     #[prost(bool, tag = "5")]
     pub is_crowded: bool,
+    /// It has restarted lately, and does not know all its earlier clients.
+    #[prost(bool, tag = "6")]
+    pub has_forgotten: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyRoster {

@@ -21,6 +21,12 @@ impl Handle {
         self.state.local.lookout.hears_all()
     }
 
+    /// For how long no member that this node reaches has heard that one. It begins anew when this node starts.
+    #[doc(hidden)]
+    pub fn silence_of(&self, node_id: u64) -> Duration {
+        self.state.local.lookout.silence_of(node_id)
+    }
+
     /// Returns the progress of the other members by id. Empty unless this node leads.
     pub fn followers(&self) -> BTreeMap<u64, Progress> {
         if !self.state.raft.is_leader() {

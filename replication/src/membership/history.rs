@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use meridian_proto::raft::{IdentifyResponse, Recovery, Rival, StatusResponse};
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Coordinator;
 use crate::network::identify::identify;
@@ -29,6 +29,8 @@ struct Sight {
     rivals: Vec<Rival>,
     hears_all: bool,
     believes_rivals: bool,
+    /// The members that neither this node nor any of its peers hears.
+    silent_since: BTreeMap<u64, Instant>,
 }
 
 /// Why a rival does not retire this node.
@@ -73,6 +75,10 @@ impl Lookout {
         self.0.lock().hears_all
     }
 
+    pub(crate) fn silence_of(&self, node_id: u64) -> Duration {
+        self.0.lock().silent_since.get(&node_id).map_or(Duration::ZERO, Instant::elapsed)
+    }
+
     /// A node without a majority takes any peer's word for its removal, because all members may have changed in its absence.
     pub(super) fn believes_rivals(&self) -> bool {
         self.0.lock().believes_rivals
@@ -108,10 +114,17 @@ impl Lookout {
         let heard = BTreeMap::from_iter(watched.keys().copied().zip(heard));
         note_progress(watched, &heard, &voters);
         let answers = |id: &u64| *id == own_id || matches!(heard.get(id), Some(Heard::Member(_)));
+        // A learner hears of the other learners only from the leader.
+        let is_reached = |id: &u64| {
+            heard.values().any(|it| matches!(it, Heard::Member(peer) if peer.reached.contains(id)))
+        };
+        let silent = membership.nodes().map(|(id, _)| *id).filter(|id| !answers(id) && !is_reached(id));
+        let since = |id: u64| self.0.lock().silent_since.get(&id).copied().unwrap_or_else(Instant::now);
         let mut sight = Sight {
             rivals: Vec::new(),
             hears_all: heard.keys().all(answers),
             believes_rivals: 2 * voters.iter().filter(|id| answers(id)).count() <= voters.len(),
+            silent_since: silent.map(|id| (id, since(id))).collect(),
         };
         for ((id, it), heard) in watched.iter_mut().zip(heard.values()) {
             let was_rival = std::mem::replace(&mut it.is_rival, matches!(heard, Heard::Rival(_)));

@@ -13,10 +13,11 @@ use meridian_api::views::ClientCount;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
 use meridian_serve::uptake::{
-    self, ClientId, Clients, Counted, Delivery, Holds, Poll, Refused, Report, SavedRosters, TrackedAgent,
-    TrackedStream,
+    self, ClientId, Clients, Counted, Delivery, Holds, MISSING_MS, Poll, Refused, Report, SavedRosters,
+    TrackedAgent, TrackedStream, UNKNOWN_VERSION,
 };
 
+use super::ended_keys::KeyState;
 use super::survey::{Node, Survey};
 
 /// The number of seeds, and the first one.
@@ -24,10 +25,16 @@ const SEEDS: &str = "COUNT_SEEDS";
 const FIRST_SEED: &str = "CI_SEED";
 
 const NODES: usize = 3;
+const EDGE: usize = NODES - 1;
 const KEY: u64 = 7;
+const EXPIRED_KEY: u64 = 8;
+const REVOKED_KEY: u64 = 9;
 
-/// A node gives up a silent connection after this time.
-const NOTICE_S: u64 = 45;
+/// The lead of another history. No run publishes as many versions.
+const JUMP: Version = 1_000;
+
+/// A node gives up a silent connection after one of these times. Few faults outlast the longer one.
+const NOTICE_S: [u64; 2] = [45, 10];
 
 /// The count must be complete this long after the last fault.
 const CALM_S: u64 = 8;
@@ -70,6 +77,12 @@ enum Bug {
     FirstStartMissesRoster,
     RestartChangesName,
     EndedStillRejects,
+    ClientAheadHas,
+    AgentAheadHas,
+    EdgeAheadHas,
+    SilentNodeHasNoClients,
+    ExpiredIsRevoked,
+    ExpiredIsValid,
 }
 
 #[derive(Debug, PartialEq)]
@@ -82,6 +95,13 @@ enum Breach {
 struct Server {
     clients: Arc<Clients>,
     serves: Version,
+}
+
+/// A node that gets no new version, and goes on serving.
+#[derive(Clone, Copy)]
+struct CutOff {
+    node: usize,
+    answers: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +124,8 @@ struct Connection {
     client: usize,
     server: usize,
     tracked: Tracked,
+    /// What the client held at the start.
+    since: Version,
     sent: Version,
     has_reported: bool,
     /// Only the server still holds it.
@@ -127,9 +149,11 @@ impl Tracked {
 struct World {
     random: Rng,
     bug: Option<Bug>,
+    notice_s: u64,
     now_s: Arc<AtomicU64>,
     at: EnvironmentRef,
     version: Version,
+    cut_off: Option<CutOff>,
     servers: Vec<Server>,
     clients: Vec<Client>,
     connections: Vec<Connection>,
@@ -144,9 +168,11 @@ impl World {
         let mut world = Self {
             random: Rng::with_seed(seed),
             bug,
+            notice_s: NOTICE_S[seed as usize % 2],
             now_s,
             at,
             version: 1,
+            cut_off: None,
             servers,
             clients,
             connections,
@@ -202,7 +228,37 @@ impl World {
     fn publish(&mut self) {
         self.version += 1;
         self.kept.clear();
-        self.servers[..NODES].iter_mut().for_each(|node| node.serves = self.version);
+        self.replicate();
+    }
+
+    fn replicate(&mut self) {
+        for (node, server) in self.servers[..NODES].iter_mut().enumerate() {
+            if self.cut_off.is_none_or(|it| it.node != node) {
+                server.serves = server.serves.max(self.version);
+            }
+        }
+    }
+
+    /// The edge, or a client that was sent away, takes a version of another history. This history then publishes.
+    fn visit_other_history(&mut self) {
+        let number = self.random.usize(..self.clients.len());
+        if self.random.u8(..4) == 0 {
+            self.servers[EDGE].serves = self.version + JUMP;
+        } else if let Client { fault: None, has_ended: false, .. } = self.clients[number] {
+            if let Some(index) = self.connection_of(number) {
+                self.connections.remove(index).tracked.send_away();
+            }
+            self.clients[number].holds = self.version + JUMP;
+        }
+        self.publish();
+    }
+
+    /// All nodes reach the highest version that any reader holds, so they have only lagged.
+    fn catch_up(&mut self) {
+        let held = self.clients.iter().map(|client| client.holds).chain([self.servers[EDGE].serves]);
+        self.version = held.fold(self.version, Version::max);
+        self.cut_off = None;
+        self.replicate();
     }
 
     fn connection_of(&self, client: usize) -> Option<usize> {
@@ -264,6 +320,23 @@ impl World {
         }
     }
 
+    /// A node sends a client away because its key has ended. The client takes the valid key at once or later.
+    fn end_key(&mut self) {
+        let key = self.random.choice([EXPIRED_KEY, EXPIRED_KEY, REVOKED_KEY]).unwrap();
+        self.start(Kind::Reporter, None);
+        let client = self.clients.last_mut().unwrap();
+        let node = &self.servers[self.random.usize(..NODES)];
+        let counted = Counted { at: &self.at, id: key, is_canary: false };
+        let id = ClientId { id: client.id, name: client.name, ..ClientId::default() };
+        Tracked::Stream(node.clients.open(counted, None, id, node.serves)).send_away();
+        if key == REVOKED_KEY {
+            client.has_ended = true;
+        } else {
+            client.fault = Some(Fault::Away);
+            client.fault_until_s = self.now_s.load(Relaxed) + self.random.choice([1, 20]).unwrap();
+        }
+    }
+
     /// Lets one thing happen to a healthy client.
     fn disturb(&mut self) {
         let now_s = self.now_s.load(Relaxed);
@@ -280,6 +353,8 @@ impl World {
             }
             (3, Some(index)) if !matches!(kind, Kind::Agent(_)) => {
                 self.connections.remove(index);
+                // An agent sees its dead connections close too.
+                self.connections.retain(|it| it.client != number || it.server < NODES);
                 self.clients[number].has_ended = true;
                 return self.start_any(None);
             }
@@ -299,7 +374,7 @@ impl World {
         for _ in 0..seconds {
             let now_s = self.now_s.fetch_add(1, Relaxed) + 1;
             let is_noticed =
-                |it: &mut Connection| it.dead_since_s.is_some_and(|since| now_s >= since + NOTICE_S);
+                |it: &mut Connection| it.dead_since_s.is_some_and(|since| now_s >= since + self.notice_s);
             for mut connection in self.connections.extract_if(.., is_noticed) {
                 match &mut connection.tracked {
                     _ if self.bug == Some(Bug::SilentHasLeft) => {}
@@ -350,10 +425,10 @@ impl World {
                     has_session_id: true,
                     holds,
                     address: Some(address),
-                    version: *version,
+                    version: counted_version(*version, client.holds, self.bug),
                 };
-                client.holds = *version;
-                return clients.poll(KEY, || Some(counted), poll, || delivery(*version));
+                client.holds = client.holds.max(*version);
+                return clients.poll(KEY, || Some(counted), poll, || delivery(poll.version));
             }
             Kind::Agent(_) => Tracked::Agent(Box::new(TrackedAgent::new(clients, counted, name, address))),
             Kind::Reporter => open(ClientId { id, promises_reports: true, ..named }),
@@ -365,6 +440,7 @@ impl World {
             client: number,
             server,
             tracked,
+            since: client.holds,
             sent: 0,
             has_reported: false,
             dead_since_s: None,
@@ -381,7 +457,9 @@ impl World {
         let reports = matches!(client.kind, Kind::Reporter | Kind::Released);
         if std::mem::replace(&mut connection.sent, version) < version {
             match &mut connection.tracked {
-                Tracked::Stream(stream) => _ = stream.sent(delivery(version), true),
+                Tracked::Stream(stream) => {
+                    stream.sent(delivery(counted_version(version, connection.since, self.bug)), true);
+                }
                 Tracked::Agent(agent) => agent.sent(version),
             }
             if client.kind != Kind::Reporter && !connection.has_reported {
@@ -398,20 +476,22 @@ impl World {
             server.report(KEY, id, Report::Rejected { version, reason: "no", old_too: false });
             return;
         }
-        client.holds = version;
+        client.holds = client.holds.max(version);
         if let (Kind::Agent(own), Tracked::Agent(agent)) = (client.kind, &mut connection.tracked) {
-            self.servers[own].serves = version;
+            self.servers[own].serves = client.holds;
             let local = &self.servers[own].clients;
-            let report = local.local_with(&self.at, version, local.uptime_ms(), own as u64);
+            let report = local.local_with(&self.at, client.holds, local.uptime_ms(), own as u64);
             let counted = Counted { at: &self.at, id: KEY, is_canary: false };
-            agent.take_report(&report, counted, &delivery, &|| Some(Box::new(|| false)));
+            let head = if self.bug == Some(Bug::AgentAheadHas) { Version::MAX } else { version };
+            agent.take_report(&report, counted, head, &delivery, &|| Some(Box::new(|| false)));
             connection.has_reported = true;
         } else if reports {
-            connection.has_reported = server.report(KEY, id, Report::Recovered(version));
+            connection.has_reported = server.report(KEY, id, Report::Recovered(client.holds));
         }
     }
 
-    fn count(&mut self) -> ClientCount {
+    /// The count, and whether a wait for all clients would end.
+    fn count(&mut self) -> (ClientCount, bool) {
         let mut survey = Survey::default();
         for (id, node) in self.servers[..NODES].iter().enumerate() {
             let question =
@@ -424,26 +504,38 @@ impl World {
             // The question does not reach all nodes at once.
             let answer =
                 NodeUptake { boot: 1, versions, age_ms: self.random.u64(..300), ..NodeUptake::default() };
-            survey.nodes.push(Node::new(id as u64, "a".parse().unwrap(), answer));
+            let mut node = Node::new(id as u64, "a".parse().unwrap(), answer);
+            node.edge = (id == EDGE && self.bug != Some(Bug::EdgeAheadHas)).then(|| "::1".to_owned());
+            if self.cut_off.is_some_and(|it| it.node == id && !it.answers) {
+                node.silent_ms =
+                    Some(if self.bug == Some(Bug::SilentNodeHasNoClients) { MISSING_MS } else { 0 });
+                node.versions.clear();
+            }
+            survey.nodes.push(node);
         }
-        survey.call_rolls();
-        ClientCount::new(
-            &survey.progress(&self.at, self.version, None),
-            Some(&survey.additions(&self.at, self.version)),
-        )
+        survey.call_rolls(|_, key| match (key, self.bug) {
+            (KEY, _) | (EXPIRED_KEY, Some(Bug::ExpiredIsValid)) => KeyState::Valid,
+            (REVOKED_KEY, _) | (_, Some(Bug::ExpiredIsRevoked)) => KeyState::Revoked,
+            _ => KeyState::Expired,
+        });
+        let progress = survey.progress(&self.at, self.version, None);
+        let additions = survey.additions(&self.at, self.version);
+        let is_complete = progress.in_all_regions
+            && progress.updated_clients >= progress.clients
+            && !additions.has_silent_node;
+        (ClientCount::new(&progress, Some(&additions)), is_complete)
     }
 
     /// Returns whether a wait for all clients would end.
     fn judge(&mut self) -> Result<bool, Breach> {
-        let count = self.count();
-        let is_complete = count.updated_clients >= count.clients;
+        let (count, is_complete) = self.count();
         let says_all_have = count.is_certain() && count.reported_clients == Some(count.clients);
         let is_overlooked = |client: &&Client| match client.kind {
             _ if client.has_ended || client.holds == self.version => false,
             Kind::Poller => count.is_certain(),
             // Its applications count instead.
             Kind::Agent(own) if self.clients.iter().any(|it| it.agent == Some(own)) => false,
-            _ => says_all_have || client.excused < self.version,
+            _ => says_all_have || client.excused != self.version,
         };
         match self.clients.iter().find(is_overlooked).filter(|_| is_complete) {
             Some(client) => Err(self.breach(Breach::FalseAll, &count, Some(client))),
@@ -469,6 +561,11 @@ impl World {
     }
 }
 
+/// What the handler of a stream or a poll tells the counters.
+fn counted_version(served: Version, held: Version, bug: Option<Bug>) -> Version {
+    if held > served && bug != Some(Bug::ClientAheadHas) { UNKNOWN_VERSION } else { served }
+}
+
 fn delivery(version: Version) -> Delivery {
     Delivery { version, ..Delivery::default() }
 }
@@ -476,7 +573,7 @@ fn delivery(version: Version) -> Delivery {
 /// Returns the number of counts that said "all".
 fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
     let mut world = World::new(seed, bug);
-    let count = world.count();
+    let (count, _) = world.count();
     if !count.is_certain() {
         return Err(world.breach(Breach::NeedlessDoubt, &count, None));
     }
@@ -490,6 +587,13 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
             match world.random.u32(..100) {
                 0 => world.restart_node(),
                 1..4 => world.kill_faulty_client(),
+                4 => world.visit_other_history(),
+                5 => {
+                    world.cut_off =
+                        Some(CutOff { node: world.random.usize(..NODES), answers: world.random.bool() })
+                }
+                6..14 => world.catch_up(),
+                99 => world.end_key(),
                 _ => {}
             }
             if world.random.u32(..12) == 0 {
@@ -500,13 +604,14 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<usize, Breach> {
         }
         world.kill_faulty_client();
         world.clients.iter_mut().for_each(|client| client.fault = None);
+        world.catch_up();
         // A new version would hide what the nodes still hold against this one.
         if world.random.bool() {
             world.publish();
         }
         world.pass(CALM_S);
         if !world.judge()? || world.has_rejections() {
-            let count = world.count();
+            let (count, _) = world.count();
             return Err(world.breach(Breach::NeedlessDoubt, &count, None));
         }
     }
@@ -540,6 +645,12 @@ fn planted_bugs_of_the_count_are_noticed() {
         (Bug::FirstStartMissesRoster, Breach::NeedlessDoubt),
         (Bug::RestartChangesName, Breach::NeedlessDoubt),
         (Bug::EndedStillRejects, Breach::NeedlessDoubt),
+        (Bug::ClientAheadHas, Breach::FalseAll),
+        (Bug::AgentAheadHas, Breach::FalseAll),
+        (Bug::EdgeAheadHas, Breach::FalseAll),
+        (Bug::SilentNodeHasNoClients, Breach::FalseAll),
+        (Bug::ExpiredIsRevoked, Breach::FalseAll),
+        (Bug::ExpiredIsValid, Breach::NeedlessDoubt),
     ] {
         let expected = Err(breach);
         assert!((0..300).any(|seed| run(seed, Some(bug)) == expected && run(seed, None).is_ok()), "{bug:?}");

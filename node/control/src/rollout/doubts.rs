@@ -9,9 +9,9 @@ use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
 use meridian_proto::relay::{Rejection, Roster};
 use meridian_serve::observability::diagnosis::Subject;
-use meridian_serve::uptake::{self, MISSING_MS, Missing};
+use meridian_serve::uptake::{self, Missing};
 
-use super::survey::{Node, Survey, absence_text};
+use super::survey::{Survey, absence_text};
 
 /// Keeps a sentence readable.
 const MAX_NAMED: usize = 3;
@@ -29,6 +29,7 @@ impl Survey {
         additions.awaited_clients = rosters().map(|roster| u64::from(roster.awaited)).sum();
         additions.missing_clients = awaited.iter().map(|client| u64::from(client.client_count())).sum();
         additions.has_overflowed = rosters().any(|roster| roster.has_overflowed);
+        additions.has_silent_node = self.has_silent_node(at);
 
         let mut laggards = answers.iter().flat_map(|(_, counts)| &counts.laggards);
         let rejection = laggards.find_map(|client| {
@@ -38,23 +39,20 @@ impl Survey {
         let clients = |title: &str, missing: &[&Missing]| {
             some_of(missing, |client| self.missing_text(client)).map(|names| format!("{title}: {names}"))
         };
-        let nodes = |title: &str, applies: &dyn Fn(&Node, Option<&Roster>) -> bool| {
-            let nodes =
-                Vec::from_iter(answers.iter().filter(|(node, counts)| applies(node, counts.roster.as_ref())));
+        let nodes = |title: &str, applies: fn(Option<&Roster>) -> bool| {
+            let nodes = Vec::from_iter(answers.iter().filter(|(_, counts)| applies(counts.roster.as_ref())));
             some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
         };
-        // A node marks the clients that it has not saved like those for which it has no room.
-        let is_young = |node: &Node| node.uptime_ms < MISSING_MS;
         let doubts = [
             rejection,
             clients("missing", &awaited),
             clients("not counted", &others),
-            nodes("the roster of clients has overflowed on", &|node, roster| {
-                roster.is_some_and(|it| it.has_overflowed || it.is_crowded && !is_young(node))
+            nodes("the roster of clients has overflowed on", |roster| {
+                roster.is_some_and(|it| it.has_overflowed || it.is_crowded)
             }),
-            nodes("an older program keeps no roster of missing clients on", &|_, roster| roster.is_none()),
-            nodes("some clients may be unknown after the recent start of", &|node, roster| {
-                roster.is_some_and(|it| it.is_crowded && is_young(node))
+            nodes("an older program keeps no roster of missing clients on", |roster| roster.is_none()),
+            nodes("some clients may be unknown after the recent start of", |roster| {
+                roster.is_some_and(|it| it.has_forgotten)
             }),
         ];
         additions.doubts = doubts.into_iter().flatten().collect();

@@ -17,8 +17,13 @@ use meridian_proto::relay::{
     VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::uptake::{Baselines, EDGE_LIFETIME_MS, Missing, covers, forget_replaced, roll_call};
+use meridian_serve::millis;
+use meridian_serve::uptake::{
+    self, Baselines, EDGE_LIFETIME_MS, MISSING_MS, Missing, UNKNOWN_VERSION, covers, forget_replaced,
+    roll_call,
+};
 
+use super::ended_keys::{KeyState, forget_departed};
 use super::groups::{is_in_stage, proof_ms};
 use super::words::{Phase, Words};
 
@@ -28,7 +33,7 @@ const RECENT_VERSIONS: u64 = 32;
 /// An edge reports once a second, and each edge on the way adds up to a second.
 const EDGE_SILENT_MS: u64 = 4_000;
 
-/// No rollout or wait is held for an edge that is silent for this long, unless it is the last node of a region that a stage
+/// No rollout or plain wait is held for an edge that is silent for this long, unless it is the last node of a region that a stage
 /// names. It is still listed.
 const EDGE_GONE_MS: u64 = 600_000;
 
@@ -55,10 +60,12 @@ pub(super) struct Node {
     /// The projects of an edge. Empty: all.
     scope: Vec<String>,
     pub(super) is_drained: bool,
-    /// `None` if it answers. Only the controller knows the time of a member.
+    /// `None` if it answers. A member's time stops at [`MISSING_MS`], and the controller replaces it with its own.
     pub(super) silent_ms: Option<u64>,
     /// It has just failed to answer several times. Only the controller knows this.
     pub(super) is_unsteady: bool,
+    /// An edge that serves a version which no member knows.
+    is_ahead: bool,
     /// Only an edge reports these two.
     is_stale: bool,
     staleness_ms: Option<u64>,
@@ -103,6 +110,7 @@ impl Node {
             is_drained: false,
             silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
             is_unsteady: false,
+            is_ahead: false,
             is_stale: answer.is_stale,
             staleness_ms: answer.staleness_ms,
             boot: answer.boot,
@@ -152,6 +160,9 @@ impl Node {
     /// This node as one that has not confirmed a version.
     fn laggard(&self, counts: Option<&VersionUptake>, version: Version) -> Laggard {
         let why = match (counts, self.silent_ms) {
+            (Some(counts), _) if self.is_ahead && counts.serves == UNKNOWN_VERSION => {
+                "serves a higher version that no member knows, as after a recovery or a restore".to_owned()
+            }
             (Some(_), _) => format!("has not received version {version}"),
             (None, None) => "has not counted its clients yet".to_owned(),
             (None, Some(ms)) if self.edge.is_some() && self.is_listed() => {
@@ -201,7 +212,10 @@ impl Survey {
             let Ok(region) = listed.member.region.parse() else { continue };
             survey.nodes.push(Node {
                 is_drained: survey.directory.fleet().drained_since_ms(listed.node_id).is_some(),
-                silent_ms: response.node.is_none().then_some(0),
+                silent_ms: response
+                    .node
+                    .is_none()
+                    .then(|| millis(handle.silence_of(listed.node_id)).min(MISSING_MS)),
                 ..Node::new(listed.node_id, region, response.node.unwrap_or_default())
             });
             edges.extend(response.edges);
@@ -215,12 +229,13 @@ impl Survey {
             let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
             survey.nodes.push(Node { edge: Some(name), ..Node::new(edge.id, region, edge) });
         }
-        survey.call_rolls();
+        survey.call_rolls(KeyState::of);
         survey
     }
 
     /// Finds the missing clients, and corrects the nodes' counts by them.
-    pub(super) fn call_rolls(&mut self) {
+    pub(super) fn call_rolls(&mut self, key_state: impl Fn(&Directory, u64) -> KeyState) {
+        self.discount_edges_ahead();
         let mut questions = BTreeMap::<_, (Vec<usize>, Vec<_>)>::new();
         for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.silent_ms.is_none()) {
             for (question, counts) in &mut node.versions {
@@ -232,10 +247,35 @@ impl Survey {
             }
         }
         for (question, (indexes, mut answers)) in questions {
+            forget_departed(&mut answers, |key| key_state(&self.directory, key));
             let mut missing = roll_call(&mut answers, question.1);
             missing.iter_mut().for_each(|client| client.answer = indexes[client.answer]);
             self.missing.insert(question.clone(), missing);
         }
+    }
+
+    /// An edge of another history takes each of its clients for updated, because their version is higher.
+    fn discount_edges_ahead(&mut self) {
+        let (edges, members): (Vec<_>, Vec<_>) = self.nodes.iter_mut().partition(|node| node.edge.is_some());
+        for edge in edges {
+            for (question, counts) in &mut edge.versions {
+                // This node may lag behind the edge's upstream.
+                let served = members.iter().filter_map(|member| Some(member.versions.get(question)?.serves));
+                let head = uptake::parse(&question.0).map_or(0, |at| self.directory.head(&at));
+                if counts.serves > served.fold(head, Version::max) {
+                    edge.is_ahead = true;
+                    counts.serves = UNKNOWN_VERSION;
+                    counts.updated = 0;
+                    counts.roster.iter_mut().for_each(|roster| roster.reported = 0);
+                }
+            }
+        }
+    }
+
+    /// Whether a node has fallen silent so lately that its clients would still be missing.
+    pub(super) fn has_silent_node(&self, at: &EnvironmentRef) -> bool {
+        let mut silent = self.nodes.iter().filter(|node| node.silent_ms.is_some_and(|ms| ms < MISSING_MS));
+        silent.any(|node| covers(&node.scope, &at.to_string()))
     }
 
     pub(super) fn missing(&self, at: &EnvironmentRef, version: Version) -> &[Missing] {
@@ -345,7 +385,7 @@ impl Survey {
         let (mut nodes, mut clients) = (Vec::new(), Vec::new());
         // Other regions never get the document of a rollout that has stopped before them.
         let staged = rollout.filter(|rollout| rollout.state != RolloutState::Superseded);
-        // Gone edges hold no wait, but may still serve clients.
+        // Gone edges hold no plain wait, but may still serve clients.
         let gone = self.nodes.iter().filter(|node| {
             let is_awaited = || answers.iter().any(|(awaited, _)| std::ptr::eq(*awaited, *node));
             node.is_gone() && node.is_listed() && covers(&node.scope, &at.to_string()) && !is_awaited()

@@ -86,7 +86,12 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     let looked = access.admission.deliver_newest(project, look, |(.., document)| size_bytes(document));
     let ((visible, served, stamp, document), permit) = looked.await?;
     let holds = Holds::of(request.since_version > 0, document.is_some());
-    access.count_poll(&reader, &visible, Poller { headers: caller.headers, from: Some(caller.from), holds });
+    let held = Some(Held::Version(request.since_version));
+    access.count_poll(
+        &reader,
+        &visible,
+        Poller { headers: caller.headers, from: Some(caller.from), holds, held },
+    );
     let message = GetConfigResponse {
         freshness: Some(stamp.freshness()),
         not_modified: document.is_none(),
@@ -229,6 +234,10 @@ impl Feed for NativeFeed {
             ..WatchConfigUpdate::default()
         };
         Ok(Some((message, tail)))
+    }
+
+    fn held(&self) -> Option<Held> {
+        Some(Held::Version(self.position.version))
     }
 
     fn ask_for_report(message: &mut WatchConfigUpdate, within_ms: u32) {

@@ -282,6 +282,10 @@ impl Conditions {
 }
 
 impl PollRequest for Conditions {
+    fn held(&self) -> Option<Held> {
+        self.poll.since.map(Held::Version)
+    }
+
     fn names_version(&self) -> bool {
         self.poll.since.is_some_and(|since| since > 0) || self.preconditions.has_tags()
     }

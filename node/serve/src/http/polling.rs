@@ -14,11 +14,15 @@ use crate::admission::MeteredBody;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::Poller;
+use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 use crate::uptake::Holds;
 
 pub(crate) trait PollRequest: Sync {
+    /// The release below which the client takes none.
+    fn held(&self) -> Option<Held>;
+
     /// Whether the client says which version it holds.
     fn names_version(&self) -> bool;
 
@@ -74,7 +78,8 @@ pub(crate) async fn respond<P: PollRequest>(
     let ((visible, stamp, PollResponse { head, content }), permit) =
         access.admission.deliver_newest(&reader.environment.project, decide, weigh).await?;
     let holds = Holds::of(request.names_version(), matches!(content, Content::Document { .. }));
-    access.count_poll(reader, &visible, Poller { headers: &call.head.headers, from: call.from, holds });
+    let poller = Poller { headers: &call.head.headers, from: call.from, holds, held: request.held() };
+    access.count_poll(reader, &visible, poller);
 
     let mut response = match content {
         Content::Short(text) if text.is_empty() => Response::default(),

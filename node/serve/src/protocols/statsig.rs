@@ -148,6 +148,10 @@ impl Feed for StatsigFeed {
         self.coding
     }
 
+    fn held(&self) -> Option<Held> {
+        Some(Held::TimeMs(self.position.version))
+    }
+
     fn weigh(&self, visible: &Visible<'_>) -> u64 {
         response_bytes(visible, self.position.version)
     }

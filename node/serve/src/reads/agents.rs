@@ -131,7 +131,13 @@ impl Agent {
         if let (Some(tracked), Some(counted)) =
             (&mut *self.tracked.lock(), reader.counted(visible.directory()))
         {
-            tracked.take_report(report, counted, &|version| delivery(visible, version), &take_permit);
+            tracked.take_report(
+                report,
+                counted,
+                visible.head(),
+                &|version| delivery(visible, version),
+                &take_permit,
+            );
         }
     }
 }

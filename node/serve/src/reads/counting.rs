@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use axum::http::HeaderMap;
 use foldhash::quality::FixedState;
 use meridian_model::state::Directory;
-use meridian_model::{KeyKind, Version};
+use meridian_model::{KeyKind, Release, Version};
 use meridian_proto::config::ReportConfigRequest;
 use meridian_proto::formats::{OLD_TOO_METADATA, RECOVERED_METADATA};
 use meridian_proto::raft::ClientReport;
@@ -16,7 +16,7 @@ use super::payloads::Held;
 use super::rare_header::rare_header;
 use super::visible::Visible;
 use crate::auth::Holder;
-use crate::uptake::{Counted, Delivery, Holds, Poll, SESSION_IDS, stable_hash};
+use crate::uptake::{Counted, Delivery, Holds, Poll, SESSION_IDS, UNKNOWN_VERSION, stable_hash};
 
 impl Reader {
     fn key_id(&self) -> Option<u64> {
@@ -41,12 +41,13 @@ pub(crate) struct Poller<'a> {
     pub(crate) headers: &'a HeaderMap,
     pub(crate) from: Option<SocketAddr>,
     pub(crate) holds: Holds,
+    pub(crate) held: Option<Held>,
 }
 
 impl Access {
     /// Counts a request as a sign of life, or of a restart.
     pub(crate) fn count_poll(&self, reader: &Reader, visible: &Visible<'_>, poller: Poller<'_>) {
-        let Poller { headers, from, holds } = poller;
+        let Poller { headers, from, holds, held } = poller;
         let id = SESSION_IDS.iter().find_map(|name| rare_header(headers, name));
         let address = from.map(|from| from.ip());
         let session = match (id, address) {
@@ -55,7 +56,7 @@ impl Access {
             (None, None) => return,
         };
         let (Some(key), Some(served)) = (reader.key_id(), visible.served()) else { return };
-        let version = served.release.version;
+        let version = counted_version(visible, &served.release, held);
         let poll = Poll { session, has_session_id: id.is_some(), holds, address, version };
         self.uptake.clients.poll(
             key,
@@ -84,6 +85,19 @@ impl Access {
         };
         self.uptake.deliver_report(&self.replica, &reader.environment.project, report).await
     }
+}
+
+/// The served version, unless the client holds a release above the newest one of any region.
+pub(super) fn counted_version(visible: &Visible<'_>, served: &Release, held: Option<Held>) -> Version {
+    let is_after_head = |held: Held| {
+        visible.directory().environment(visible.environment()).is_none_or(|environment| {
+            // A restore moves `last_time_ms` past the lost releases.
+            environment.head == served.version || held.is_after(environment.head, environment.last_time_ms)
+        })
+    };
+    let is_ahead =
+        held.is_some_and(|held| held.is_after(served.version, served.time_ms) && is_after_head(held));
+    if is_ahead { UNKNOWN_VERSION } else { served.version }
 }
 
 /// Whether a rollout brings the version that a reader is served.

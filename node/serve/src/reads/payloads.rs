@@ -77,6 +77,13 @@ impl Held {
             Self::TimeMs(time_ms) => time_ms < release.time_ms,
         }
     }
+
+    pub(super) fn is_after(self, version: Version, time_ms: u64) -> bool {
+        match self {
+            Self::Version(held) => held > version,
+            Self::TimeMs(held_ms) => held_ms > time_ms,
+        }
+    }
 }
 
 /// The reader gets nothing then, and keeps the values that it has.

@@ -141,7 +141,7 @@ impl<'a> Visible<'a> {
         }
     }
 
-    fn head(&self) -> Version {
+    pub(super) fn head(&self) -> Version {
         self.directory().head(self.at)
     }
 

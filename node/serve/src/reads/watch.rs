@@ -24,7 +24,8 @@ use crate::admission::BytePermit;
 use crate::listener;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
-use crate::reads::counting::delivery;
+use crate::reads::counting::{counted_version, delivery};
+use crate::reads::payloads::Held;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
@@ -87,6 +88,11 @@ pub(crate) trait Feed: Send + 'static {
         stamp: &Stamp,
         access: &Access,
     ) -> impl Future<Output = Next<Self::Message, Self::Document, Self::Error>> + Send;
+
+    /// The release below which the client takes none, if the protocol names one.
+    fn held(&self) -> Option<Held> {
+        None
+    }
 
     /// Asks the client to report the version of this message, if the protocol can.
     fn ask_for_report(_: &mut Self::Message, _within_ms: u32) {}
@@ -324,7 +330,7 @@ impl<F: Feed> Watch<F> {
 
     fn record_version(&self, visible: &Visible<'_>, next: Option<&mut (F::Message, F::Document)>) {
         let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
-        let version = served.release.version;
+        let version = counted_version(visible, &served.release, self.feed.held());
         let Some((message, document)) = next else { return tracked.unchanged(version) };
         let has_document = !document.is_empty() || served.release.size_bytes == 0;
         F::ask_for_report(message, tracked.sent(delivery(visible, version), has_document));

@@ -13,7 +13,7 @@ use super::client_id::ClientId;
 use super::clients::{Clients, Counted, Key, TrackedStream};
 use super::local::{MAX_LOCAL_CLIENTS, lags};
 use super::poller::Poll;
-use super::record::{AgentRecord, Delivery, Origin, Report};
+use super::record::{AgentRecord, Delivery, Origin, Report, UNKNOWN_VERSION};
 use super::roster::{Ended, Ending, Visit};
 
 /// An agent may date a start or an end back by this much, so that it cannot make a client look established.
@@ -84,10 +84,12 @@ impl TrackedAgent {
         self.cut_at = Some(self.clients.uptime_ms());
     }
 
+    /// `head` is the newest version that this node knows.
     pub fn take_report(
         &mut self,
         report: &ReportClientsRequest,
         counted: Counted<'_>,
+        head: Version,
         delivery: &dyn Fn(Version) -> Delivery,
         take_permit: &dyn Fn() -> Option<Permit>,
     ) {
@@ -120,7 +122,7 @@ impl TrackedAgent {
             let is_new = local.serial >= self.next_serial;
             let mirrored = self.open.remove(&local.serial).or_else(|| is_new.then(|| track(local, None)));
             if let Some(mut mirrored) = mirrored {
-                mirrored.update(local, delivery);
+                mirrored.update(local, head, delivery);
                 mirrored.tracked.is_ended_by_node = local.is_cut;
                 mirrored.tracked.ended_ms_ago = ago(local.ended_ms);
             }
@@ -144,23 +146,21 @@ impl TrackedAgent {
                 }
                 self.open.insert(local.serial, track(local, permit));
             }
-            self.open.entry(local.serial).and_modify(|mirrored| mirrored.update(local, delivery));
+            self.open.entry(local.serial).and_modify(|mirrored| mirrored.update(local, head, delivery));
         }
         let serials = open.iter().chain(ended).map(|local| local.serial.saturating_add(1));
         self.next_serial = serials.fold(self.next_serial, u64::max);
 
         let now = all.uptime_ms();
         for local in report.polls.iter().take(MAX_LOCAL_CLIENTS) {
-            all.poll(
-                counted.id,
-                || Some(counted),
-                Poll::of_agent(local, address),
-                || delivery(local.version),
-            );
+            let version = if local.version > head { UNKNOWN_VERSION } else { local.version };
+            let poll = Poll { version, ..Poll::of_agent(local, address) };
+            all.poll(counted.id, || Some(counted), poll, || delivery(version));
             self.record.polled_at = Some(now);
         }
         self.record.heard_at = Some(now);
         self.record.serves = report.serves;
+        self.record.is_ahead = report.serves.is_some_and(|serves| serves > head);
         self.record.streams = self.open.len() as u32;
         self.store();
     }
@@ -202,8 +202,12 @@ impl Drop for TrackedAgent {
 
 impl Mirrored {
     /// Repeats here what has happened between the agent and its client.
-    fn update(&mut self, local: &LocalStream, delivery: &dyn Fn(Version) -> Delivery) {
+    fn update(&mut self, local: &LocalStream, head: Version, delivery: &dyn Fn(Version) -> Delivery) {
         let version = local.version;
+        // The stream is ahead, so it lacks every version. A later report repeats its state.
+        if version > head {
+            return;
+        }
         let delivery = (version > self.version).then(|| delivery(version));
         self.version = self.version.max(version);
         let report = match (&local.rejected, &local.obstacle) {

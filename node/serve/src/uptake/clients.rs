@@ -67,7 +67,7 @@ pub struct Clients {
     /// Rises when a stream or an agent comes or goes.
     changes: AtomicU64,
     /// Until when clients of an earlier run may be absent from the rosters.
-    incomplete_until: AtomicU64,
+    forgotten_until: AtomicU64,
     /// Until when a key of this slot has refused clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
@@ -160,7 +160,7 @@ impl Default for Clients {
 
 impl Clients {
     pub fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let (index, serial, streams, pollers, entries, changes, incomplete_until, ended) = Default::default();
+        let (index, serial, streams, pollers, entries, changes, forgotten_until, ended) = Default::default();
         let refused_until = Box::new([const { AtomicU64::new(0) }; REFUSAL_SLOTS]);
         Self {
             clock: Box::new(clock),
@@ -170,7 +170,7 @@ impl Clients {
             pollers,
             entries,
             changes,
-            incomplete_until,
+            forgotten_until,
             refused_until,
             ended,
         }
@@ -412,8 +412,8 @@ impl Clients {
 
     /// How far a version has come, with the lists for a roll call.
     pub fn roster(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
-        let is_crowded = self.uptime_ms() < self.incomplete_until.load(Relaxed);
-        let roster = Some(relay::Roster { is_crowded, ..relay::Roster::default() });
+        let has_forgotten = self.uptime_ms() < self.forgotten_until.load(Relaxed);
+        let roster = Some(relay::Roster { has_forgotten, ..relay::Roster::default() });
         self.count(VersionUptake { roster, ..VersionUptake::default() }, at, version)
     }
 

@@ -10,7 +10,7 @@ use prost::Message as _;
 use super::ledger::{Departed, Ledger};
 use super::legacy::Legacy;
 use super::poller::Polling;
-use super::record::{Origin, Standing, Stream};
+use super::record::{AHEAD, Origin, Standing, Stream};
 use super::roster::{Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
@@ -39,6 +39,7 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
         ledger.roster.list(&mut listed, now);
         roster.has_overflowed |= ledger.roster.has_overflowed(now);
         roster.is_crowded |= ledger.roster.is_crowded(now) || ledger.is_crowded(now);
+        roster.has_forgotten |= ledger.roster.has_forgotten(now);
         roster.keys.push(listed);
     }
 }
@@ -61,18 +62,18 @@ impl Count<'_> {
         };
         let standing = stream.standing(version, now);
         let lags = standing == Standing::Lacks;
-        let obstacle =
-            stream.obstacle.as_deref().or(stream.is_unread.then_some("it does not read its stream"));
+        let obstacle = stream.obstacle.as_deref().or(stream.is_ahead().then_some(AHEAD));
+        let unread = stream.is_unread.then_some("it does not read its stream");
         Legacy::add_stream(self.sum, id, stream, version);
         self.add_client(visit, standing, || LaggingClient {
             unreported_ms: stream.owes_report.then(|| now.saturating_sub(stream.sent_at)),
             rejected: stream.rejection(version).map(str::to_owned),
-            obstacle: obstacle.unwrap_or_default().to_owned(),
+            obstacle: obstacle.or(unread).unwrap_or_default().to_owned(),
             disconnected: !is_open,
             has: stream.has_read(),
             ..LaggingClient::default()
         });
-        self.add_awaited(lags && is_open && stream.rejected.is_none() && stream.obstacle.is_none());
+        self.add_awaited(lags && is_open && stream.rejected.is_none() && obstacle.is_none());
         let is_arrival = is_open && matches!(stream.origin, Origin::Direct { .. }) && visit.is_recent(now);
         if is_arrival || lags && visit.name != 0 {
             self.list(Sighting { lags, ..visit.sighting(now) });
@@ -86,7 +87,7 @@ impl Count<'_> {
             if let Some(standing) = standing {
                 self.add_client(agent.visit, standing, || agent.laggard());
             }
-            self.add_awaited(lags);
+            self.add_awaited(lags && !agent.is_ahead);
             if lags || agent.visit.is_recent(self.now) {
                 self.list(Sighting { lags, ..agent.visit.sighting(self.now) });
             }

@@ -24,6 +24,13 @@ const AGENT_POLL_MS: u64 = 60_000;
 /// Fits into the reason of a revert, beside key and region.
 pub(super) const MAX_REASON_BYTES: usize = 128;
 
+/// Stands for the version of a client that is *ahead*: it holds a release above all that this node knows, so it ignores
+/// the served one. That release may be of another history, so the client lacks every version until the node has caught up.
+pub const UNKNOWN_VERSION: Version = 0;
+
+pub(super) const AHEAD: &str =
+    "it holds a higher version that its node does not know, as after a recovery or a restore";
+
 /// What a client is served.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Delivery {
@@ -172,6 +179,11 @@ impl Stream {
         }
     }
 
+    /// See [`UNKNOWN_VERSION`]. A stream before its first message has that version too.
+    pub(super) fn is_ahead(&self) -> bool {
+        self.record.sent == UNKNOWN_VERSION && self.sent_at > 0
+    }
+
     /// Whether the node has stopped waiting for its first report.
     pub(super) fn is_mute(&self, now: u64) -> bool {
         self.reporting == Reporting::Unproven && !self.is_from_rollout && self.is_late(FIRST_REPORT_MS, now)
@@ -266,6 +278,8 @@ pub(super) struct AgentRecord {
     pub(super) streams: u32,
     pub(super) has_unlisted: bool,
     pub(super) has_unlisted_laggard: bool,
+    /// See [`UNKNOWN_VERSION`].
+    pub(super) is_ahead: bool,
 }
 
 impl AgentRecord {
@@ -279,6 +293,7 @@ impl AgentRecord {
             streams: 0,
             has_unlisted: false,
             has_unlisted_laggard: false,
+            is_ahead: false,
         }
     }
 
@@ -286,7 +301,7 @@ impl AgentRecord {
     pub(super) fn standing(&self, version: Version, now: u64) -> Option<Standing> {
         let is_unknown = self.heard_at.is_none() && now < self.visit.began + FIRST_AGENT_REPORT_MS;
         let has_clients = self.streams > 0 || self.polled_at.is_some_and(|at| now < at + AGENT_POLL_MS);
-        if is_unknown || self.has_unlisted_laggard {
+        if is_unknown || self.is_ahead || self.has_unlisted_laggard {
             Some(Standing::Lacks)
         } else if has_clients && !self.has_unlisted {
             None
@@ -301,6 +316,7 @@ impl AgentRecord {
 
     pub(super) fn laggard(&self) -> LaggingClient {
         let (has, obstacle) = match self.has_unlisted_laggard {
+            _ if self.is_ahead => (self.serves.unwrap_or(0), AHEAD),
             true => (0, "it is a client of the agent at this address, and is missing or late"),
             false => (self.serves.unwrap_or(0), "it is an agent, and has not reported it"),
         };

@@ -38,7 +38,9 @@ pub(super) struct Roster {
     refused: BTreeMap<IpAddr, (Refusal, Place)>,
     room: Arc<Room>,
     pub(super) overflowed_until: u64,
-    pub(super) crowded_until: u64,
+    crowded_until: u64,
+    /// Until when pollers and refused clients of an earlier run may be unknown.
+    pub(super) forgotten_until: u64,
 }
 
 /// How a stream has ended.
@@ -181,7 +183,11 @@ impl Roster {
     }
 
     pub(super) fn is_empty(&self, now: u64) -> bool {
-        self.ended.is_empty() && self.refused.is_empty() && !self.has_overflowed(now) && !self.is_crowded(now)
+        self.ended.is_empty()
+            && self.refused.is_empty()
+            && !self.has_overflowed(now)
+            && !self.is_crowded(now)
+            && !self.has_forgotten(now)
     }
 
     pub(super) fn has_overflowed(&self, now: u64) -> bool {
@@ -190,6 +196,10 @@ impl Roster {
 
     pub(super) fn is_crowded(&self, now: u64) -> bool {
         now < self.crowded_until
+    }
+
+    pub(super) fn has_forgotten(&self, now: u64) -> bool {
+        now < self.forgotten_until
     }
 
     pub(super) fn refusals(&self, now: u64) -> impl Iterator<Item = (IpAddr, Refusal)> {

@@ -155,7 +155,7 @@ fn unseal(bytes: &[u8]) -> Option<(u64, SavedRosters)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
     use super::*;
     use crate::uptake::{ClientId, Counted, MISSING_MS, parse, roll_call};
 
@@ -172,7 +172,7 @@ mod tests {
         let old = seal(now_ms() - 2 * MISSING_MS, &first.clients.save().encode_to_vec());
         let cut = &whole[..whole.len() - 1];
 
-        for (bytes, missing, is_incomplete) in [(&whole[..], 1, false), (&old[..], 0, false), (cut, 0, true)]
+        for (bytes, missing, has_forgotten) in [(&whole[..], 1, false), (&old[..], 0, false), (cut, 0, true)]
         {
             fs::write(&path, bytes).unwrap();
             let next = start();
@@ -180,7 +180,7 @@ mod tests {
             next.restore();
             let mut counts = next.clients.roster(at, 2);
             assert_eq!(roll_call(&mut [(0, &mut counts)], 2).len(), missing);
-            assert_eq!(counts.roster.unwrap().is_crowded, is_incomplete);
+            assert_eq!(counts.roster.unwrap().has_forgotten, has_forgotten);
         }
     }
 }

@@ -16,7 +16,7 @@ pub struct SavedRosters {
     pub(super) keys: Vec<SavedKey>,
     /// For this long, any key may have clients that no roster lists.
     #[prost(uint64, tag = "2")]
-    pub(super) incomplete_for_ms: u64,
+    pub(super) forgotten_for_ms: u64,
 }
 
 #[derive(prost::Message)]
@@ -33,9 +33,9 @@ pub(super) struct SavedKey {
     streams: Vec<SavedStream>,
     #[prost(uint64, tag = "6")]
     overflowed_for_ms: u64,
-    /// It stands for the pollers and the refused clients too, because they come again by themselves.
+    /// It stands for the pollers and the refused clients, because they come again by themselves.
     #[prost(uint64, tag = "7")]
-    crowded_for_ms: u64,
+    forgotten_for_ms: u64,
 }
 
 #[derive(prost::Message)]
@@ -59,7 +59,7 @@ struct SavedStream {
 impl SavedRosters {
     /// Stands in for rosters that an earlier run has not left behind.
     pub fn lost() -> Self {
-        Self { keys: Vec::new(), incomplete_for_ms: MISSING_MS }
+        Self { keys: Vec::new(), forgotten_for_ms: MISSING_MS }
     }
 }
 
@@ -79,7 +79,8 @@ impl SavedKey {
             let ended = Ended { agent_streams: Some(agent.streams), ..silent(agent.visit) };
             streams.push(SavedStream::new(&ended, now));
         }
-        let has_others = !ledger.pollers.is_empty() || roster.refusals(now).next().is_some();
+        let has_others =
+            !ledger.pollers.is_empty() || roster.refusals(now).next().is_some() || roster.is_crowded(now);
         Self {
             project: at.project.to_string(),
             environment: at.environment.to_string(),
@@ -87,14 +88,18 @@ impl SavedKey {
             is_canary: ledger.is_canary,
             streams,
             overflowed_for_ms: roster.overflowed_until.saturating_sub(now),
-            crowded_for_ms: if has_others { MISSING_MS } else { roster.crowded_until.saturating_sub(now) },
+            forgotten_for_ms: if has_others {
+                MISSING_MS
+            } else {
+                roster.forgotten_until.saturating_sub(now)
+            },
         }
     }
 
     /// `down_ms` is the time from the save to the node's start.
     pub(super) fn restore(mut self, roster: &mut Roster, down_ms: u64, next_serial: impl Fn() -> u64) {
         roster.overflowed_until = roster.overflowed_until.max(self.overflowed_for_ms.saturating_sub(down_ms));
-        roster.crowded_until = roster.crowded_until.max(self.crowded_for_ms.saturating_sub(down_ms));
+        roster.forgotten_until = roster.forgotten_until.max(self.forgotten_for_ms.saturating_sub(down_ms));
         // The newest stream of a name comes last, so that it replaces the others.
         self.streams.sort_by_key(|stream| Reverse(stream.began_ago_ms));
         for stream in &self.streams {

@@ -279,14 +279,15 @@ fn laggards_of_reverted_rollout_are_those_of_its_stages() {
 }
 
 #[test]
-fn silent_node_is_a_laggard_also_if_no_wait_is_held_for_it() {
+fn silent_node_is_a_laggard_and_holds_only_the_wait_for_all_clients_for_a_time() {
     const HOUR_MS: u64 = 3_600_000;
-    for (edge, is_drained, silent_ms, expected) in [
-        (None, false, 0, Some("node 1 does not answer")),
-        (None, true, 0, Some("node 1 does not answer")),
-        (Some("::1"), false, 5_000, Some("edge ::1 has not reported for 5 s")),
-        (Some("::1"), false, 23 * HOUR_MS, Some("edge ::1 has not reported for 23 h")),
-        (Some("::1"), false, u64::MAX, None),
+    for (edge, is_drained, silent_ms, holds, expected) in [
+        (None, false, 0, true, Some("node 1 does not answer")),
+        (None, false, HOUR_MS / 4, false, Some("node 1 does not answer")),
+        (None, true, 0, true, Some("node 1 does not answer")),
+        (Some("::1"), false, 5_000, true, Some("edge ::1 has not reported for 5 s")),
+        (Some("::1"), false, 23 * HOUR_MS, false, Some("edge ::1 has not reported for 23 h")),
+        (Some("::1"), false, u64::MAX, false, None),
     ] {
         let mut case = Case::new();
         case.counts(2).serves = 42;
@@ -298,6 +299,7 @@ fn silent_node_is_a_laggard_also_if_no_wait_is_held_for_it() {
         let named = Vec::from_iter(progress.laggards.iter().map(|it| format!("{} {}", it.name, it.why)));
         assert_eq!(named, Vec::from_iter(expected));
         assert!(progress.in_all_regions, "the other node of its region has the version");
+        assert_eq!(case.survey.has_silent_node(&meridian_serve::uptake::parse(SHOP).unwrap()), holds);
     }
 }
 

@@ -182,7 +182,10 @@ impl Wait {
                     }
                     // A client is missing only for some time, so the last line may no longer name it.
                     if matches!(self.goal, Goal::Clients { .. })
-                        && seen.additions.as_ref().is_some_and(|it| it.missing_clients > 0)
+                        && seen
+                            .additions
+                            .as_ref()
+                            .is_some_and(|it| it.missing_clients > 0 || it.has_silent_node)
                         && !std::mem::replace(&mut has_noted_missing, true)
                     {
                         output.note(&format!("still waiting: {}", share(&seen.count(), version)));
@@ -227,8 +230,8 @@ impl Seen {
     }
 
     fn reaches(&self, goal: Goal) -> bool {
-        let has_overflowed = self.additions.as_ref().is_some_and(|it| it.has_overflowed);
-        goal.is_reached(&self.progress) && !(has_overflowed && goal.is_for_all_clients())
+        let has_uncounted = self.additions.as_ref().is_some_and(|it| it.has_overflowed || it.has_silent_node);
+        goal.is_reached(&self.progress) && !(has_uncounted && goal.is_for_all_clients())
     }
 
     /// A later look, if clients are about to report.
@@ -476,12 +479,17 @@ mod tests {
     }
 
     #[test]
-    fn overflowed_roster_holds_only_the_wait_for_all_clients() {
+    fn overflowed_roster_or_silent_node_holds_only_the_wait_for_all_clients() {
         let progress =
             RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
         let mut seen = Seen { progress, ..Seen::default() };
-        seen.additions.get_or_insert_default().has_overflowed = true;
-        let reached = ["done", "clients:99%", "clients:100%"].map(|goal| seen.reaches(goal.parse().unwrap()));
-        assert_eq!(reached, [true, true, false]);
+        for has_overflowed in [true, false] {
+            let additions = seen.additions.get_or_insert_default();
+            additions.has_overflowed = has_overflowed;
+            additions.has_silent_node = !has_overflowed;
+            let reached =
+                ["done", "clients:99%", "clients:100%"].map(|goal| seen.reaches(goal.parse().unwrap()));
+            assert_eq!(reached, [true, true, false]);
+        }
     }
 }

@@ -169,6 +169,10 @@ impl Feed for Events {
         })
     }
 
+    fn held(&self) -> Option<Held> {
+        Some(Held::Version(self.position.version))
+    }
+
     fn ask_for_report(message: &mut Message, within_ms: u32) {
         if within_ms > 0 {
             message.after =

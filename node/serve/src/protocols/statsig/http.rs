@@ -33,6 +33,7 @@ use crate::http::routes::{Methods, Route, Waits};
 use crate::http::{Call, KEY_PARAMETER, NO_SUCH_PATH, Refusal, authenticate, parameter};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::Consistency;
+use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 
@@ -148,6 +149,10 @@ struct SpecsRequest<'a> {
 }
 
 impl PollRequest for SpecsRequest<'_> {
+    fn held(&self) -> Option<Held> {
+        Some(Held::TimeMs(self.since_ms))
+    }
+
     fn names_version(&self) -> bool {
         self.since_ms > 0
     }

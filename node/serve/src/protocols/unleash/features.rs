@@ -17,6 +17,7 @@ use crate::http::polling::{self, Content, PollRequest, PollResponse};
 use crate::http::{Call, Refusal};
 use crate::reads::access::Access;
 use crate::reads::consistency::Consistency;
+use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 
@@ -68,6 +69,10 @@ struct FeaturesRequest<'a> {
 }
 
 impl PollRequest for FeaturesRequest<'_> {
+    fn held(&self) -> Option<Held> {
+        self.held.map(Position::time)
+    }
+
     fn names_version(&self) -> bool {
         self.held.is_some()
     }

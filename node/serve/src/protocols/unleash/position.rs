@@ -69,6 +69,10 @@ impl Position {
         Some(Base { held, others })
     }
 
+    pub(super) fn time(self) -> Held {
+        Held::TimeMs(self.time_ms)
+    }
+
     pub(super) fn has_content_of(self, release: &Release) -> bool {
         self.content == content(&release.digest)
     }
@@ -76,7 +80,7 @@ impl Position {
     /// Whether the SDK has the served release, a newer one, or the same payload.
     pub(super) fn is_current(self, visible: &Visible<'_>, served: &Release) -> bool {
         self.time_ms > served.time_ms
-            || self.has_content_of(served) && visible.update_for(Held::TimeMs(self.time_ms)).is_none()
+            || self.has_content_of(served) && visible.update_for(self.time()).is_none()
     }
 }
 

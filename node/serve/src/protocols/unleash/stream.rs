@@ -20,6 +20,7 @@ use crate::http::negotiation::Accepted;
 use crate::http::{Call, Refusal};
 use crate::reads::access::{Access, AccessError};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Update, Watch};
 use crate::render::coding::Coding;
@@ -118,6 +119,10 @@ impl Feed for Events {
     async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Refusal> {
         self.next = self.choose(visible, access).await?;
         Ok(())
+    }
+
+    fn held(&self) -> Option<Held> {
+        self.held.map(Position::time)
     }
 
     fn weigh(&self, visible: &Visible<'_>) -> u64 {

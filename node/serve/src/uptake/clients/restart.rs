@@ -21,7 +21,7 @@ impl Clients {
         }
         SavedRosters {
             keys,
-            incomplete_for_ms: self.incomplete_until.load(Relaxed).saturating_sub(self.uptime_ms()),
+            forgotten_for_ms: self.forgotten_until.load(Relaxed).saturating_sub(self.uptime_ms()),
         }
     }
 
@@ -32,7 +32,7 @@ impl Clients {
             let key = self.key(Counted { at: &at, id: listed.id, is_canary: listed.is_canary });
             listed.restore(&mut key.ledger.lock().roster, down_ms, || self.next_serial());
         }
-        self.incomplete_until.store(saved.incomplete_for_ms.saturating_sub(down_ms), Relaxed);
+        self.forgotten_until.store(saved.forgotten_for_ms.saturating_sub(down_ms), Relaxed);
     }
 
     pub(in crate::uptake) fn note_change(&self) {

@@ -292,6 +292,35 @@ async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
 }
 
 #[tokio::test]
+async fn stop_enters_a_queue_without_bytes_and_outlasts_a_kill_switch() {
+    let node = Node::serving(ON).await;
+    node.set_policy().await;
+    node.write(OPERATOR, request(change("price", Change::Put("11".into())), |_| {})).await.unwrap();
+    let queue = async |what| {
+        node.write(OPERATOR, request(what, |options| options.set_when_busy(WhenBusy::Queue))).await
+    };
+    let mut count = 0;
+    for bytes in [32_000, 8_000, 2_000, 0] {
+        let text = Change::Put(format!(r#""{}""#, "x".repeat(bytes)).into());
+        while queue(change(&format!("entry/{count}"), text.clone())).await.is_ok() {
+            count += 1;
+        }
+    }
+    assert!(count < MAX_QUEUED_CHANGES, "{count}");
+
+    let mut stop = Edit::default();
+    stop.id = "cart".to_owned();
+    stop.active = Some(false);
+    let mut objects = Objects::default();
+    objects.edits.push(stop);
+    let answer = queue(What::Objects(objects)).await.unwrap();
+    assert!(rules(&answer).contains(&"queue/dropped"), "{answer:?}");
+    node.write(OPERATOR, kill_switch()).await.unwrap();
+    assert_eq!(node.environment().await.queue.pop().unwrap().ticket, answer.queued.unwrap().ticket);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn history_of_an_object_compares_what_releases_have_not_recorded() {
     let node = Node::serving(ON).await;
     for price in 11..=35 {

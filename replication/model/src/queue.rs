@@ -18,7 +18,7 @@ pub struct QueuedChange {
     pub overrides: Overrides,
     /// The log sets it.
     pub time_ms: u64,
-    /// Its rollout did not finish, or the cluster was restored. It waits for an operator.
+    /// Its rollout did not finish, or the cluster was restored. The leader decides whether it waits for an operator.
     pub is_paused: bool,
 }
 
@@ -89,6 +89,10 @@ impl ObjectChange {
         matches!(self, Self::Switch(_) | Self::Stop(_) | Self::Resume)
     }
 
+    pub fn is_stop(&self) -> bool {
+        matches!(self, Self::Stop(_))
+    }
+
     pub fn intent(&self) -> Intent {
         match self {
             Self::Switch(true) | Self::Edit(Edit { active: Some(true), .. }) => Intent::On,
@@ -113,6 +117,10 @@ impl ObjectChange {
 }
 
 impl QueuedChange {
+    pub fn only_stops(&self) -> bool {
+        self.objects.iter().all(|object| object.change.is_stop())
+    }
+
     /// At least the length of its encoding.
     pub fn size_bytes(&self) -> usize {
         /// Hashes, numbers, tags and the names of accepted checks.

@@ -341,6 +341,12 @@ impl Calls {
         self.amend(Amendment::ResumeQueue(true)).await
     }
 
+    pub(super) async fn empty_queue(&self) -> Result<()> {
+        let mut selection = v2::Selection::default();
+        selection.all = true;
+        self.amend(Amendment::RemoveQueued(selection)).await
+    }
+
     pub(super) async fn remove_pins(&self, object: &str) -> Result<()> {
         let mut selection = v2::Selection::default();
         selection.objects = vec![name(object)];

@@ -4,6 +4,7 @@
 //! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
 //! 3. A retreat begins in the first stage, and an operator's abort ends it.
 //! 4. A queued stop arrives however the rollout before it ends, and no resume overtakes a queued correction.
+//! 5. No queued change refuses a stop, and the ticket of a change that gives way says so.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +19,14 @@ use meridian_client::proto::admin_v2::{self as v2, Effect};
 use meridian_evaluation::trial::{Surroundings, try_user};
 use meridian_flags::objects::Index;
 use meridian_model::Format;
+use meridian_model::bounds::MAX_QUEUED_CHANGES;
 use serde_json::{Map, Value, json};
 
 use super::calls::{Calls, mirror_source, new_id, options_with};
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
-use super::words::{MIRROR, Pace, STAGES, Ticket};
+use super::words::{MIRROR, PIPELINE, Pace, STAGES, Ticket};
 use crate::nodes;
 use crate::plan::Plan;
 
@@ -153,15 +155,18 @@ impl Run {
         if self.random.one_in(2) {
             self.advance(1).await?;
         }
-        let ticket =
-            if queues_stop { self.queue_stop(flag).await? } else { self.queue_correction(flag).await? };
-        loop {
-            match self.calls.await_ticket(&ticket).await? {
-                Ticket::Waits => self.finish_rollout().await?,
-                Ticket::Released => break,
-                Ticket::Dropped(why) => bail!("the queue drops a retreat: {why}"),
+        let tickets =
+            if queues_stop { self.queue_stop(flag).await? } else { vec![self.queue_correction(flag).await?] };
+        for ticket in tickets {
+            loop {
+                match self.calls.await_ticket(&ticket).await? {
+                    Ticket::Waits => self.finish_rollout().await?,
+                    Ticket::Released => break,
+                    Ticket::Dropped(why) => bail!("the queue drops a retreat: {why}"),
+                }
             }
         }
+        self.calls.empty_queue().await?;
         if !queues_stop {
             self.write(stop_or_resume(flag, true), Pace::Now).await?;
             self.must_not_expose(flag).await?;
@@ -170,9 +175,40 @@ impl Run {
         self.must_not_expose(flag).await
     }
 
-    /// Returns the ticket.
-    async fn queue_stop(&mut self, flag: Flag) -> Result<String> {
-        let ticket = self.queue(stop_or_resume(flag, false)).await?;
+    /// An alert's stop meets what a colleague has queued. Returns the tickets of all stops.
+    async fn queue_stop(&mut self, flag: Flag) -> Result<Vec<String>> {
+        let other = FLAGS[1];
+        let mut tickets = Vec::new();
+        let mut in_the_way = None;
+        match self.random.below(7) {
+            0 => {}
+            1 => in_the_way = Some(self.queue(self.put(&[flag.name], 75)).await?),
+            2 => in_the_way = Some(self.queue(self.put(&[other.name, flag.name], 75)).await?),
+            3 => in_the_way = Some(self.queue(stop_or_resume(flag, true)).await?),
+            4 => {
+                for number in 0..MAX_QUEUED_CHANGES {
+                    in_the_way = Some(self.queue(self.put(&[&format!("new-{number}")], 75)).await?);
+                }
+            }
+            5 => tickets.push(self.queue(stop_or_resume(flag, false)).await?),
+            _ => {
+                tickets.push(self.queue(stop_or_resume_all(&[other, flag], false)).await?);
+                self.write(stop_or_resume(other, false), Pace::Now).await?;
+            }
+        }
+        let answer = self.stop_by_alert(flag).await?;
+        let is_told = answer.warnings.iter().any(|warning| warning.rule == "queue/dropped");
+        ensure!(is_told == in_the_way.is_some(), "a stop warns {:?}", answer.warnings);
+        if let Some(ticket) = in_the_way {
+            let is_dropped = matches!(self.calls.await_ticket(&ticket).await?, Ticket::Dropped(_));
+            ensure!(is_dropped, "a change stays in the way of a stop");
+        }
+        let ticket = answer.queued.context("the stop is not queued")?.ticket;
+        if self.random.one_in(2) {
+            let repeated = self.stop_by_alert(flag).await?.queued;
+            ensure!(repeated.is_some_and(|it| it.ticket == ticket), "a repeated alert takes another place");
+        }
+        tickets.push(ticket);
         match self.random.below(4) {
             0 => self.write(What::Abort(v2::Abort::default()), Pace::Usual).await?,
             1 => _ = self.calls.fail_check().await?,
@@ -181,17 +217,24 @@ impl Run {
                 self.write(self.document(), if choice == 2 { Pace::Replace } else { Pace::Now }).await?;
             }
         }
-        Ok(ticket)
+        Ok(tickets)
+    }
+
+    /// Sends what the webhook sends for a policy-only token.
+    async fn stop_by_alert(&self, flag: Flag) -> Result<v2::WriteResponse> {
+        let mut options = options_with(Pace::Queue);
+        options.reason = "simulated".into();
+        options.automatic = true;
+        self.send(PIPELINE, stop_or_resume(flag, false), options).await.context("a stop is refused")
     }
 
     /// Returns the ticket.
     async fn queue_correction(&mut self, flag: Flag) -> Result<String> {
         self.write(stop_or_resume(flag, false), Pace::Now).await?;
-        self.shares[0] = 0;
-        let change = object_change::Change::Put(self.object(0).to_string().into());
-        let mut objects = v2::Objects::default();
-        objects.changes = vec![ObjectChange { id: flags::id(self.format, flag.name), change: Some(change) }];
-        let ticket = self.queue(What::Objects(objects)).await?;
+        let ticket = self.queue(self.put(&[flag.name], 0)).await?;
+        if self.random.one_in(2) {
+            self.stop_by_alert(flag).await?;
+        }
         let mut options = options_with(Pace::Now);
         options.reason = "simulated".into();
         match self.send(OPERATORS[0], stop_or_resume(flag, true), options).await {
@@ -350,10 +393,26 @@ impl Run {
         flags::document_of(self.format, objects.collect())
     }
 
+    fn put(&self, names: &[&str], share: u64) -> What {
+        let mut objects = v2::Objects::default();
+        for name in names {
+            let change = object_change::Change::Put(self.with_share(name, share).to_string().into());
+            objects.changes.push(ObjectChange { id: flags::id(self.format, name), change: Some(change) });
+        }
+        What::Objects(objects)
+    }
+
     fn object(&self, position: usize) -> Value {
         let Flag { name, safe_value } = FLAGS[position];
-        let share = self.shares[position];
-        let mut object = match self.format {
+        let mut object = self.with_share(name, self.shares[position]);
+        if safe_value {
+            object["meridianSafeValue"] = true.into();
+        }
+        object
+    }
+
+    fn with_share(&self, name: &str, share: u64) -> Value {
+        match self.format {
             Format::Statsig => {
                 let rule = json!({"name": "r", "id": "r", "salt": "r", "passPercentage": share, "returnValue": true, "conditions": [], "idType": "userID"});
                 json!({"type": "feature_gate", "entity": "feature_gate", "salt": name, "enabled": true, "defaultValue": false, "rules": [rule], "idType": "userID"})
@@ -367,20 +426,22 @@ impl Run {
                     json!({"rollout": share.to_string(), "stickiness": "default", "groupId": name});
                 json!({"name": name, "enabled": true, "strategies": [{"name": "flexibleRollout", "parameters": parameters}]})
             }
-        };
-        if safe_value {
-            object["meridianSafeValue"] = true.into();
         }
-        object
     }
 }
 
 fn stop_or_resume(flag: Flag, resume: bool) -> What {
-    let mut edit = v2::Edit::default();
-    edit.id = flag.name.into();
-    edit.resume = resume;
-    edit.active = (!resume).then_some(false);
+    stop_or_resume_all(&[flag], resume)
+}
+
+fn stop_or_resume_all(flags: &[Flag], resume: bool) -> What {
     let mut objects = v2::Objects::default();
-    objects.edits = vec![edit];
+    for flag in flags {
+        let mut edit = v2::Edit::default();
+        edit.id = flag.name.into();
+        edit.resume = resume;
+        edit.active = (!resume).then_some(false);
+        objects.edits.push(edit);
+    }
     What::Objects(objects)
 }

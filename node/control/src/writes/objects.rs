@@ -103,9 +103,10 @@ pub(super) async fn prepare_objects(
         let mut receipt = describe(environment.head);
         receipt.warnings.extend(checked().await?);
         receipt.warnings.extend(undo::warning(attempt, rollout, &derived).await?);
-        // Only for the warnings about pins, because the queue's release has no operator to tell.
-        object_facts(attempt, &derived, &mut receipt).await?;
-        return enqueue(attempt, rollout, &derived, receipt).await;
+        // This also warns about pins, because the queue's release has no operator to tell.
+        let facts = object_facts(attempt, &derived, &mut receipt).await?;
+        let drops = facts.map(|facts| facts.drops).unwrap_or_default();
+        return enqueue(attempt, rollout, &derived, drops, receipt).await;
     }
 
     let pace = match &draft.settled {
@@ -120,7 +121,7 @@ pub(super) async fn prepare_objects(
     let overrides = Overrides { again, ..options.overrides() };
     let plan =
         directory.plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)?;
-    if plan.policy.is_some() {
+    if plan.policy.is_some() && !derived.changes.iter().all(ObjectChange::is_stop) {
         let_queue_go_first(attempt)?;
     }
 

@@ -241,8 +241,12 @@ impl<'a> Job<'a> {
     /// Proposes a prepared write. Every release passes here.
     pub(super) async fn commit(&self, mut prepared: Prepared) -> Result<Receipt, WriteError> {
         record_changes(&self.log, &self.documents, &mut prepared).await;
-        let Prepared { mutation, facts, receipt } = prepared;
+        let Prepared { mutation, mut facts, receipt } = prepared;
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
+        // The log checks the bound of the queue before it takes facts, so the drops go ahead. The turn keeps their room free.
+        if let Some(drops) = facts.take_if(|_| matches!(receipt.effect, Effect::Queued(_))) {
+            Box::pin(self.log.amend(drops)).await?;
+        }
         let committed = self.log.propose(self.write.id, mutation, facts).await?;
         self.log.complete(receipt, committed)
     }

@@ -1,5 +1,8 @@
 //! Queues changes of objects behind a running rollout, and releases them together when it is done.
 
+mod stops;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +12,7 @@ use meridian_flags::objects::{Id, Index, ObjectValue};
 use meridian_flags::pins::Maker;
 use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUED_CHANGES};
 use meridian_model::command::Amendment;
-use meridian_model::facts::{DroppedChange, Origin};
+use meridian_model::facts::{DroppedChange, Facts, Origin};
 use meridian_model::issuer::Principal;
 use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
@@ -21,6 +24,8 @@ use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+pub(super) use self::stops::overtake;
+use self::stops::{earlier_ticket, is_plain_stop, is_urgent_stop, make_room};
 use super::attempt::{Attempt, Prepared};
 use super::error::as_argument;
 use super::objects::message::what_was_done;
@@ -42,9 +47,6 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The part of a message that names the objects of one queued change.
 const MAX_NAMED_BYTES: usize = 256;
 
-/// An older stop may have outlived its incident, as after an undelete.
-const MAX_URGENT_AGE_MS: u64 = 24 * 60 * 60 * 1_000;
-
 type Numbered = (u64, Arc<QueuedChange>);
 
 /// What the leader finds about a queued change that is due.
@@ -55,11 +57,12 @@ enum Verdict {
     Dropped(String),
 }
 
-/// `receipt` describes the change as it would be made on the newest document.
+/// `receipt` describes the change as it would be made on the newest document. `drops` are the changes that it overtakes.
 pub(super) async fn enqueue(
     attempt: &Attempt<'_>,
     rollout: &Rollout,
     Derived { draft, ids, changes, .. }: &Derived,
+    mut drops: Vec<DroppedChange>,
     mut receipt: Receipt,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
@@ -89,18 +92,35 @@ pub(super) async fn enqueue(
             change.size_bytes()
         )));
     }
-    let queued_bytes: usize = directory.queue(at).map(|(_, other)| other.size_bytes()).sum();
-    let full = |problem| Err(Conflict::QueueFull { at: at.clone(), problem }.into());
-    if directory.queue(at).count() >= MAX_QUEUED_CHANGES {
-        return full(format!("holds its {MAX_QUEUED_CHANGES} changes"));
-    } else if queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES {
-        return full(format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"));
+    let queue = directory.queue(at).filter(|(number, _)| drops.iter().all(|it| it.number != *number));
+    let mut queue = BTreeMap::from_iter(queue.map(|(number, other)| (number, &**other)));
+    let place = Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) };
+    let mutation = if let Some(ticket) = earlier_ticket(attempt, &change) {
+        let place = Queued { ticket, others: queue.len().saturating_sub(1), ..place };
+        let repeated = Receipt::new(Effect::Queued(place), receipt.newest_version);
+        receipt = Receipt { revision: attempt.revision, warnings: receipt.warnings, ..repeated };
+        None
+    } else {
+        let has_precedence = change.only_stops() && !planted("full-queue-refuses-stop");
+        while let Some(problem) = why_full(&queue, &change) {
+            let dropped = if has_precedence { make_room(&change, &mut queue, &mut receipt) } else { None };
+            drops.push(dropped.ok_or_else(|| Conflict::QueueFull { at: at.clone(), problem })?);
+        }
+        receipt.effect = Effect::Queued(Queued { others: queue.len(), ..place });
+        let amendment = Amendment::Enqueue(Box::new(change));
+        Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() })
+    };
+    let facts = attempt.pins().facts(Origin::Queue).filter(|_| !drops.is_empty());
+    Ok(Prepared { mutation, facts: facts.map(|facts| Facts { drops, ..facts }), receipt })
+}
+
+fn why_full(queue: &BTreeMap<u64, &QueuedChange>, change: &QueuedChange) -> Option<String> {
+    if queue.len() >= MAX_QUEUED_CHANGES {
+        return Some(format!("holds its {MAX_QUEUED_CHANGES} changes"));
     }
-    receipt.effect =
-        Effect::Queued(Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) });
-    let amendment = Amendment::Enqueue(Box::new(change));
-    let mutation = Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() };
-    Ok(Prepared { mutation: Some(mutation), facts: None, receipt })
+    let queued_bytes: usize = queue.values().map(|other| other.size_bytes()).sum();
+    (queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES)
+        .then(|| format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"))
 }
 
 pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
@@ -114,10 +134,16 @@ pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
     }
 }
 
-/// An object has one queued change, because a second one was made without seeing the first.
+/// An object has one queued change, because a second one was made without seeing the first. A stop overtakes the first
+/// instead, or waits beside an equal stop.
 pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), WriteError> {
     let at = &attempt.write.at;
-    for (_, change) in attempt.directory.queue(at) {
+    let yields = |queued: &QueuedChange| match is_plain_stop(queued) {
+        _ if planted("queue-refuses-stop") => false,
+        true => derived.changes.iter().all(|change| *change == ObjectChange::Stop(None)),
+        false => derived.changes.iter().all(ObjectChange::is_stop),
+    };
+    for (_, change) in attempt.directory.queue(at).filter(|(_, change)| !yields(change)) {
         if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
             let problem = format!(
                 "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
@@ -130,7 +156,8 @@ pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Re
     Ok(())
 }
 
-/// The log pauses all queued changes when a rollout ends early. The leader still releases the urgent stops among them.
+/// The log marks all queued changes as paused when a rollout ends early. It cannot spare stops, because that mark is hashed
+/// state, which older nodes compute too. Only this function reads the mark.
 pub(crate) fn waits_for_operator(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> bool {
     change.is_paused && (!is_urgent_stop(directory, at, change) || planted("abort-holds-queued-stop"))
 }
@@ -145,23 +172,6 @@ fn due_changes<'a>(
 ) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> {
     let is_idle = directory.running_rollout(at).is_none();
     directory.queue(at).filter(move |(_, change)| is_idle && !waits_for_operator(directory, at, change))
-}
-
-/// Whether a change only stops flags, and is still wanted. It takes no text from the document on which it was made, so it
-/// fits each later one. A stop that names a value may be a launch.
-fn is_urgent_stop(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> bool {
-    let Some(environment) = directory.environment(at) else { return false };
-    let floor = environment.version_floor;
-    // An operator may have resumed the flag in the history that a restore has lost.
-    let is_restored = floor > 0
-        && directory
-            .releases(at, floor..Version::MAX)
-            .next()
-            .is_none_or(|first| first.time_ms > change.time_ms);
-    let age_ms = directory.clock_ms().unwrap_or(0).saturating_sub(change.time_ms);
-    change.objects.iter().all(|object| object.change == ObjectChange::Stop(None))
-        && age_ms < MAX_URGENT_AGE_MS
-        && !is_restored
 }
 
 /// A staged write waits for a queue that is due, because it would hold that up for another rollout.
@@ -234,7 +244,7 @@ impl Writes {
             let write = write_of(at, head, &[]);
             let job = Job::new(&self.0, &sender, &write);
             let Some(facts) = job.on(&view).pins().facts(Origin::Queue) else { return Ok(()) };
-            job.log.amend(meridian_model::facts::Facts { drops, ..facts }).await?;
+            job.log.amend(Facts { drops, ..facts }).await?;
         }
         let release = async |queued: &[Numbered]| {
             let write = write_of(at, head, &Vec::from_iter(queued.iter().map(|(_, change)| &**change)));
@@ -328,7 +338,10 @@ fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Wr
 }
 
 fn named_changes(changes: &[&QueuedChange]) -> Vec<NamedChange> {
+    // Two operators may have queued the same stop.
+    let mut seen = BTreeSet::new();
     let objects = changes.iter().flat_map(|change| &change.objects);
+    let objects = objects.filter(|it| it.change != ObjectChange::Stop(None) || seen.insert(it.id.clone()));
     objects.map(|object| NamedChange { name: object.id.to_string(), change: object.change.clone() }).collect()
 }
 

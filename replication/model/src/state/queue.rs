@@ -21,15 +21,6 @@ impl Directory {
             .map(|((_, number), change)| (*number, change))
     }
 
-    /// The queued changes that wait neither for a rollout nor for an operator.
-    pub fn due_changes(
-        &self,
-        at: &EnvironmentRef,
-    ) -> impl Iterator<Item = (u64, &Arc<QueuedChange>)> + use<'_> {
-        let is_idle = self.running_rollout(at).is_none();
-        self.queue(at).filter(move |(_, change)| is_idle && !change.is_paused)
-    }
-
     /// The environments that have queued changes.
     pub fn queues(&self) -> Vec<EnvironmentRef> {
         let mut environments = Vec::from_iter(self.queue.keys().map(|(at, _)| at.clone()));

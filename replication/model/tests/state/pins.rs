@@ -284,14 +284,15 @@ fn queue_is_due_after_a_done_rollout_and_paused_after_any_other_end() {
             0,
         ),
     ];
+    let unpaused =
+        |cluster: &Cluster| cluster.state.directory().queue(&shop()).filter(|(_, it)| !it.is_paused).count();
     for (end, due) in ends {
         let mut cluster = rolling_out(|_| facts(Origin::Publish));
         cluster.done(enqueue());
-        assert_eq!(cluster.state.directory().due_changes(&shop()).count(), 0);
         end(&mut cluster);
-        assert_eq!(cluster.state.directory().due_changes(&shop()).count(), due);
+        assert_eq!(unpaused(&cluster), due);
         cluster.done(amend(Amendment::ResumeQueue));
-        assert_eq!(cluster.state.directory().due_changes(&shop()).count(), 1);
+        assert_eq!(unpaused(&cluster), 1);
     }
 }
 

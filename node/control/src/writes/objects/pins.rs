@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Id, Index, edit_between};
+use meridian_flags::objects::{Index, edit_between};
 use meridian_flags::pins::{Named, Step, Write, judge};
-use meridian_model::Shown;
-use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin};
+use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin};
 use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
@@ -42,8 +40,7 @@ pub(super) async fn object_facts(
     facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
     if origin == Origin::Objects {
-        let off = ids.iter().zip(changes).filter(|(_, change)| change.switch() == Some(false));
-        facts.drops = overtake_queue(attempt, &off.map(|(id, _)| id.clone()).collect(), receipt);
+        facts.drops = queue::overtake(attempt, derived, receipt);
     }
 
     let own = pins.maker(origin);
@@ -80,15 +77,4 @@ pub(super) async fn object_facts(
     describe_stops(attempt, derived, facts.as_ref(), receipt);
     receipt.warnings.splice(..0, guesses::warnings(attempt, derived).await);
     Ok(facts)
-}
-
-/// A kill switch drops the queued changes of its object, because one of them could switch it on.
-fn overtake_queue(attempt: &Attempt<'_>, off: &BTreeSet<Id>, receipt: &mut Receipt) -> Vec<DroppedChange> {
-    let overtaken = attempt.directory.queue(&attempt.write.at).filter_map(|(number, change)| {
-        let id = Shown(&change.objects.iter().find(|object| off.contains(&object.id))?.id);
-        let text = format!("the change of {id} that {} has queued is dropped", change.by);
-        receipt.warnings.push(Finding::warning(rule::QUEUE_DROPPED, text));
-        Some(DroppedChange { number, why: format!("{} switched {id} off", attempt.sender.author.name()) })
-    });
-    overtaken.collect()
 }

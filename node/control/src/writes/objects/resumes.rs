@@ -17,7 +17,9 @@ use super::Derived;
 use super::stops::MAX_WARNINGS;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::{Correction, as_argument};
-use crate::writes::{Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
+use crate::writes::{
+    Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError, waits_for_operator,
+};
 
 /// Each one holds an index in memory.
 const MAX_EARLIER_DOCUMENTS: usize = 4;
@@ -118,7 +120,9 @@ pub(super) fn refuse_ahead_of_queue(
         if change.intent() == Intent::Resume
             && stop_of(&pins, id).is_some()
             && !is_off(derived, id)
-            && queued_corrections(attempt, derived, id).iter().any(|it| it.is_paused || !joins_queue)
+            && queued_corrections(attempt, derived, id)
+                .iter()
+                .any(|it| !joins_queue || waits_for_operator(attempt.directory, at, it))
         {
             return Err(Conflict::AheadOfQueue { at: at.clone(), id: id.clone() });
         }

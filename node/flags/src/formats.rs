@@ -193,6 +193,7 @@ pub mod rule {
         STOP_INVERTED = meridian_proto::rule::STOP_INVERTED;
         STOP_LAYER = "stop/layer";
         STOP_NO_FLAG = "stop/no-flag";
+        STOP_OTHER_ITEM = "stop/other-item";
         STOP_NONE = meridian_proto::rule::STOP_NONE;
         STOP_NOT_RESUMED = "stop/not-resumed";
         STOP_RESTORED = "stop/after-restore";

@@ -1,5 +1,6 @@
 //! The rules of pins (ADR 0028). The leader asks [`judge()`] about each write, and the log only stores the result.
 
+mod below;
 mod hits;
 mod judge;
 mod layer;
@@ -13,7 +14,7 @@ pub use hits::{Effect, PinHit, Switched, Writer};
 pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
 pub use layer::{Layer, Layered, lifted};
 pub use make::{Maker, NewPins, Step};
-pub use ruling::Ruling;
+pub use ruling::{OtherItem, Ruling};
 pub use stops::{Stops, held, stop_of};
 
 #[cfg(test)]

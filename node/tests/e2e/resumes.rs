@@ -198,6 +198,29 @@ fn stop_ends_an_experiment_and_names_what_it_leaves() {
 }
 
 #[test]
+fn stop_that_spreads_a_staged_value_says_so_first() {
+    let staged = Fixture::staged("resume-spread", "flagd", &flagd("old", &Value::Null).to_string());
+    staged.run("flag stop ENV cart --value new").ok();
+    let said = staged.run(&format!("flag stop ENV cart {NOW}")).ok();
+    let first = said.lines().next().unwrap();
+    assert!(first.contains("has not passed its stages") && first.contains("--value old --now"), "{said}");
+    assert!(!staged.run(&format!("flag stop ENV cart {NOW}")).ok().contains("stop/guessed"));
+}
+
+#[test]
+fn rollback_that_gives_a_stop_another_item_names_the_way_back() {
+    let item = |id: u32, name: &str, is_on: bool| json!({"id": id, "name": name, "enabled": is_on});
+    let first = json!({"l": [item(1, "a", true), item(2, "b", true)]});
+    let staged = Fixture::staged("resume-moved", "json", &first.to_string());
+    publish(&staged, "json", &json!({"l": [item(1, "b", true), item(2, "a", true)]}), NOW);
+    staged.run(&format!("flag stop ENV l.a {NOW}")).ok();
+    staged.run("rollback ENV --to 1").says(&["stop/other-item", "entry/l.2 --value false --now"]);
+    staged.run(&format!("flag stop ENV entry/l.2 --value false {NOW}")).ok();
+    staged.run("flag resume ENV entry/l.a").ok();
+    assert_eq!(staged.served(), json!({"l": [item(1, "a", true), item(2, "b", false)]}));
+}
+
+#[test]
 fn nested_flag_stays_stopped_and_has_a_history() {
     let document = |price: u32| json!({"features": {"cart": true, "price": price}});
     let staged = Fixture::staged("resume-paths", "json", &document(1).to_string());

@@ -196,6 +196,8 @@ impl Pins<'_> {
         receipt
             .warnings
             .extend(ruling.without_flag.iter().take(warnings::MAX).map(|pin| warnings::no_flag(at, pin)));
+        let other_items = ruling.other_items.iter().take(warnings::MAX);
+        receipt.warnings.extend(other_items.map(|other| warnings::other_item(at, other)));
 
         let staying = directory.pins(at).filter(|(number, _)| !facts.ended_pins.contains(number));
         let all = staying

@@ -100,16 +100,21 @@ pub(super) fn parent_for(index: &Index, flag: &Nested, kind: Kind) -> Option<Ran
 
 /// Whether `new` has something other than one flag at this path, or another id of the flag in `old` leads elsewhere.
 pub(crate) fn is_displaced(old: &Index, new: &Index, id: &str) -> bool {
+    get(new, id).is_none() && why_no_flag(new, id).is_some() || moved_to(old, new, id).is_some()
+}
+
+/// Another id of the flag in `old`, which leads elsewhere in `new` than this one.
+pub(crate) fn moved_to(old: &Index, new: &Index, id: &str) -> Option<Id> {
     let place = |id: &str| get(new, id).map(|flag| flag.object.span.start);
-    let has_moved = |flag: &Nested| {
-        let aliases = old.all_nested().iter().filter(|it| it.object.span == flag.object.span);
-        let aliases = aliases.map(|it| it.object.id.clone()).filter(|alias| get(old, alias).is_some());
-        aliases
-            .chain(flag.labelled_ids(old))
-            .filter_map(|alias| place(&alias))
-            .any(|it| Some(it) != place(id))
-    };
-    place(id).is_none() && why_no_flag(new, id).is_some() || get(old, id).is_some_and(has_moved)
+    let flag = get(old, id)?;
+    let aliases = old.all_nested().iter().filter(|it| it.object.span == flag.object.span);
+    let aliases = aliases.map(|it| it.object.id.clone()).filter(|alias| get(old, alias).is_some());
+    aliases.chain(flag.labelled_ids(old)).find(|alias| place(alias).is_some_and(|it| Some(it) != place(id)))
+}
+
+/// Whether this path names a flag, and leads through an item of a list.
+pub(crate) fn is_in_list(index: &Index, id: &str) -> bool {
+    get(index, id).is_some_and(|flag| !flag.place.items.is_empty())
 }
 
 /// An id for each flag with this path that a label tells from the others.

@@ -141,6 +141,10 @@ impl Stop {
         Self { meets_published: true, ..self.clone() }
     }
 
+    pub(crate) fn with_targets_of(&self, index: &Index, id: &str) -> Self {
+        Self { targets: index.targets(id).map(str::to_owned).collect(), ..self.clone() }
+    }
+
     /// Whether the document has no boolean for this stop of a nested flag.
     pub(crate) fn misses(&self, index: &Index, id: &str) -> bool {
         self.is_nested && index.nested(id).is_none()

@@ -9,7 +9,8 @@ use meridian_model::ids::Version;
 use meridian_model::pin::{Cause, Numbered, Pin, PinMode, Pinned, Pinning, names};
 use meridian_model::project::Release;
 
-use super::{Maker, Step};
+use super::below::Below;
+use super::{Maker, Step, planted};
 use crate::objects::stop::stopping;
 use crate::objects::{Id, Index, Object, ObjectValue, STOP_RECORD, is_inverted};
 
@@ -78,8 +79,19 @@ impl Writer {
     /// The pins that a whole document meets. `served` has the documents that regions serve, the newest last. It is
     /// empty if they cannot be read.
     pub fn hits_of_document(&self, pins: &[Numbered], served: &[&Index], next: &Index) -> Vec<PinHit> {
+        self.hits_below_stops(pins, served, next, None)
+    }
+
+    pub(super) fn hits_below_stops(
+        &self,
+        pins: &[Numbered],
+        served: &[&Index],
+        next: &Index,
+        below: Option<&Below>,
+    ) -> Vec<PinHit> {
         let pins = pins.iter().filter(|(_, pin)| !pin.is_of_list());
-        let returns = Vec::from_iter(pins.map(|(number, pin)| (*number, pin, return_in(next, pin))));
+        let returns =
+            Vec::from_iter(pins.map(|(number, pin)| (*number, pin, return_in_write(next, below, pin))));
         // An operator who corrects one of the objects of a take-back has dealt with it.
         let corrected = returns
             .iter()
@@ -90,12 +102,18 @@ impl Writer {
                 Cause::TakenBack if self.pinning.mode != PinMode::Strict => !corrected.contains(&pin.version),
                 Cause::TakenBack | Cause::Off | Cause::ByHand => found == Return::WholeObject,
             };
+            let below = below.filter(|below| below.covers(pin));
+            let newest = below.map_or(served.last().copied(), |below| below.served.last());
+            let written = below.map_or(next, |below| &below.next);
             // A deletion also takes an added field away. It passes all the same, because a vendor ends a flag by it.
-            let is_deleted = self.origin == Origin::Mirror && next.get(&pin.id).is_none();
+            let is_deleted = self.origin == Origin::Mirror && written.get(&pin.id).is_none();
             let found = if is_deleted && found == Return::Field { Return::Nothing } else { found };
             let effect = match found {
                 Return::Nothing if pin.is_reminder => return None,
-                Return::Nothing => self.without_return(pin, served.last().copied(), next)?,
+                Return::Nothing => self.without_return(pin, newest, written)?,
+                _ if below.is_some_and(|below| return_below(below, pin) != Return::Nothing) => {
+                    self.with_return(pin, is_whole)
+                }
                 // A document that could not be compared has brought the value back.
                 _ if !served.is_empty() && served.iter().all(|served| has_returned(served, pin)) => {
                     Effect::Adopted
@@ -271,12 +289,46 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
         && returning.all(|field| is_switch(&field.path))
 }
 
-pub(super) fn has_returned(document: &Index, pin: &Pin) -> bool {
+fn has_returned(document: &Index, pin: &Pin) -> bool {
     return_in(document, pin) != Return::Nothing
+}
+
+pub(super) fn returns_in_write(next: &Index, below: Option<&Below>, pin: &Pin) -> bool {
+    return_in_write(next, below, pin) != Return::Nothing
+}
+
+/// Whether a new stop only covers the fields of this pin, although the stop's form may have one of their old values.
+pub(super) fn outlasts_stop(pin: &Pin, steps: &[Step<'_>]) -> bool {
+    !pin.has_switch()
+        && steps.iter().all(|step| return_in(step.new, pin) != Return::WholeObject)
+        && !planted("stop-ends-other-pins")
+}
+
+fn return_in_write(next: &Index, below: Option<&Below>, pin: &Pin) -> Return {
+    match (return_in(next, pin), below.filter(|below| below.covers(pin))) {
+        // A pin that 0.4.0 made during a stop has the stop's form.
+        (found @ Return::WholeObject, _) | (found, None) => found,
+        (Return::Nothing | Return::Field, Some(below)) => return_below(below, pin),
+    }
+}
+
+/// A field that all regions have below the stop does not count, and so the switch never does.
+fn return_below(below: &Below, pin: &Pin) -> Return {
+    let Pinned::Object { fields, .. } = &pin.pinned else { return Return::Nothing };
+    let next = ObjectValue::of(&below.next, &pin.id);
+    let served = Vec::from_iter(below.served.iter().map(|served| ObjectValue::of(served, &pin.id)));
+    let returns = fields.iter().any(|field| {
+        next.has(&field.path, field.was) && served.iter().any(|served| !served.has(&field.path, field.was))
+    });
+    if returns { return_in(&below.next, pin) } else { Return::Nothing }
 }
 
 fn return_in(document: &Index, pin: &Pin) -> Return {
     let Pinned::Object { was, fields } = &pin.pinned else { return Return::Nothing };
+    // The program may read the flag from a text, in which the leader cannot find it.
+    if pin.cause == Cause::Off && document.format().is_opaque() {
+        return Return::WholeObject;
+    }
     // An object that has lost its switch is not off any more.
     let is_off =
         |object: &Object| if pin.is_in_rules() { object.is_stopped } else { object.enabled == Some(false) };

@@ -12,7 +12,8 @@ use meridian_model::published::Published;
 use meridian_model::queue::Intent;
 use meridian_model::{Format, Version};
 
-use super::hits::has_returned;
+use super::below::{Below, StepsBelow, last_published};
+use super::hits::{outlasts_stop, returns_in_write};
 use super::stops::{Stops, held, in_force, stop_of};
 use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, planted};
 use crate::formats::Options;
@@ -59,10 +60,16 @@ pub struct Named {
 
 /// `pins` are all pins of the environment, oldest first.
 pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
-    let mut ruling = match write {
-        Write::Document(write) => judge_document(writer, pins, &write),
-        Write::Objects { steps, named } => judge_objects(writer, pins, steps, named),
+    let (mut ruling, steps) = match &write {
+        Write::Document(write) => {
+            let step = write.served.last().zip(write.sent.as_ref()).map(|(old, new)| Step { old, new });
+            (judge_document(writer, pins, write), Vec::from_iter(step))
+        }
+        Write::Objects { steps, named } => (judge_objects(writer, pins, steps, named), steps.to_vec()),
     };
+    if !planted("stop-moves-in-silence") {
+        ruling.find_other_items(pins, &steps);
+    }
     // A reminder says nothing that the pin itself says too.
     let told = BTreeSet::from_iter(
         ruling.hits.iter().filter(|hit| !hit.pin.is_reminder).map(|hit| hit.pin.id.clone()),
@@ -113,7 +120,17 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     });
     // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
     let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
-    let mut hits = judge_other_pins(writer, &others, write, &mut next);
+    let stopped =
+        Vec::from_iter(ruling.published.iter().filter(|(id, _)| in_force.get(id).is_some()).cloned());
+    let mut hits = judge_other_pins(writer, &others, &stopped, write, &mut next);
+    // A resume must not delete a flag that a pin has kept.
+    for (id, published) in ruling.published.iter_mut().filter(|(_, it)| *it == Published::Absent) {
+        if hits.iter().any(|hit| hit.effect == Effect::Kept && hit.pin.id == *id)
+            && let Some(stop) = stop_of(&stops, id)
+        {
+            *published = last_published(stop);
+        }
+    }
     // The files have not adopted what a stop has put in.
     hits.retain(|hit| hit.effect != Effect::Adopted || in_force.get(&hit.pin.id).is_none());
 
@@ -137,9 +154,11 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
             ruling.settled = write.replaces.then(|| in_force.force(settled)).flatten();
         }
         let steps = Vec::from_iter(served.iter().map(|old| Step { old, new: &next }));
+        let below = write.makes.map(|_| StepsBelow::new(&stops, &steps));
+        let below = below.as_ref().map_or_else(Vec::new, StepsBelow::steps);
         for id in &ids {
             match write.makes {
-                Some(cause) => ruling.new.add_fields(write.maker, cause, id, &steps),
+                Some(cause) => ruling.new.add_fields(write.maker, cause, id, &below),
                 None if writer.reminds(write.maker) => ruling.new.add_reminder(write.maker, id, &steps),
                 None => {}
             }
@@ -199,6 +218,9 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             let own = Stop::new(sent, &pin.id, None).ok().flatten().filter(|_| served.is_empty())?;
             (own.value.digest() == pin.stop.as_ref()?.value).then(|| Arc::new(own))
         });
+        // A target that the rollout has added goes with it, and must not take the stop along.
+        let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
+        let stop = stop.map(|it| if goes_back { Arc::new(it.with_targets_of(sent, &pin.id)) } else { it });
         let misses =
             |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);
         let misses = stop.as_deref().is_some_and(misses);
@@ -229,17 +251,20 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
 fn judge_other_pins(
     writer: &Writer,
     pins: &[Numbered],
+    stopped: &[(Id, Published)],
     write: &WholeWrite<'_>,
     next: &mut Arc<Index>,
 ) -> Vec<PinHit> {
     let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
-    let mut hits = writer.hits_of_document(pins, &served, next);
+    let mut below = Below::new(pins, stopped, &served, next);
+    let mut hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
     let mut stopping = Vec::new();
     for _ in 0..if writer.repairs() { KEEP_ROUNDS } else { 0 } {
         let Some(kept) = keep(&hits, write.keeps_from, next) else { break };
         *next = Arc::new(kept);
         stopping.extend(hits.into_iter().filter(|hit| hit.effect == Effect::Stops));
-        hits = writer.hits_of_document(pins, &served, next);
+        below = Below::new(pins, stopped, &served, next);
+        hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
     }
     let kept_ids = BTreeSet::from_iter(stopping.iter().map(|hit| hit.pin.id.clone()));
     let numbers = BTreeSet::from_iter(stopping.iter().map(|hit| hit.number));
@@ -248,7 +273,7 @@ fn judge_other_pins(
         let is_put_in = hit.effect == Effect::Adopted && kept_ids.contains(&hit.pin.id);
         // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
         let is_kept_for = hit.pin.cause == Cause::ByHand && numbers.contains(&hit.number);
-        has_returned(next, &hit.pin) || !is_put_in && !is_kept_for
+        returns_in_write(next, below.as_ref(), &hit.pin) || !is_put_in && !is_kept_for
     });
     let kept = stopping.into_iter().map(|hit| PinHit { effect: Effect::Kept, ..hit });
     // What the changed document does to a pin comes last, and so wins.
@@ -291,7 +316,16 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     };
     let stops = writer.binding_stops(pins);
     let others = pins.iter().filter(|(number, _)| stops.iter().all(|(stop, _)| stop != number));
-    let hits = writer.hits_of_objects(&Vec::from_iter(others.cloned()), steps, &switched);
+    let (switches, fields): (Vec<_>, Vec<_>) = others.cloned().partition(|(_, pin)| pin.cause == Cause::Off);
+    let below = StepsBelow::new(pins, steps);
+    let below = below.steps();
+    let stopping = with_intent(&[Intent::Stop]);
+    let mut hits = writer.hits_of_objects(&fields, &below, &switched);
+    hits.retain(|hit| {
+        !(writer.has_stops && stopping.contains(&hit.pin.id) && outlasts_stop(&hit.pin, steps))
+    });
+    hits.extend(writer.hits_of_objects(&switches, steps, &switched));
+    hits.sort_by_key(|hit| hit.number);
     let mut ruling = Ruling { hits, ..Ruling::default() };
 
     let by_id = BTreeMap::from_iter(named.iter().map(|named| (&named.id, named)));
@@ -335,7 +369,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     }
     ruling.guarded = guarded(writer, ruling.hits.iter().filter(|hit| hit.effect.ends_pin()));
 
-    pin_objects(writer, pins, steps, named, &mut ruling);
+    pin_objects(writer, pins, steps, &below, named, &mut ruling);
     if writer.follows_mirror()
         && let Some(Step { old, new }) = steps.last()
     {
@@ -357,7 +391,14 @@ fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a PinHit>) -> Opt
 }
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
-fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named], ruling: &mut Ruling) {
+fn pin_objects(
+    writer: &Writer,
+    pins: &[Numbered],
+    steps: &[Step<'_>],
+    below: &[Step<'_>],
+    named: &[Named],
+    ruling: &mut Ruling,
+) {
     let kept = ruling.hits.iter().filter(|hit| hit.effect == Effect::Kept).map(|hit| hit.pin.id.clone());
     let kept = BTreeSet::from_iter(kept);
     let mut room = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
@@ -398,7 +439,7 @@ fn pin_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[
             // The flag is as the files have it again.
             (Intent::Resume, None) => {}
             _ if !is_changed => {}
-            _ if writer.pinning.source.is_some() => ruling.new.add_fields(maker, Cause::ByHand, id, steps),
+            _ if writer.pinning.source.is_some() => ruling.new.add_fields(maker, Cause::ByHand, id, below),
             _ if writer.reminds(maker) => ruling.new.add_reminder(maker, id, steps),
             _ => {}
         }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use meridian_model::facts::ChangedId;
-use meridian_model::pin::{Cause, Pin, PinMode};
+use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
 use meridian_model::published::Published;
 
-use super::{Effect, NewPins, PinHit};
+use super::{Effect, NewPins, PinHit, Step};
+use crate::objects::nested::{is_in_list, moved_to};
 use crate::objects::{Id, Index};
 
 #[derive(Default)]
@@ -23,6 +24,7 @@ pub struct Ruling {
     pub published: Vec<(Id, Published)>,
     /// The stops that stay, although the document has no boolean at their paths.
     pub without_flag: Vec<Arc<Pin>>,
+    pub other_items: Vec<OtherItem>,
     /// One of the stops that refuse the write because its document cannot hold them.
     pub unheld: Option<Id>,
     /// The objects that the write would switch on, and that a mirror keeps off.
@@ -32,7 +34,27 @@ pub struct Ruling {
     pub guarded: Option<Arc<Pin>>,
 }
 
+/// A stop whose path may name another item of its list after the write. Its pin knows only the path.
+pub struct OtherItem {
+    pub pin: Arc<Pin>,
+    /// Where the stopped item seems to be. `None` if the path returns, and so has no item to compare with.
+    pub moved_to: Option<Id>,
+}
+
 impl Ruling {
+    pub(super) fn find_other_items(&mut self, pins: &[Numbered], steps: &[Step<'_>]) {
+        for (number, pin) in pins.iter().filter(|(_, pin)| pin.stop.is_some()) {
+            let mut in_list = steps.iter().filter(|step| is_in_list(step.new, &pin.id));
+            let other = in_list.find_map(|Step { old, new }| {
+                let moved_to = moved_to(old, new, &pin.id);
+                let is_unsure = moved_to.is_some() || old.get(&pin.id).is_none();
+                is_unsure.then(|| OtherItem { pin: pin.clone(), moved_to })
+            });
+            let stays = || self.hits.iter().all(|hit| hit.number != *number || hit.effect == Effect::Kept);
+            self.other_items.extend(other.filter(|_| stays()));
+        }
+    }
+
     pub fn is_stopped_by_take_back(&self) -> bool {
         self.hits.iter().any(|hit| hit.effect == Effect::Stops && hit.pin.cause == Cause::TakenBack)
     }

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
+mod below;
 mod documents;
 mod environment;
 mod law;

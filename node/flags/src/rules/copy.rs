@@ -143,35 +143,50 @@ fn with_safe_value(present: Node<'_>, copy: String) -> String {
 }
 
 /// A copied entry of plain JSON with each boolean that it has in `to`, because any of them may be a switch.
-/// A flag that `to` lacks gets its safe value.
-pub fn with_booleans_of(to: &Index, id: &str, json: Bytes) -> Bytes {
-    if !matches!(Type::split(id), Some((Type::Entry, _))) {
-        return json;
-    }
+/// A flag that `to` lacks gets its safe value. Any other new `true` is refused, because it may be a setting such as `tls`.
+pub fn with_booleans_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, Refused> {
+    let Some((Type::Entry, _)) = Type::split(id) else { return Ok(json) };
     let present = Node::of(to.get(id).map_or("null", |object| to.source(object)));
-    with_booleans(present, Node::checked(&json), 0).into()
+    with_booleans(present, Node::checked(&json), "enabled", 0).map(Bytes::from).map_err(|name| {
+        let text = format!(
+            "the destination lacks the switch or setting {} in {}, which is true in the source: first add it there with \
+             the value that you want, or copy each true and false with `meridian flag copy --on`",
+            Shown(&name),
+            Shown(id)
+        );
+        Refused::at("", text)
+    })
 }
 
-fn with_booleans(present: Node<'_>, copy: Node<'_>, depth: usize) -> String {
+/// The error has the `name` of a new member or item that is true.
+fn with_booleans(present: Node<'_>, copy: Node<'_>, name: &str, depth: usize) -> Result<String, String> {
     /// Each level reads its text again.
     const MAX_DEPTH: usize = 16;
     let has_switch = switch::get(Type::Entry, copy).is_some();
     let members: HashMap<_, _> = present.members().into_iter().collect();
     // The booleans inside a new flag that is off are its settings.
     let arrives_off = has_switch && present.text() == "null" && !safe_value::of_entry(copy);
-    let mut parts = pair_items(&present.items(), &copy.items());
-    parts.retain(|(present, copy)| present.is_some() || copy.kind() != json::Kind::Bool);
-    let inner = copy.members().into_iter().filter(|(key, _)| key != SAFE_VALUE);
-    parts.extend(inner.map(|(key, copy)| (members.get(&*key).copied(), copy)));
-    let parts = parts.into_iter().filter(|_| depth < MAX_DEPTH && !arrives_off);
-    let parts = parts
-        .map(|(present, copy)| (copy, with_booleans(present.unwrap_or(Node::of("null")), copy, depth + 1)));
-    let text = with_safe_value(present, splice(copy.text(), parts));
-    if !has_switch {
-        return text;
+    let mut items = pair_items(&present.items(), &copy.items());
+    items.retain(|(present, copy)| present.is_some() || copy.kind() != json::Kind::Bool);
+    let items = items.into_iter().map(|(present, copy)| (present, copy, nested::names(copy).next()));
+    let is_own = |key: &str| key == SAFE_VALUE || has_switch && nested::is_of_flag(key);
+    let inner = copy.members().into_iter().filter(|(key, _)| !is_own(key));
+    let inner = inner.map(|(key, copy)| (members.get(&*key).copied(), copy, Some(key)));
+    let mut parts = Vec::new();
+    for (present, copy, key) in items.chain(inner).filter(|_| depth < MAX_DEPTH && !arrives_off) {
+        let present = present.unwrap_or(Node::of("null"));
+        parts.push((copy, with_booleans(present, copy, key.as_deref().unwrap_or(name), depth + 1)?));
     }
-    let is_on = switch::get(Type::Entry, present).unwrap_or_else(|| safe_value::of_entry(Node::of(&text)));
-    switch::set(Type::Entry, Node::of(&text), is_on, Layout::default())
+    let text = with_safe_value(present, splice(copy.text(), parts));
+    let copy = Node::of(&text);
+    let is_flag = depth == 0 && present.text() == "null" || copy.member(SAFE_VALUE).is_some();
+    let is_on = match (switch::get(Type::Entry, copy), switch::get(Type::Entry, present)) {
+        (None, _) => return Ok(text),
+        (Some(_), Some(is_on)) => is_on,
+        (Some(true), None) if !is_flag => return Err(name.to_owned()),
+        (Some(_), None) => safe_value::of_entry(copy),
+    };
+    Ok(switch::set(Type::Entry, copy, is_on, Layout::default()))
 }
 
 /// Gives each present item the copied namesake that has most of its values. It returns each copy, in their order.

@@ -34,15 +34,16 @@ pub(crate) fn compare(
         let unpaired = to.objects().iter().filter(|object| !paired.contains(&object.id));
         pairs.extend(unpaired.map(|object| [None, Some(object.id.clone())]));
     } else {
-        let copied = rules::copy(from, published, &named)
-            .map_err(|refused| QuestionError::Invalid(refused.to_string()))?;
+        let invalid = |refused: rules::Refused| QuestionError::Invalid(refused.to_string());
+        let copied = rules::copy(from, published, &named).map_err(invalid)?;
         response.differing = copied.differing.iter().map(ToString::to_string).collect();
         for (id, text) in copied.changes {
             // A segment that is off would turn "not in this segment" on for all users.
             let is_segment = copied.brought.contains(&id)
                 || rules::brief(from, &id).is_some_and(|it| it.kind == Kind::Segment);
             let stops = !active && !is_segment && published.get(&id).is_none();
-            let text = if active { text } else { rules::with_booleans_of(published, &id, text) };
+            let text =
+                if active { text } else { rules::with_booleans_of(published, &id, text).map_err(invalid)? };
             let mut copy = Edit::default();
             copy.id = id.to_string();
             copy.content = Some(edit::Content::Text(if stops { objects::stopped(&id, text) } else { text }));

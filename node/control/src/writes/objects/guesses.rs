@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Id, SafeValue, Stop};
+use meridian_flags::objects::{Change, Id, SafeValue, Stop};
+use meridian_flags::pins::{held, stop_of};
+use meridian_flags::retreat::known_safe_value;
+use meridian_model::queue::ObjectChange;
 use meridian_model::{Shown, Version};
 use meridian_proto::documents::SAFE_VALUE;
 
 use super::Derived;
-use super::stops::MAX_WARNINGS;
+use super::stops::{MAX_WARNINGS, force};
 use crate::writes::attempt::Attempt;
 use crate::writes::error::stop_command;
 
@@ -48,7 +51,38 @@ pub(super) async fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Fi
         );
         warnings.push(Finding::warning(rule::STOP_GUESSED, text).at(Shown(id)));
     }
+    let plain = derived.ids.iter().zip(&derived.changes).filter(|(_, it)| **it == ObjectChange::Stop(None));
+    warnings.extend(plain.take(MAX_WARNINGS).filter_map(|(id, _)| of_staged_value(attempt, derived, id)));
     warnings
+}
+
+/// For a stop that takes the value of a staged one to all regions. That value may be the cure, or a launch.
+fn of_staged_value(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Option<Finding> {
+    let settled = derived.draft.settled.as_ref()?;
+    let pins = attempt.pins().all();
+    let pin = stop_of(&pins, id).filter(|_| known_safe_value(&settled.old, id).is_none())?;
+    let staged = held(&settled.new, pin)?;
+    let other = match force(id, None, &[&*settled.old], &pins) {
+        Ok(Change::Force(other)) if other.value.json == staged.value.json => return None,
+        Ok(Change::Force(other)) => word_for(derived, id, &other.value),
+        Ok(_) | Err(_) => None,
+    };
+    let text = format!(
+        "all regions get {}, which has not passed its stages, because the flag has no valid {SAFE_VALUE} and {pin}; {} gives \
+         another value",
+        Shown(&staged.value.json),
+        stop_command(&attempt.write.at, id, other.as_deref())
+    );
+    Some(Finding::warning(rule::STOP_GUESSED, text).at(Shown(id)))
+}
+
+/// The variant or the JSON with which `--value` gives this value.
+fn word_for(derived: &Derived, id: &Id, value: &SafeValue) -> Option<String> {
+    let gives_it = |word: &String| {
+        let stop = Stop::new(&derived.draft.newest.new, id, Some(word));
+        stop.ok().flatten().is_some_and(|stop| stop.value.json == value.json)
+    };
+    value.variant.iter().chain([&value.json]).find(|word| gives_it(word)).cloned()
 }
 
 /// `None` if the last changes have left the value alone, or if the flag cannot give the earlier one any more.
@@ -67,12 +101,7 @@ async fn earlier(attempt: &Attempt<'_>, derived: &Derived, id: &Id, guess: &Safe
         if value.json == guess.json {
             continue;
         }
-        let gives_it = |word: &String| {
-            let stop = Stop::new(&derived.draft.newest.new, id, Some(word));
-            stop.ok().flatten().is_some_and(|stop| stop.value.json == value.json)
-        };
-        let word = value.variant.iter().chain([&value.json]).find(|word| gives_it(word))?.clone();
-        return Some(Earlier { changed_in: release.version, word });
+        return Some(Earlier { changed_in: release.version, word: word_for(derived, id, &value)? });
     }
     None
 }

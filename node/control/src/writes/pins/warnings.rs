@@ -2,7 +2,7 @@
 
 use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::Id;
-use meridian_flags::pins::{Effect, PinHit};
+use meridian_flags::pins::{Effect, OtherItem, PinHit};
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin, names};
@@ -105,6 +105,23 @@ pub(super) fn no_flag(at: &EnvironmentRef, pin: &Pin) -> Finding {
         as_argument(&pin.id)
     );
     Finding::warning(rule::STOP_NO_FLAG, text).at(Shown(&pin.id))
+}
+
+pub(super) fn other_item(at: &EnvironmentRef, OtherItem { pin, moved_to }: &OtherItem) -> Finding {
+    let id = as_argument(&pin.id);
+    let text = match moved_to {
+        Some(moved_to) => format!(
+            "the stop stays at this path, but its item seems to be {} now: {pin}; to move the stop, run {} and \
+             `meridian flag resume {at} {id}`",
+            Shown(moved_to),
+            stop_command(at, moved_to, pin.stop.as_ref().map(|stop| &*stop.shown))
+        ),
+        None => format!(
+            "the stop applies again, to the item that has this path now: {pin}; check that item with \
+             `meridian flag get {at} {id}`"
+        ),
+    };
+    Finding::warning(rule::STOP_OTHER_ITEM, text).at(Shown(&pin.id))
 }
 
 pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_model::Version;
 use meridian_model::facts::Origin;
-use meridian_model::pin::{Numbered, Pin, PinMode};
+use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
 use meridian_model::published::Since;
 use meridian_model::queue::Intent;
 
@@ -18,11 +18,15 @@ use crate::pins::*;
 pub(super) struct Environment {
     pub(super) releases: Vec<Arc<Index>>,
     pub(super) pins: Vec<Numbered>,
+    /// The last write has warned that a stop may have another item.
+    pub(super) has_warned: bool,
+    /// Edits and rollbacks leave pins, as they do beside git.
+    pub(super) has_source: bool,
 }
 
 impl Environment {
     pub(super) fn new(first: &Arc<Index>) -> Self {
-        Self { releases: vec![first.clone()], pins: Vec::new() }
+        Self { releases: vec![first.clone()], pins: Vec::new(), has_warned: false, has_source: false }
     }
 
     pub(super) fn version(&self) -> Version {
@@ -59,6 +63,12 @@ impl Environment {
         self.replace(Origin::Rollback, self.releases[version as usize - 1].clone(), version)
     }
 
+    /// Takes the last release back, as if it were in its stages.
+    pub(super) fn abort(&mut self) -> Option<()> {
+        let settled = self.version() - 1;
+        self.replace(Origin::Abort, self.releases[settled as usize - 1].clone(), settled)
+    }
+
     pub(super) fn change(&mut self, id: &Id, change: Change, has_read: bool) -> Option<()> {
         let intent = match change {
             Change::Force(_) => Intent::Stop,
@@ -80,24 +90,28 @@ impl Environment {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         let Layered { new, published, .. } = layer.edit(&[(id.clone(), change)], options).ok()?;
         let write = Write::Objects { steps: &[Step { old: self.served(), new: &new }], named: &named };
-        let ruling = judge(&writer(Origin::Objects, "ann", PinMode::Default), &self.pins, write);
+        let mut writer = writer(Origin::Objects, "ann", PinMode::Default);
+        writer.pinning.source = self.has_source.then_some(Origin::Apply);
+        let ruling = judge(&writer, &self.pins, write);
         self.commit(new, Ruling { published: Vec::from_iter(published), ..ruling })
     }
 
-    fn replace(&mut self, origin: Origin, sent: Arc<Index>, restores: Version) -> Option<()> {
-        if self.pins.is_empty() {
+    pub(super) fn replace(&mut self, origin: Origin, sent: Arc<Index>, restores: Version) -> Option<()> {
+        if self.pins.is_empty() && !self.has_source {
             return self.commit(sent, Ruling::default());
         }
+        let oldest_served = if origin == Origin::Abort { restores } else { self.version() };
         let write = WholeWrite {
-            served: std::slice::from_ref(self.served()),
+            served: &self.releases[oldest_served as usize - 1..],
             sent: Some(sent.clone()),
             restores,
-            makes: None,
+            makes: (self.has_source && origin == Origin::Rollback).then_some(Cause::TakenBack),
             maker: &maker(origin, false),
             keeps_from: None,
             replaces: false,
         };
-        let ruling = judge(&writer(origin, "ann", PinMode::Default), &self.pins, Write::Document(write));
+        let principal = if self.has_source { "pipeline" } else { "ann" };
+        let ruling = judge(&writer(origin, principal, PinMode::Default), &self.pins, Write::Document(write));
         self.commit(ruling.kept.clone().unwrap_or(sent), ruling)
     }
 
@@ -105,6 +119,7 @@ impl Environment {
         if ruling.hits.iter().any(|hit| hit.effect == Effect::Stops) {
             return None;
         }
+        self.has_warned = !ruling.other_items.is_empty();
         self.releases.push(document);
         let version = self.version();
         self.pins.retain(|(number, _)| {
@@ -112,7 +127,7 @@ impl Environment {
         });
         self.pins.extend(ruling.new.pins.into_iter().map(|pin| (version, Arc::new(Pin { version, ..pin }))));
         for (id, published) in ruling.published {
-            for (_, pin) in self.pins.iter_mut().filter(|(_, pin)| pin.id == id) {
+            for (_, pin) in self.pins.iter_mut().filter(|(_, pin)| pin.id == id && pin.stop.is_some()) {
                 Arc::make_mut(pin).stop.as_mut().unwrap().timeline.0.push(Since { version, published });
             }
         }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::documents::{choose, document};
 use super::environment::Environment;
-use super::law::text;
+use super::law::{BUG, text};
 use super::*;
 use crate::objects::{Change, Id, SAFE_VALUE, edit};
 use crate::retreat::Compass;
@@ -57,6 +57,13 @@ fn publish_may_lack_a_stopped_path_but_not_displace_it() {
 
 #[test]
 fn stop_stays_with_its_item_while_names_and_labels_move() {
+    assert_eq!(move_items(), Ok(()));
+    BUG.set("stop-moves-in-silence");
+    assert!(move_items().is_err());
+}
+
+/// Only a rollback and the return of a path may give a stop another item, and they warn.
+fn move_items() -> Result<(), String> {
     // Only the test reads the member `is`.
     let items = [
         r#"{"is":[#],"name":"a","share":<10|50>,"enabled":<true|false>}"#,
@@ -73,16 +80,35 @@ fn stop_stays_with_its_item_while_names_and_labels_move() {
         for path in ["a", "1", "a@10", "a@x", "a@os1"] {
             let id = Id::from(format!("entry/l.{path}"));
             let item = |document: &Index| Some(json(document.source(document.get(&id)?))["is"].take());
-            let mut environment = Environment::new(&first);
-            let written = environment.stop(&id, None).and_then(|()| match random.bool() {
-                true => environment.publish(&next),
-                false => environment.change(&"entry/l".into(), Change::Put(lists[1].clone().into()), false),
-            });
+            let mut environment = Environment::new(&next);
+            environment.publish(&first).unwrap();
+            if environment.stop(&id, None).is_none() {
+                continue;
+            }
+            let returns = random.u8(..4) == 0;
+            if returns {
+                environment.publish(&Arc::new(index(r#"{"l":[]}"#))).unwrap();
+            }
+            let list = Id::from("entry/l");
+            let (written, goes_back) = match random.u8(..6) {
+                0 | 1 => (environment.publish(&next), false),
+                2 | 3 => (environment.change(&list, Change::Put(lists[1].clone().into()), false), false),
+                4 => (environment.roll_back(1), true),
+                _ => (environment.change(&list, Change::AsIn(next.clone()), false), true),
+            };
             accepted += usize::from(written.is_some());
-            assert_eq!(item(environment.served()), item(&first), "{id} in {lists:?}");
+            let now = item(environment.served());
+            let is_right = match returns || goes_back {
+                true => now.is_none() || now == item(&first) || environment.has_warned,
+                false => now == item(&first) && !environment.has_warned,
+            };
+            if !is_right {
+                return Err(format!("{id} in {lists:?}"));
+            }
         }
     }
     assert!(accepted > 100, "{accepted}");
+    Ok(())
 }
 
 #[test]
@@ -108,7 +134,7 @@ fn copy_switches_nothing_on_and_invents_no_member() {
         for flag in from.objects().iter().flat_map(|entry| from.nested_in(&entry.id).chain([entry])) {
             let copied = rules::copy(&from, &to, std::slice::from_ref(&flag.id)).unwrap_or_default();
             for (id, copy) in copied.changes {
-                let put = Change::Put(rules::with_booleans_of(&to, &id, copy));
+                let Ok(put) = rules::with_booleans_of(&to, &id, copy).map(Change::Put) else { continue };
                 let new = to.edited(edit(&to, &[(id, put)]).unwrap()).unwrap();
                 let story = format!("{} from {} to {} gives {}", flag.id, text(&from), text(&to), text(&new));
                 assert!(new.objects().iter().all(|entry| !entry.id.contains('.')), "{story}");
@@ -119,6 +145,42 @@ fn copy_switches_nothing_on_and_invents_no_member() {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn copy_into_an_entry_invents_no_false() {
+    let mut random = Rng::with_seed(1);
+    let mut accepted = 0;
+    for _ in 0..300 {
+        let [from, to] =
+            [(); 2].map(|()| index(&document(Format::Json, &mut random).replace("false", "true")));
+        for entry in
+            from.objects().iter().filter(|entry| entry.enabled.is_none() || to.get(&entry.id).is_some())
+        {
+            let Ok(copy) = rules::with_booleans_of(&to, &entry.id, from.text(entry).into()) else { continue };
+            accepted += 1;
+            assert!(!str::from_utf8(&copy).unwrap().contains("false"), "{copy:?} into {}", text(&to));
+        }
+    }
+    assert!(accepted > 50, "{accepted}");
+}
+
+#[test]
+fn copy_takes_a_new_true_only_where_it_knows_the_flag() {
+    let to = index(r#"{"db":{"port":1}}"#);
+    for (id, source, expected) in [
+        ("entry/db", r#"{"tls":true}"#, "lacks the switch or setting tls in entry/db"),
+        ("entry/db", r#"{"tls":{"enabled":true}}"#, "lacks the switch or setting tls in entry/db"),
+        ("entry/db", r#"{"tls":false}"#, r#"{"tls":false}"#),
+        ("entry/db", r#"{"a":{"enabled":true,"meridianSafeValue":false}}"#, r#""enabled":false"#),
+        ("entry/new", r#"{"enabled":true,"tls":true}"#, r#"{"enabled":false,"tls":true}"#),
+    ] {
+        let said = match rules::with_booleans_of(&to, id, source.into()) {
+            Ok(copy) => str::from_utf8(&copy).unwrap().to_owned(),
+            Err(refused) => refused.to_string(),
+        };
+        assert!(said.contains(expected), "{said}");
     }
 }
 

@@ -38,6 +38,7 @@ apply() {
         check_machines
         replace_secrets
         regain_leader
+        check_succession
     fi
     identify_nodes
     # Before the members change, because the old and the new nodes must admit each other.

@@ -7,6 +7,7 @@
 #   package-hash    of the installed package
 #   generation      secrets_generation of the node's secrets
 #   replacing       the hashes of the former secrets, while an apply replaces them
+#   replaced        the hashes of all secrets that the cluster has given up
 #   drained         the nodes that an apply has drained
 #   unproven        the routes by which the node has yet to answer after its restart
 set -euo pipefail
@@ -44,7 +45,7 @@ inspect() {
     fi
     echo
     for name in cluster node initialized; do echo "fact $name $(identity "$name")"; done
-    for name in replacing drained unproven; do echo "fact $name $(noted "$name")"; done
+    for name in replacing replaced drained unproven; do echo "fact $name $(noted "$name")"; done
     echo "fact generation $(noted generation 1)"
     echo "fact package $(noted package-hash)"
     echo "fact running $(! is_running || noted fingerprint unknown)"
@@ -83,7 +84,7 @@ is_unused() { [ -z "$(ls --almost-all --ignore lost+found "$1" 2>/dev/null)" ]; 
 place() {
     local file files=()
     mkdir -p "$etc"
-    for file in ca.pem peer-key.pem peer.pem public-key.pem public.pem node.toml generation; do
+    for file in ca.pem peer-key.pem peer.pem public-key.pem public.pem node.toml generation replaced; do
         [ -e "$staged/$file" ] || continue
         install --owner meridian --mode 600 "$staged/$file" "$etc/$file.new"
         files+=("$etc/$file")

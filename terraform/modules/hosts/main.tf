@@ -73,7 +73,7 @@ locals {
   secret_hashes = { for name in local.secret_files :
     name => try(sha256(replace(file("${local.secrets_directory}/${name}"), "/\\s/", "")), "missing")
   }
-  how_to_get_secrets = "Copy the cluster's ${join(", ", local.secret_files)} from your secret store into that directory. If they are lost or have leaked, raise secrets_generation, as \"Replace the secrets\" in docs/operations/hosts.md says."
+  how_to_get_secrets = "Copy the cluster's ${join(", ", local.secret_files)} from your secret store into that directory, as ASCII without a byte order mark. If they are lost or have leaked, raise secrets_generation, as \"Replace the secrets\" in docs/operations/hosts.md says."
 }
 
 # The resources form a chain. The first one that runs apply.sh does all the work, and the script returns at once for the others.

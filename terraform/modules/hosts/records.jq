@@ -3,8 +3,11 @@
 def stored($name): .[] | select(.name == $name).instances[].attributes;
 def has_finished: [stored("secrets")] != [];
 
+def finished_intents: stored("applied").input.value as $id | stored("change") | select(.id == $id).triggers_replace.value;
+
 def records:
-    (stored("intent") | select(.id != $ENV.INTENT_ID).input.value),
+    ([finished_intents] as $finished
+        | stored("intent") | select(.id != $ENV.INTENT_ID) | .input.value + {is_finished: (.id | IN($finished[]))}),
     (select(has_finished | not) | stored("cluster").triggers_replace.value | objects | select(.package_sha256)
         | {cluster_id: .configuration.cluster_id, addresses: [.machines[].address], is_legacy: true});
 

@@ -94,6 +94,8 @@ try_removal() {
 # Drains a node, unless the operator has done so. A machine notes the drain first, so that any later run can end it.
 drain() {
     local id=$1 keeper=$2
+    # The only voter cannot give up the lead.
+    ! shows "[.nodes[] | select(.role == \"voter\").id] == [$id]" || return 0
     if shows "node($id).service == \"serving\""; then
         facts[$keeper drained]+=" $id"
         on "$keeper" "note drained ${facts[$keeper drained]}"

@@ -9,6 +9,8 @@ highest_id() { printf '%s\n' 0 "${ids[@]}" "$@" | sort -n | tail -n 1; }
 found_cluster() {
     local address voters founders=''
     step "make the secrets"
+    # Tells a repeated first apply that these secrets are its own.
+    touch .founding
     make_secrets
     use_secrets
     visited=("${declared[@]}")
@@ -39,8 +41,10 @@ identify_nodes() {
         member=$(seen "node($id) | \"a \(.role) in \(.region) at \(address)\"")
         [ -z "$member" ] ||
             fail "$address has node $id, which is $member. A node keeps its region and its address, so declare it as before." \
-                "To rename a region, replace its machines with new ones under the new name"
-        is_used "$id" || fail "$address has node $id of another cluster with this name and these secrets: correct the address"
+                "To rename a region, replace its machines with new ones under the new name." \
+                "If this machine is a clone, stop the service meridian there, and move the contents of /var/lib/meridian away"
+        is_used "$id" ||
+            fail "$address and $informant have two clusters with this name. Stop a copy from a rehearsal, and declare only the machines of the live one"
     done
 }
 

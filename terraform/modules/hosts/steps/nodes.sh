@@ -40,6 +40,7 @@ write_service_files() {
     plain_text <"${ENVIRONMENT_FILE:-/dev/null}" >.run/variables
     echo "$package_sha256" >.run/package-hash
     echo "$generation" >.run/generation
+    : >.run/replaced
 }
 
 # The fingerprint of the package and the settings, with the configuration from the standard input.
@@ -63,7 +64,7 @@ send_node() {
     local files=("node-${ids[$1]}/node.toml")
     if is_trusted "$1"; then
         issue_certificates "$1" || return
-        files+=("node-${ids[$1]}"/{ca,peer-key,peer,public-key,public}.pem .run/generation)
+        files+=("node-${ids[$1]}"/{ca,peer-key,peer,public-key,public}.pem .run/{generation,replaced})
     fi
     send "$@" "${files[@]}"
 }

@@ -39,15 +39,15 @@ issue_certificates() {
         --node "${ids[$1]}=$1,$(wanted '["localhost", "127.0.0.1"] + .public_names | join(",")')" >/dev/null
 }
 
-authority_hash() { tr -d '[:space:]' <"$1" | digest; }
+secret_hash() { tr -d '[:space:]' <"$1" | digest; }
 
 # Prints the hashes of a machine's authority and tokens. During a replacement, they are those from before it.
 secrets_of() {
     [ -z "${facts[$1 replacing]}" ] || { echo "${facts[$1 replacing]}" && return; }
-    { authority_hash ".run/at/$1/ca.pem" && grep -oE '[0-9a-f]{64}' ".run/at/$1/node.toml"; } | paste -sd . || true
+    { secret_hash ".run/at/$1/ca.pem" && grep -oE '[0-9a-f]{64}' ".run/at/$1/node.toml"; } | paste -sd . || true
 }
 
-has_our_secrets() { has_secrets && use_secrets && [[ $(secrets_of "$1") = "$(authority_hash ca.pem)".*"$token_hash"* ]]; }
+has_our_secrets() { has_secrets && use_secrets && [[ $(secrets_of "$1") = "$(secret_hash ca.pem)".*"$token_hash"* ]]; }
 
 check_secrets() {
     local address witnesses=() others=() kept=() is_raised=true
@@ -73,6 +73,7 @@ check_secrets() {
             fail "secrets_generation is raised, but $DIRECTORY has the secrets that ${witnesses[0]} had before: move away those that you replace"
         [ ${#witnesses[@]} -gt ${#others[@]} ] ||
             fail "The cluster may need ${others[*]}, which are not declared: name them in former_addresses, so that they get the new secrets"
+        refuse_replaced_secrets "${witnesses[@]}"
         make_secrets
     fi
 
@@ -91,6 +92,30 @@ check_secrets() {
             fail "$address has the secrets of $DIRECTORY as secrets_generation = ${facts[$address generation]}: move the cluster with that value first"
     fi
     use_secrets
+    replaced_secrets | sort -u | paste -sd . >.run/replaced
+}
+
+# An old copy of the directory may hold a secret that has leaked.
+refuse_replaced_secrets() {
+    local address name
+    for address; do
+        for name in ca.pem operator-token; do
+            [[ ! -s $name || ${facts[$address replaced]} != *"$(secret_hash "$name")"* ]] ||
+                fail "$address has given up $DIRECTORY/$name before, so it may have leaked." \
+                    "Copy the present one from your secret store, or move it away to get a new one"
+        done
+    done
+}
+
+# Prints the hashes that the machines have or have had, and that this apply does not give them.
+replaced_secrets() {
+    local address hash valid
+    valid="$(secret_hash ca.pem) $token_hash $WANTED"
+    for address in $(holders "${visited[@]}"); do
+        for hash in $(tr . ' ' <<<"${facts[$address replaced]} $(secrets_of "$address")"); do
+            [[ $valid = *"$hash"* ]] || echo "$hash"
+        done
+    done
 }
 
 # Needs only SSH, because the former secrets may be lost. Each round ends on all nodes before the next begins, so they keep their trust.
@@ -115,7 +140,7 @@ replace_secrets() {
     for address in "${nodes[@]}"; do
         step "$address: restart with only the new secrets"
         write_interim "$address" '(. // $final) | .auth.operator_token_sha256 = $final.auth.operator_token_sha256'
-        send "$address" refresh ca.pem "node-${ids[$address]}/node.toml"
+        send "$address" refresh ca.pem .run/replaced "node-${ids[$address]}/node.toml"
         [ -n "${running[$address]}" ] || continue
         on "$address" resume
         within "$TIMEOUT_S" ask "$address" || fail "$(<.run/error)"

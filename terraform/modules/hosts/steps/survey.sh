@@ -36,7 +36,7 @@ inspect() {
     # The login shell may have printed lines of its own.
     while read -r mark name value; do
         [ "$mark" = fact ] || continue
-        [[ "$name $value" =~ ^((node|generation|drained|unproven)\ [0-9\ ]*|(cluster|initialized|running|package|replacing|ca|file)\ [[:alnum:]+/=_.-]*)$ ]] ||
+        [[ "$name $value" =~ ^((node|generation|drained|unproven)\ [0-9\ ]*|(cluster|initialized|running|package|replacing|replaced|ca|file)\ [[:alnum:]+/=_.-]*)$ ]] ||
             { echo "$address reports an invalid $name: check its files in /etc/meridian" >&2 && return 1; }
         facts[$address $name]=$value
     done <<<"$report"
@@ -126,6 +126,10 @@ check_founding() {
             "$how_to_find. If all disks are lost, follow \"Lost disks\" in docs/operations/hosts.md"
     [ ! -e endpoints ] || fail "$DIRECTORY belongs to the cluster at $(<endpoints). $how_to_find. For a new cluster, name another directory"
     [ "$FORMER_ADDRESSES" != '[]' ] || return 0
+    # A lost state or a renamed module leaves no other sign of the cluster.
+    [[ ! -s operator-token || -e .founding ]] ||
+        fail "$DIRECTORY has the secrets of a cluster that the state does not know. $how_to_find. For a new cluster, name another directory." \
+            "If no cluster has used these secrets, set former_addresses = []"
     [ "$state" = read ] ||
         fail "\`state pull\` does not give the state, which may name an earlier cluster. $how_to_find. If there is none, set former_addresses = []"
     # A cluster forms only with all its founders, so one of them without data shows that an earlier attempt has failed.
@@ -135,3 +139,30 @@ check_founding() {
     done
     ! $is_doubtful || fail "An earlier apply may have founded a cluster on ${tried[*]}. $how_to_find. If it has not, set former_addresses = []"
 }
+
+# A rehearsal or a copied directory makes a second cluster with the same name and secrets. Terraform must not give up the first for it.
+# Only the last finished apply counts, because a refused one may have named the second cluster.
+check_succession() {
+    local address members
+    [ "$FORMER_ADDRESSES" != '[]' ] || return 0
+    step "make sure that no cluster is left behind"
+    read_state
+    [ "$state" = read ] || return 0
+    mapfile -t members < <(seen '.nodes[] | address')
+    for address in $(jq --raw-output '.[] | select(.is_finished).addresses[]' .run/records); do
+        is_among "$address" "${declared[@]}" "${members[@]}" || has_left "$address" "${members[@]}" ||
+            fail "$address has the cluster of the last apply, and $informant has another one with this name: correct the addresses." \
+                "To give up the cluster on $address with its data, set former_addresses = []"
+    done
+}
+
+# has_left ADDRESS MEMBER...: whether the machine is lost, is empty, or has a removed node. The subshell keeps it out of later steps.
+has_left() (
+    visit_undeclared "$1"
+    [[ ${facts[$1 cluster]:-} = "$cluster_id" && -n $(holders "$1") ]] || return 0
+    if shows "any(.nodes[]; .id == ${ids[$1]})" || ! is_used "${ids[$1]}"; then return 1; fi
+    # A restored copy counts all nodes of the original as removed.
+    [ -z "${running[$1]}" ] || within "$election_s" has_no_other_leader "$@"
+)
+
+has_no_other_leader() { ! ask "$1" || [ -z "$(leader_address)" ] || is_among "$(leader_address)" "${@:2}"; }

@@ -10,16 +10,17 @@ import json
 import os
 import shutil
 import sys
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from random import Random
 from typing import Any
 
 from story import BUGS, Bug, Step, Story, draw
-from world import CLIENT, Outcome, World, run
+from world import CLIENT, Outcome, World, inputs, run
 
 SECRETS = ["ca.pem", "ca-key.pem", "operator-token"]
 FORCE = "-replace=module.cluster.terraform_data.cluster"
+TWIN = "10.0.1.3"
 WRONG_LISTS = {
     "operator locked out": {"grpc": {"allow": [CLIENT]}},
     "peers locked out": {"peer": {"deny": ["10.0.0.0/8"]}},
@@ -67,6 +68,7 @@ class Life:
         self.store = world.work / "store"
         self.foreign = world.work / "foreign"
         self.copies: list[Path] = []
+        self.replaced: list[dict[str, str]] = []
         self.projects: set[str] = set()
         self.servers: set[str] = set()
         self.addresses: dict[str, str] = {}
@@ -127,6 +129,12 @@ class Life:
         if self.drained:
             require(self.meridian("undrain", "--region", self.drained), "the drain does not end")
             self.drained = None
+        if step.slip == "replaced secrets" and self.replaced:
+            self.offer_replaced_secrets()
+        elif step.slip == "renamed module":
+            self.rename_module()
+        elif step.slip == "twin":
+            self.declare_twin()
 
     def suffer(self, fault: str | None) -> None:
         name = self.random.choice(sorted(self.addresses))
@@ -202,11 +210,51 @@ class Life:
 
     def replace_secrets(self, declared: Declared, step: Step) -> Outcome:
         copy_secrets(self.store, self.foreign)
-        for name in self.random.choice([SECRETS, SECRETS[:2], SECRETS[2:]]):
+        names = self.random.choice([SECRETS, SECRETS[:2], SECRETS[2:]])
+        self.replaced.append({name: (self.store / name).read_text() for name in names})
+        for name in names:
             (self.world.directory / name).unlink()
         outcome = self.apply(declared, stop=step.signal, patience=step.patience)
         copy_secrets(self.world.directory, self.store)
         return outcome
+
+    def offer_replaced_secrets(self) -> None:
+        for name, text in self.random.choice(self.replaced).items():
+            (self.world.directory / name).write_text(text)
+        outcome = self.apply(replace(self.good, generation=self.good.generation + 1))
+        require(not outcome.passed and "has given up" in outcome.text, "the cluster takes replaced secrets again")
+        self.apply_after_refusal()
+
+    def rename_module(self) -> None:
+        """Without a `moved` block and with new machines, so that only the secrets point to the cluster."""
+        copy_secrets(self.store, self.world.directory)
+        self.change(self.good, "image")
+        self.world.rename_module("cluster", "renamed")
+        outcome = self.apply(self.good)
+        require(not outcome.passed and "the state does not know" in outcome.text, "a renamed module founds an empty cluster")
+        self.world.rename_module("renamed", "cluster")
+        with inputs(f"former_addresses = {json.dumps(list(self.addresses.values()))}"):
+            self.apply_after_refusal()
+
+    def declare_twin(self) -> None:
+        """Names the machine of a second cluster with the same name and secrets."""
+        world = self.world
+        layout = ["allow_regional_loss = true", f'regions = {{ a = {{ voters = ["{TWIN}"] }} }}']
+        with inputs(*layout, "former_addresses = []"):
+            twin = shutil.copytree(world.root, world.work / f"twin-{next(self.serials)}")
+        (twin / "terraform.tfstate").unlink()
+        copy_secrets(self.store, twin / "cluster")
+        require(world.terraform(f"-chdir={twin}", "apply", "-auto-approve").passed, "the twin is not founded")
+        with inputs(*layout):
+            outcome = self.apply(self.good)
+        require(not outcome.passed and "cluster of the last apply" in outcome.text, "the state goes over to a twin")
+        self.apply_after_refusal()
+        world.install_again(TWIN)
+
+    def apply_after_refusal(self) -> None:
+        copy_secrets(self.store, self.world.directory)
+        require(self.apply(self.good).passed, "a good configuration fails after a refusal")
+        self.check_cluster()
 
     def apply(self, declared: Declared, *options: str, stop: str | None = None, patience: int = 0) -> Outcome:
         Path("declared.json").write_text(json.dumps(asdict(declared)))

@@ -8,6 +8,7 @@ STEPS = 6
 CHANGES = ["image", "names", "learner", "certificate", "voters", "setting", "restriction", "package", "secrets"]
 MISTAKES = ["broken package", "operator locked out", "peers locked out", "tunnel locked out"]
 FAULTS = ["lost machine", "lost machine", "lost disk", "stopped nodes", "edited file", "drained region"]
+SLIPS = ["replaced secrets", "replaced secrets", "renamed module", "twin"]
 DIRECTORIES = ["kept", "only secrets", "only secrets", "missing", "old", "foreign"]
 
 
@@ -23,6 +24,8 @@ class Step:
     patience: int
     # After a failed apply, the operator applies the last good configuration, and not the same one.
     reverts: bool
+    # A further apply after the step, which the module has to refuse.
+    slip: str | None
 
 
 @dataclass(frozen=True)
@@ -54,6 +57,7 @@ def draw(seed: int) -> Story:
             signal=sometimes(0.45, ["SIGINT", "SIGKILL"]),
             patience=random.randint(1, 12 if {"image", "names"} & set(changes) else 6),
             reverts=not has_secrets and random.random() < 0.6,
+            slip=sometimes(0.3, SLIPS),
         )
 
     return Story(
@@ -84,6 +88,12 @@ def is_plain_replacement(story: Story, step: Step) -> bool:
     return step.fault == "lost machine" and step.changes == ["setting"] and not (step.mistake or step.signal or story.legacy)
 
 
+def is_plain_slip(slip: str, change: str) -> Callable[[Story, Step], bool]:
+    return lambda story, step: (
+        step.slip == slip and step.changes == [change] and not (step.fault or step.mistake or step.signal or story.legacy)
+    )
+
+
 BUGS = {
     "empty-machines-count-as-new": Bug(
         "apply.sh",
@@ -98,5 +108,26 @@ BUGS = {
         "refresh_nodes() { return 0",
         lambda story, step: is_plain_replacement(story, step) and story.is_restricted,
         "a good configuration fails",
+    ),
+    "replaced-secrets-return": Bug(
+        "steps/secrets.sh",
+        "refuse_replaced_secrets() {",
+        "refuse_replaced_secrets() { return 0",
+        is_plain_slip("replaced secrets", "secrets"),
+        "takes replaced secrets",
+    ),
+    "used-secrets-found-a-cluster": Bug(
+        "steps/survey.sh",
+        "-e .founding",
+        "-e .",
+        lambda story, step: is_plain_slip("renamed module", "certificate")(story, step) and not story.is_rack,
+        "destroyed a member",
+    ),
+    "a-twin-counts-as-the-cluster": Bug(
+        "steps/survey.sh",
+        "check_succession() {",
+        "check_succession() { return 0",
+        is_plain_slip("twin", "certificate"),
+        "goes over to a twin",
     ),
 }

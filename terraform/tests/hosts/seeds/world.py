@@ -9,6 +9,8 @@ import shutil
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,6 +24,15 @@ CHANGING_STEP = re.compile(r"\(local-exec\): .*(install the package|add node|dra
 
 def run(*command: str | Path) -> str:
     return subprocess.run(command, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True).stdout
+
+
+@contextmanager
+def inputs(*lines: str) -> Iterator[None]:
+    """Gives the module further inputs for a while."""
+    file = Path("temporary_override.tf")
+    file.write_text("\n".join(['module "cluster" {', *lines, "}\n"]))
+    yield
+    file.unlink()
 
 
 @dataclass
@@ -78,6 +89,11 @@ class World:
         os.environ["BOOTS_SLOWLY"] = "1"
         if has_bastion:
             run("ip", "address", "flush", "dev", "wan")
+
+    def rename_module(self, old: str, new: str) -> None:
+        for file in self.root.glob("*.tf"):
+            file.write_text(file.read_text().replace(f'module "{old}"', f'module "{new}"'))
+        run(self.tool, "init")
 
     def on(self, address: str, command: str) -> str:
         return run("ssh", address, command)

@@ -194,6 +194,25 @@ fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
 }
 
 #[test]
+fn stop_outlasts_the_abort_of_a_rollout_that_changes_its_targets() {
+    let added = json!({"gate/cart": {"targetAppIDs": ["web", "api"]}});
+    let moved = json!({"feature/cart": {"project": "api"}});
+    for (project, format, document, patch, loses_target) in [
+        ("stop-added-target", "statsig", launched(&["cart", "other"]), added, false),
+        ("stop-moved-target", "unleash", unleash("release"), moved, true),
+    ] {
+        let staged = Fixture::staged(project, format, &document.to_string());
+        staged.write("patch", &patch);
+        staged.run("flag set ENV DIR/patch --merge").ok();
+        let said = staged.run(STOP).ok();
+        assert_eq!(said.contains("keys of target api lose the flag"), loses_target, "{said}");
+        staged.run("rollout abort ENV --reason wrong").ok();
+        assert!(publish(&staged, format, &document).contains("pin/kept"), "{project}");
+        assert_eq!(gets(&staged, "DE"), false, "{project}");
+    }
+}
+
+#[test]
 fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
     let file = "stop-git/live.json";
     let staged = Fixture::staged("stop-git", "json", &Team::document(10, 1).to_string());

@@ -43,6 +43,8 @@ impl Client {
 
     /// Like [`Client::new`], for a token that expires. When a node denies the token, the client calls `renew`. If that
     /// gives another token, the call or the stream goes on with it. The time in `renew` can exceed a call's deadline.
+    ///
+    /// If a new key has other targets, a watch or a subscription gets their objects only with the next version.
     pub fn renewing<F>(options: Options, renew: impl Fn() -> F + Send + Sync + 'static) -> Result<Self, Error>
     where
         F: Future<Output = Result<Secret, Error>> + Send + 'static,

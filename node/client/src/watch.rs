@@ -83,6 +83,10 @@ pub struct Watch {
     is_patched: bool,
     /// The document of `since_version`, as the base for a patch.
     document: Option<Bytes>,
+    /// Whether the held version comes again if a node has another document for it.
+    is_keeping: bool,
+    /// The digest of `since_version`, if it is known and the watch keeps a file.
+    digest: Option<String>,
     /// Doubles after each timeout, so that a config eventually arrives from a slow node, or through a proxy that buffers it.
     first_message_timeout: Duration,
     progress: Progress,
@@ -141,6 +145,8 @@ impl Watch {
             message,
             is_patched: false,
             document: None,
+            is_keeping: false,
+            digest: None,
             progress: Progress::default(),
             held_revision,
             client_id: fastrand::u64(1..),
@@ -181,9 +187,12 @@ impl Watch {
     }
 
     /// Lets the nodes take this watch for the successor of an earlier one that kept the same file. The path is absolute.
+    ///
+    /// Such a watch repeats its version if a renewed key has other targets, and so gets another document.
     #[doc(hidden)]
     pub fn keeping(mut self, file: &Path) -> Self {
         self.name = file.parent().and_then(|directory| name::of_keeper(directory, file.file_name()?));
+        self.is_keeping = true;
         self
     }
 
@@ -204,6 +213,7 @@ impl Watch {
         if config.release.version >= self.message.since_version {
             self.message.since_version = config.release.version;
             self.document = self.is_patched.then(|| config.document.clone());
+            self.digest = self.is_keeping.then(|| config.release.digest.clone());
         }
     }
 
@@ -305,6 +315,16 @@ impl Watch {
             progress.serves = Some(release.clone());
         }
         self.first_message_timeout = self.stream.caller.attempt_timeout;
+        if let Some(release) = &message.release
+            && release.version == self.message.since_version
+            && self.digest.take_if(|held| *held != release.digest).is_some()
+        {
+            // Not 0, because a node that lags would then send an older version.
+            self.message.since_version = release.version.saturating_sub(1);
+            self.document = None;
+            self.stream.restart_at(self.stream.peer().upgrade());
+            return None;
+        }
         if let Some(release) = message.release.as_ref().filter(|_| !message.patch.is_empty()) {
             let held = self.document.as_deref().unwrap_or_default();
             let Some(document) = self.stream.caller.patched(held, &message.patch, release) else {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use meridian_model::KeyHash;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -186,6 +187,30 @@ fn follow_restores_deleted_or_edited_file_and_reloads() {
     signal(follow.pid(), Signal::HUP);
     follow.wait_says("stays so until the next version");
     assert_eq!(read(&at, FILE), "by hand");
+    assert!(follow.stop(SOON).success());
+    start(&at, &["--keep-edits"]).wait_says("a start keeps no edit");
+    assert_eq!(read(&at, &format!("{FILE}.previous")), "by hand");
+}
+
+#[test]
+fn follow_takes_the_document_of_a_new_key_without_a_publish() {
+    let at = Fixture::empty("rekeyed");
+    at.run("flag create ENV banner --format unleash --target web").ok();
+    at.run("flag create ENV refund --target till").ok();
+    let mut key = at.run("key create ENV --target web").ok();
+    at.write("key", &key);
+    let [path, key_path] = [FILE, "key"].map(|name| at.path(name).display().to_string());
+    let line = ["follow", &at.environment, &path, "--token-file", &key_path];
+    let mut follow = Process::start_with(&[("MERIDIAN_ENDPOINTS", at.cluster.solo())], line);
+    let flags = || ["banner", "refund"].map(|flag| read(&at, FILE).contains(flag));
+    until("the file has the first target", || flags() == [true, false]);
+
+    let old_id = KeyHash::of(key.trim()).id();
+    key = at.run("key create ENV --target till").ok();
+    at.write("key", &key);
+    at.run(&format!("key revoke {old_id}")).ok();
+    until("the file has the second target", || flags() == [false, true]);
+    follow.kill();
 }
 
 #[test]

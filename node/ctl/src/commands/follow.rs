@@ -52,7 +52,7 @@ pub struct Follow {
     /// The file's permissions, e.g. 640 [default: those of the existing file, or by the umask]
     #[arg(long, value_name = "OCTAL", value_parser = mode)]
     pub mode: Option<u32>,
-    /// Leave a change by another program in the file until the next version, and only warn
+    /// Leave a change by another program in the file until the next version or start, and only warn
     #[arg(long)]
     pub keep_edits: bool,
 }
@@ -167,7 +167,7 @@ impl Follower<'_> {
                 continue;
             }
             let outcome = self.installer.carry_out(plan).await?;
-            let is_news = self.attempts.record(version, &outcome, Instant::now());
+            let is_news = self.attempts.record(&config.release, &outcome, Instant::now());
             return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
         }
         Ok(Pass::Idle)
@@ -175,7 +175,7 @@ impl Follower<'_> {
 
     /// The newest version, if an attempt at it is due.
     fn pending(&self) -> Option<Config> {
-        self.newest.get().ok()?.filter(|config| self.attempts.is_due(config.release.version, Instant::now()))
+        self.newest.get().ok()?.filter(|config| self.attempts.is_due(&config.release, Instant::now()))
     }
 }
 

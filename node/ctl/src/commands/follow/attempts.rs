@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use meridian_client::proto::config::Release;
 use tokio::time::Instant;
 
 use super::install::InstallOutcome;
@@ -14,6 +15,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Attempts {
     version: u64,
+    /// A key with other targets gets another document of the same version.
+    digest: String,
     is_rejected: bool,
     /// The last attempt has failed, and the host may be the cause.
     suspects_host: bool,
@@ -22,8 +25,12 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub(super) fn is_due(&self, version: u64, now: Instant) -> bool {
-        version > self.version || self.retry_at.is_some_and(|at| at <= now)
+    pub(super) fn is_due(&self, release: &Release, now: Instant) -> bool {
+        self.is_new(release) || self.retry_at.is_some_and(|at| at <= now)
+    }
+
+    fn is_new(&self, release: &Release) -> bool {
+        release.version > self.version || release.digest != self.digest
     }
 
     pub(super) fn will_retry(&self) -> bool {
@@ -36,14 +43,21 @@ impl Attempts {
     }
 
     /// Returns whether the outcome is worth a line: the first one and the last one of a version are.
-    pub(super) fn record(&mut self, version: u64, outcome: &InstallOutcome, now: Instant) -> bool {
-        let is_first = version > self.version;
+    pub(super) fn record(&mut self, release: &Release, outcome: &InstallOutcome, now: Instant) -> bool {
+        let is_first = self.is_new(release);
         let is_rejected = outcome.rejection().is_some();
         let suspects_host = is_rejected && !matches!(outcome, InstallOutcome::Rejected(_));
         // A host that comes back between the new file and the old one makes the version look bad.
         let retries = suspects_host || is_rejected && self.suspects_host;
         let pause = if is_first { MIN_PAUSE } else { (self.pause * 2).min(MAX_PAUSE) };
-        *self = Self { version, is_rejected, suspects_host, pause, retry_at: retries.then(|| now + pause) };
+        *self = Self {
+            version: release.version,
+            digest: release.digest.clone(),
+            is_rejected,
+            suspects_host,
+            pause,
+            retry_at: retries.then(|| now + pause),
+        };
         is_first || !retries
     }
 }
@@ -57,6 +71,7 @@ mod tests {
         let mut attempts = Attempts::default();
         let mut now = Instant::now();
         let mut commands = 0;
+        let [first, second] = [1, 2].map(|version| Release { version, ..Release::default() });
         loop {
             let mut works = || {
                 commands += 1;
@@ -68,10 +83,10 @@ mod tests {
                 false if works() => InstallOutcome::Rejected(String::new()),
                 false => InstallOutcome::RejectedLikeOld(String::new()),
             };
-            attempts.record(1, &outcome, now);
-            assert!(!attempts.is_due(1, now) && attempts.is_due(2, now));
+            attempts.record(&first, &outcome, now);
+            assert!(!attempts.is_due(&first, now) && attempts.is_due(&second, now));
             now += MAX_PAUSE;
-            if !attempts.is_due(1, now) {
+            if !attempts.is_due(&first, now) {
                 return (outcome, commands);
             }
         }

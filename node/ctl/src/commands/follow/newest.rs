@@ -88,7 +88,7 @@ impl Reader {
                 event = self.watch.next() => event?,
             };
             match event {
-                Event::Config(config) if config.release.version > self.version => {
+                Event::Config(config) if config.release.version >= self.version => {
                     let config = self.freshest(config).await;
                     self.version = config.release.version;
                     return Ok(config);

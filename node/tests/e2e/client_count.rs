@@ -1,8 +1,9 @@
 //! What stops, waits and the status say about real clients. `count_law` in `meridian-control` generates the fleets.
 
+use meridian_model::KeyHash;
 use rustix::process::Signal;
 
-use crate::support::{CommandOutput, ManualCluster, Process, signal, until};
+use crate::support::{CommandOutput, ManualCluster, Process, file, signal, until};
 
 const ON: &str = r#"{"cart": true, "pool": 8}"#;
 const STOP: &str = "flag stop shop/live cart --now --reason INC-7";
@@ -95,4 +96,23 @@ fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
     until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
     agent.kill();
     until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
+}
+
+#[test]
+fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
+    let cluster = ManualCluster::seeded(1, ON);
+    let old = run(&cluster, "key create shop/live").ok();
+    let key_file = file(&old);
+    let mut agent = cluster.agent(0, &cluster.endpoints(), "");
+    agent.arguments.push(format!("--token-file={}", key_file.path().display()));
+    agent.start_ready();
+    let new = run(&cluster, &format!("key rotate {} --overlap 1s", KeyHash::of(old.trim()).id())).ok();
+    agent.wait_says("the upstream refuses the credential");
+    until("the agent holds the wait", || {
+        let late = run(&cluster, &format!("{STOP} --wait clients:100% --wait-for 1s"));
+        late.code == 11 && late.stdout.contains("is missing: it is an agent")
+    });
+
+    std::fs::write(key_file.path(), new).unwrap();
+    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
 }

@@ -49,7 +49,8 @@ fn recover_continues_from_longest_log() {
 
     cluster.nodes[0].start_ready();
     assert_eq!(cluster.nodes[0].meridian(&["get", "shop/live"]).ok(), "2");
-    assert!(cluster.publish("3").ok().contains("history/gap"));
+    let said = cluster.publish("3").ok();
+    assert!(said.contains("history/gap") && said.contains("key create shop/live --import -"), "{said}");
 
     // The other survivor learns that it was removed, and joins as a new node.
     cluster.nodes[1].start();

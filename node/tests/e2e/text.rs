@@ -19,6 +19,8 @@ const FORMS: [&str; 7] = [
     "",
 ];
 
+const PAY: &str = r#"{"pay":true}"#;
+
 #[test]
 fn text_comes_back_byte_for_byte_on_each_path() {
     let at = Fixture::empty("text-forms");
@@ -85,6 +87,53 @@ fn text_from_git_does_not_undo_a_rollback() {
 
     at.cluster.publish(&at.environment, "text", "port: 3", &["--now", "--reason", "test"]).ok();
     at.run("publish ENV DIR/ENV.text.yaml --format text").says(&["`meridian rollback text-git/live --to 5`"]);
+}
+
+#[test]
+fn stop_claims_no_success_while_a_rollout_changes_the_format() {
+    let flagd =
+        r#"{"flags":{"pay":{"state":"ENABLED","defaultVariant":"on","variants":{"on":true,"off":false}}}}"#;
+    let documents = [("json", PAY, "entry/pay"), ("flagd", flagd, "flag/pay"), ("text", "pay: true\n", "")];
+    for (from, old, old_id) in documents {
+        for (to, new, new_id) in documents.into_iter().filter(|(to, ..)| *to != from) {
+            let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);
+            at.cluster.publish(&at.environment, to, new, &["--accept", "format"]).ok();
+            let id = if from == "text" { new_id } else { old_id };
+            let stop = format!("flag stop ENV {id} --now --reason test");
+            if to == "text" {
+                at.run(&stop).fails(1, &["rollout abort"]);
+            } else {
+                let said = at.run(&stop).ok();
+                assert!(said.contains("NOT STOPPED") && !said.contains("in all regions"), "{said}");
+                at.says(&format!("{stop} --wait"), 1, &["NOT STOPPED"]);
+            }
+            at.run("rollout abort ENV --reason test").ok();
+            if from == "text" {
+                assert_eq!(at.run("get ENV").ok(), old);
+            } else {
+                at.says(&stop, 0, &["gives false until"]);
+            }
+        }
+    }
+}
+
+#[test]
+fn text_undoes_a_kill_switch_or_a_stop_only_by_name() {
+    let at = Fixture::empty("text-pins");
+    at.cluster.publish(&at.environment, "json", PAY, &[]).ok();
+    let colleague = at.operator("text-pins-ann --role publisher --project text-pins");
+    colleague.run("flag disable ENV pay --now --reason test").ok();
+    at.write("ENV.text.yaml", FORMS[1]);
+    for write in ["apply DIR", "publish ENV DIR/ENV.text.yaml --format text"] {
+        at.run(&format!("{write} --accept format")).fails(4, &["--over entry/pay"]);
+    }
+    at.run("apply DIR --accept format --over entry/pay").ok();
+
+    at.cluster.publish(&at.environment, "json", r#"{"a":{"b":true}}"#, &["--accept", "format"]).ok();
+    at.run("flag stop ENV a.b").ok();
+    at.says("rollback ENV --to 3 --accept format", 0, &["stop/no-flag"]);
+    at.says("flag resume ENV a.b", 0, &["the stop ends"]);
+    assert_eq!(at.run("get ENV").ok(), FORMS[1]);
 }
 
 #[test]

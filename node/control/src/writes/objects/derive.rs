@@ -79,11 +79,16 @@ pub(super) async fn derive(
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
     let settled = documents.base_index(bases.settled).await?;
-    // Flags can still be stopped while a text replaces them region by region.
-    if settled.iter().chain([&newest]).all(|index| index.format().is_opaque()) {
-        return Err(WriteError::Invalid(format!(
-            "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
-        )));
+    // A nested stop outlasts a rollback to a text, so it needs its resume.
+    if newest.format().is_opaque() && changes.iter().any(|named| named.change != ObjectChange::Resume) {
+        let replaces_flags = directory.settled(at).is_some_and(|settled| !settled.format.is_opaque());
+        // A stop in the other regions would end as the text reaches them.
+        let way = if replaces_flags {
+            format!("take its rollout back with `meridian rollout abort {at} --reason TEXT`, and repeat this")
+        } else {
+            format!("publish the whole file, or go back with `meridian rollback {at}`")
+        };
+        return Err(WriteError::Invalid(format!("a text has no flags or objects: {way}")));
     }
     let compared =
         documents.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;

@@ -20,7 +20,7 @@ use meridian_proto::formats::STOPS_STATE_VERSION;
 use super::Derived;
 use crate::writes::Receipt;
 use crate::writes::attempt::Attempt;
-use crate::writes::draft::Edited;
+use crate::writes::draft::{Draft, Edited};
 use crate::writes::error::as_argument;
 
 /// Further flags get no warning of their own, so that the receipt stays small.
@@ -79,9 +79,11 @@ pub(super) fn describe_stops(
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-        receipt.stops.extend(pin.filter(|_| is_binding).cloned());
+        let other_format = other_format(attempt, draft, id);
+        receipt.stops.extend(pin.filter(|_| is_binding && other_format.is_none()).cloned());
 
         let warning = |rule, message| Finding::warning(rule, message).at(Shown(id));
+        warnings.extend(other_format.map(|text| warning(rule::STOP_UNFORCED, text)));
         let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
         let is_forced = |index: &Index| {
             index.get(id).is_none_or(|object| {
@@ -98,6 +100,14 @@ pub(super) fn describe_stops(
                 "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: {way}"
             );
             warnings.push(warning(rule::STOP_UNFORCED, text));
+        }
+        if let Some(target) = draft.documents().find_map(|edited| lost_target(edited, id)) {
+            let text = format!(
+                "keys of target {} lose the flag and use their code's default, because the stop holds back its move \
+                 to that target: to get the stop, they need its former target too",
+                Shown(target)
+            );
+            warnings.push(warning(rule::STOP_NO_FLAG, text));
         }
         let ends_groups =
             |it: &Edited| is_running_experiment(&it.old, id) && !is_running_experiment(&it.new, id);
@@ -145,11 +155,39 @@ pub(super) fn describe_stops(
         warn(rule::STOP_TOO_LARGE, text.to_owned());
     }
     if !stopped.is_empty() && directory.environment(at).is_some_and(|environment| environment.is_cut()) {
-        let text = "this first release after a restore ends each other stop that is newer than the backup: name all of \
+        let text = "this first release after a restore or a recovery ends each other stop that was lost: name all of \
                     those flags in one command";
         warn(rule::STOP_RESTORED, text.to_owned());
     }
     receipt.warnings.splice(..0, warnings);
+}
+
+/// The warning for a stop that misses some regions, because the running rollout changes the format.
+fn other_format(attempt: &Attempt<'_>, draft: &Draft, id: &str) -> Option<String> {
+    let at = &attempt.write.at;
+    let old = draft.settled.as_ref()?.new.format();
+    let new = draft.newest.new.format();
+    if old == new {
+        None
+    } else if draft.newest.new.get(id).is_none() {
+        Some(format!(
+            "NOT STOPPED where the rollout arrives, because it changes the format to {new}: take it back with \
+             `meridian rollout abort {at} --reason TEXT`"
+        ))
+    } else {
+        let is_served = !attempt.directory.running_rollout(at)?.is_last_stage();
+        is_served.then(|| {
+            format!(
+                "NOT STOPPED in the regions that still have the format {old}: `meridian rollout advance {at} \
+                 --reason TEXT` takes the stop to the next stage"
+            )
+        })
+    }
+}
+
+/// A flag of flagd or Unleash has one target, and its stop keeps the one from before the running rollout.
+fn lost_target<'a>(edited: &'a Edited, id: &str) -> Option<&'a str> {
+    edited.old.targets(id).find(|target| edited.new.targets(id).all(|kept| kept != *target))
 }
 
 /// The experiments to which a layer hands its users, as words of a command.

@@ -106,6 +106,12 @@ pub(super) async fn send(
         false => None,
     };
     let mut report = Report::new(change, &objects, arrival);
+    if report.change.is_stop && !is_stop && wait.requested().is_some() {
+        // The exit code must tell the failure, even if stdout is closed.
+        let _ = output.show(&report);
+        let error = CommandError::local("the stop does not reach all users, so the wait cannot succeed");
+        return Err(error.hint("the change stays, and its warning names the next step").into());
+    }
     let (Some(queued), Some(mut wait)) = (&report.change.queued, wait.requested()) else {
         return wait.show_and_wait(client, at, version, &report, output).await;
     };
@@ -242,7 +248,8 @@ impl Report {
             Some(Change::Enabled(on)) => Some(if *on { "on" } else { "off" }),
             _ => change.is_stop.then_some("stopped"),
         };
-        let is_everywhere = arrival.as_ref().is_none_or(Arrival::is_on_all_nodes);
+        let is_everywhere = !has_warning(&change, rule::STOP_UNFORCED)
+            && arrival.as_ref().is_none_or(Arrival::is_on_all_nodes);
         let mut lines = lines(&change, switch, is_everywhere);
         let described =
             change.changed.iter().filter(|it| !it.description.is_empty() && it.elsewhere.is_none());

@@ -7,6 +7,7 @@ from harness.loopback import request
 from harness.node import NO_SHEDDING, Node
 
 NOT_FOUND = 3
+NOT_IN_TIME = 11
 
 
 def test_older_programs_go_on_beside_a_text(start_node, words, tmp_path, keep):
@@ -34,6 +35,10 @@ def test_older_programs_go_on_beside_a_text(start_node, words, tmp_path, keep):
     edge.stop()
     until(lambda: publish_text().returncode == 0, "the node forgets the edge", interval_s=1)
 
+    until(lambda: "upgrade the agent" in agents["file"].log.read_text(), "the reason")
+    wait = "publish shop/file - --format text --wait clients:100% --wait-for 2s"
+    node.call(*wait.split(), stdin="[2]", code=NOT_IN_TIME)
+
     # The node stores the same bytes once, here as a text.
     older.publish("shop/live", "[2]")
     until(lambda: served(agents["live"], "live") == "[2]", "the change")
@@ -42,7 +47,6 @@ def test_older_programs_go_on_beside_a_text(start_node, words, tmp_path, keep):
     late.wait_until_ready()
     assert served(late, "live") == "[2]"
 
-    until(lambda: "upgrade the agent" in agents["file"].log.read_text(), "the reason")
     assert served(agents["file"], "file") == "[1]"
     assert older.meridian("get", "shop/file") == "[2]"
     for command in "history shop/file", "project list", "status":

@@ -12,7 +12,7 @@ use axum::http::Response;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use meridian_model::patch::Patch;
-use meridian_model::{Document, KeyHash};
+use meridian_model::{Document, Format, KeyHash};
 use meridian_proto::reason;
 use meridian_proto::relay::{
     FollowRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse, SendEventsRequest,
@@ -83,7 +83,6 @@ async fn admit(caller: &Caller<'_>) -> Result<Reader, Status> {
 
 fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<AgentStream, Status> {
     let access = caller.access;
-    check_format(caller, &reader)?;
     let key = *reader.holder.hash();
     let open = access.open_stream(&reader, Some(caller.from))?;
     access.events.connected(&reader.environment, Some(caller.from));
@@ -93,6 +92,7 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
     Ok(AgentStream {
         excerpts: Excerpts::new(access.replica.cluster_id(), key.id(), edge::digests(&request.held)?),
         takes_patch: edge::takes_patch(caller.headers),
+        state_version: edge::state_version(caller.headers),
         takes_public_keys: request.takes_public_keys,
         change: None,
         patch: None,
@@ -108,16 +108,13 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
     })
 }
 
-/// An older agent leaves its stream at a release that it cannot read, and learns the reason when it returns.
-fn check_format(caller: &Caller<'_>, reader: &Reader) -> Result<(), Status> {
-    let view = caller.access.replica.catalog().view();
-    match view.served(&reader.environment).map(|served| served.release.format) {
-        Some(format) if format.state_version() > edge::state_version(caller.headers) => {
-            let text = format!("this agent's program does not know the format {format}: upgrade the agent");
-            Err(super::status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text))
-        }
-        Some(_) | None => Ok(()),
+/// The node ends the stream of an older agent, because an agent that closes its own stream leaves the count of clients.
+fn check_format(format: Format, state_version: u32) -> Result<(), Status> {
+    if format.state_version() <= state_version {
+        return Ok(());
     }
+    let text = format!("this agent's program does not know the format {format}: upgrade the agent");
+    Err(super::status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text))
 }
 
 /// Also answers an agent without a stream, which looks for a fresh node.
@@ -194,6 +191,8 @@ struct AgentStream {
     agent: Arc<Agent>,
     excerpts: Excerpts,
     takes_patch: bool,
+    /// The newest that the agent's program knows.
+    state_version: u32,
     takes_public_keys: bool,
     /// The change that is being sent.
     change: Option<Change>,
@@ -217,7 +216,7 @@ impl AgentStream {
         frames.boxed()
     }
 
-    async fn next(&mut self) -> Result<GrpcFrame, AccessError> {
+    async fn next(&mut self) -> Result<GrpcFrame, Status> {
         loop {
             if let Some(change) = &mut self.change
                 && let Some(bytes) = change.next_bytes()
@@ -227,9 +226,10 @@ impl AgentStream {
                 let patch = self.patch.take();
                 let bytes = patch.as_ref().map_or(bytes, |patch| patch.frame.len() as u64);
                 let permit = match change.has_document() {
-                    true => admission.deliver(project, bytes).await?,
-                    false => admission.deliver_copy(project, bytes).await?,
+                    true => admission.deliver(project, bytes).await,
+                    false => admission.deliver_copy(project, bytes).await,
                 };
+                let permit = permit.map_err(AccessError::from)?;
                 let (message, document) = change.next_parts();
                 let encoded = document.map(|document| agents.encoded(&document, patch.as_ref()));
                 let shared = encoded.map(|encoded| SharedFields::plain(DOCUMENTS_FIELD, encoded));
@@ -240,9 +240,9 @@ impl AgentStream {
             if self.sent_revision.is_some() {
                 tokio::select! {
                     biased;
-                    end = self.stream_deadline.due() => return Err(end.into()),
-                    () = sleep_until(self.ends) => return Err(AccessError::Aged),
-                    () = self.open.displaced() => return Err(AccessError::Displaced),
+                    end = self.stream_deadline.due() => return Err(AccessError::from(end).into()),
+                    () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
+                    () = self.open.displaced() => return Err(AccessError::Displaced.into()),
                     _ = self.releases.changed() => {}
                     _ = self.proofs.changed() => {}
                 }
@@ -251,7 +251,7 @@ impl AgentStream {
         }
     }
 
-    async fn look(&mut self) -> Result<(), AccessError> {
+    async fn look(&mut self) -> Result<(), Status> {
         let (visible, _) = self.access.look_now(&self.reader, 0).await?;
         let (directory, revision) = (visible.directory(), visible.revision());
         if self.sent_revision.replace(revision) == Some(revision) {
@@ -260,6 +260,9 @@ impl AgentStream {
         let key = directory.key(self.reader.holder.hash()).ok_or(AccessError::Revoked)?;
         let served = visible.served();
         let release = served.map(|served| &*served.release);
+        if let Some(release) = release {
+            check_format(release.format, self.state_version)?;
+        }
         self.agent.sent(release.map_or(0, |release| release.version));
         let reads_list = |list: &_| visible.has_id_list(list);
         let excerpt =

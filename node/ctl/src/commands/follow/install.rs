@@ -105,6 +105,12 @@ impl<'a> Installer<'a> {
             },
             Plan::Replace { staged, old } => {
                 self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
+                if self.args.keep_edits && self.left.is_none() && old.is_some() {
+                    let name = self.file.path.display();
+                    self.output.warn(&format!(
+                        "{name} is replaced, because a start keeps no edit: its content is in {name}.previous"
+                    ));
+                }
                 self.left = None;
                 self.try_file(old.is_some()).await?
             }
@@ -131,7 +137,7 @@ impl<'a> Installer<'a> {
         let name = self.args.file.display();
         let what = match found {
             Some(edit) if self.args.keep_edits => {
-                self.output.warn(&format!("{name} was changed: it stays so until the next version"));
+                self.output.warn(&format!("{name} was changed: it stays so until the next version or start"));
                 self.left = Some(edit);
                 return Ok(());
             }

@@ -98,7 +98,8 @@ pub(super) async fn enqueue(
     let mutation = if let Some(ticket) = earlier_ticket(attempt, &change) {
         let place = Queued { ticket, others: queue.len().saturating_sub(1), ..place };
         let repeated = Receipt::new(Effect::Queued(place), receipt.newest_version);
-        receipt = Receipt { revision: attempt.revision, warnings: receipt.warnings, ..repeated };
+        let Receipt { stops, warnings, .. } = receipt;
+        receipt = Receipt { revision: attempt.revision, stops, warnings, ..repeated };
         None
     } else {
         let has_precedence = change.only_stops() && !planted("full-queue-refuses-stop");

@@ -100,8 +100,9 @@ fn abort_pauses_the_queue_and_resume_drops_untested_text() {
 #[test]
 fn queued_stop_outlasts_the_abort_of_a_rollout_that_changes_its_flag() {
     let team = Team::staged("queue-stop");
-    team.ann.with_file("flag set ENV FILE", &json!({"entry/cart": {"enabled": true, "max": 3}})).ok();
-    team.bob.run("flag stop ENV cart --queue").ok();
+    let flags = json!({"entry/cart": {"enabled": true, "max": 3}, "entry/added": {"enabled": true}});
+    team.ann.with_file("flag set ENV FILE", &flags).ok();
+    team.bob.run("flag stop ENV cart added --queue").ok();
     team.bob.run("flag enable ENV banner --queue").ok();
     let aborted = team.ann.run("rollout abort ENV --reason bad");
     assert!(aborted.stderr.contains("paused with 1 change (entry/banner on)"), "{aborted:?}");

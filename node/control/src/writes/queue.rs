@@ -233,9 +233,10 @@ impl Writes {
         let mut retreats = Vec::new();
         let mut drops = Vec::new();
         for (number, change) in due_changes(&view.directory, at) {
-            match self.judge(&view, &sender, at, change).await? {
-                Verdict::Fits => fit.push((number, change.clone())),
-                Verdict::GoesFirst => retreats.push((number, change.clone())),
+            let change = self.without_absent_flags(&view, &sender, at, change).await?;
+            match self.judge(&view, &sender, at, &change).await? {
+                Verdict::Fits => fit.push((number, change)),
+                Verdict::GoesFirst => retreats.push((number, change)),
                 Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
             }
         }
@@ -261,6 +262,27 @@ impl Writes {
                 released => released,
             },
         }
+    }
+
+    /// An abort may remove one flag of a stop, which must still stop the others.
+    async fn without_absent_flags(
+        &self,
+        view: &View,
+        sender: &Sender,
+        at: &EnvironmentRef,
+        change: &Arc<QueuedChange>,
+    ) -> Result<Arc<QueuedChange>, WriteError> {
+        if !is_plain_stop(change) {
+            return Ok(change.clone());
+        }
+        let head = view.directory.head(at);
+        let write = write_of(at, head, &[]);
+        let job = Job::new(&self.0, sender, &write);
+        let mut rest = QueuedChange::clone(change);
+        if let Ok(newest) = job.documents.index_of(&*view.directory.find_release(at, head)?).await? {
+            rest.objects.retain(|object| newest.get(&object.id).is_some());
+        }
+        Ok(if rest.objects.is_empty() { change.clone() } else { Arc::new(rest) })
     }
 
     async fn judge(

@@ -191,13 +191,15 @@ async fn late_bodies_of_rate_limited_calls_keep_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn late_bodies_of_unauthenticated_events_keep_connection() {
     let target = Target::start(&[], DOCUMENT);
-    let denied = || target.metric(r#"meridian_auth_denied_total{reason="Unknown"}"#);
+    let denied = |reason| target.metric(&format!(r#"meridian_auth_denied_total{{reason="{reason}"}}"#));
     send_bodies_late(
         target.http(),
         |stream| post(stream, "/v1/log_event", "nobody", 0),
-        |sent| denied() >= sent.into(),
+        // A node that pauses for half a second cannot tell whether the key is new, and refuses it as not ready.
+        |sent| denied("Unknown") + denied("NotReady") >= sent.into(),
     )
     .await;
+    assert!(denied("Unknown") > denied("NotReady"));
 }
 
 /// Sends each request body only after the node has responded, and asserts that the connection survives.

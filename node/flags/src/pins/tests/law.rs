@@ -79,7 +79,11 @@ fn resume_gives_what_the_writes_alone_would_have_made() {
     let seed = std::env::var("CI_SEED").map_or(0, |seed| seed.parse().unwrap());
     let counts = generated(seed, sequences).unwrap_or_else(|breach| panic!("CI_SEED={seed}: {breach}"));
     println!("{sequences} sequences: {counts:?}");
-    assert!(FORMS.iter().all(|form| counts.contains_key(form)), "{counts:?}");
+    assert!(covers_each_form(&counts, sequences), "{counts:?}");
+}
+
+fn covers_each_form(counts: &Counts, sequences: u64) -> bool {
+    FORMS.iter().all(|form| counts.get(form).is_some_and(|count| *count > sequences / 100))
 }
 
 #[test]
@@ -135,8 +139,10 @@ fn generated(seed: u64, sequences: u64) -> Result<Counts, String> {
     let mut random = Rng::with_seed(seed);
     let mut pools = Format::ALL.map(|_| Vec::new());
     let mut counts = Counts::new();
-    // A seed that has missed a rare form runs longer.
-    while counts.values().sum::<u64>() < sequences * if counts.len() < FORMS.len() { 10 } else { 1 } {
+    // A seed that is short of a rare form runs longer.
+    let length =
+        |counts: &Counts| if covers_each_form(counts, sequences) { sequences } else { 10 * sequences };
+    while counts.values().sum::<u64>() < length(&counts) {
         let format = random.choice(Format::ALL).unwrap();
         let pool = &mut pools[format as usize];
         let mut text = document(format, &mut random);

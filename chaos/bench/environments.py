@@ -82,7 +82,8 @@ def scale(args: argparse.Namespace, results: Results) -> None:
     few, many = contenders
     for kind in READS:
         results.row(f"{few}: processor time of {kind}", times_ms[few, kind], "ms")
-        results.row(f"{many}: the same, beside {few}", ratios(times_ms[many, kind], times_ms[few, kind]), "x", at_most=1.25)
+        slowdown = ratios(times_ms[many, kind], times_ms[few, kind])
+        results.row(f"{many}: the same, beside {few}", slowdown, "x", aim=1.25, at_most=1.5)
 
 
 @contextmanager

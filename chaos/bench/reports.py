@@ -159,7 +159,8 @@ def arrival(args: argparse.Namespace, results: Results) -> None:
     with fleet(args.binary, args.streams, args.rounds) as new, fleet(args.baseline, args.streams, args.rounds) as old:
         seen = in_turns(args.rounds, {"new": new.stop, "old": old.stop})
     results.row(f"a stop reaches {args.streams:,} native streams", seen["new", "ms"], "ms")
-    results.row("  beside the baseline", ratios(seen["new", "ms"], seen["old", "ms"]), "x", at_most=1.1)
+    # This process sends the first reports while it still reads. A baseline before 0.5.0 asks for none.
+    results.row("  beside the baseline", ratios(seen["new", "ms"], seen["old", "ms"]), "x", aim=1.1, at_most=1.5)
     results.row("  the last of them has sent its report", seen["new", "reports_s"], "s")
 
 

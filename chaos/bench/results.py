@@ -53,10 +53,13 @@ class Results:
         *,
         at_least: float = -math.inf,
         at_most: float = math.inf,
+        aim: float = math.inf,
         doubt: str = "",
         excuse: str = "",
     ) -> None:
         """Judges the median of the rounds. A `doubt` makes any result inconclusive, an `excuse` only a miss.
+
+        A median between `aim` and `at_most` is reported, and fails no run.
 
         >>> import contextlib, io
         >>> def exit_code(*rows):
@@ -69,6 +72,8 @@ class Results:
         (0, 1, 0, 2)
         >>> exit_code(met, met | {"doubt": "few"}), exit_code(missed, met | {"doubt": "few"})
         (2, 1)
+        >>> exit_code({"aim": 1, "at_most": 1.2}), exit_code({"aim": 0.9, "at_most": 1})
+        (0, 1)
         """
         values = list(rounds) if isinstance(rounds, Iterable) else [rounds]
         median = statistics.median(values)
@@ -76,6 +81,9 @@ class Results:
         is_met = at_least <= median <= at_most
         reason = doubt or ("" if is_met else excuse)
         verdict = "INCONCLUSIVE" if reason else "MET" if is_met else "MISSED"
+        if verdict == "MET" and median > aim:
+            target = f"<= {figure(aim)}"
+            verdict = "AIM MISSED"
         if not target or unit in self.unjudged_units:
             verdict = reason = ""
         spread = f"{figure(min(values))} to {figure(max(values))}" if len(values) > 1 else ""

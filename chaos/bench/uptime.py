@@ -92,7 +92,9 @@ def agents(args: argparse.Namespace, results: Results) -> None:
         young_mb = median(samples[young // 2 : young])
         old_mb = median(samples[-young // 2 :])
         results.row(f"agent, {coding}: memory after {young} releases", young_mb, "MB")
-        results.row(f"agent, {coding}: memory after {args.releases} releases", old_mb, "MB", at_most=min(40, 1.1 * young_mb))
+        # An agent's memory can rise once by 3 MB, which is a seventh. A leak of 3 KB for each release exceeds the bound.
+        bound_mb = min(40, 1.25 * young_mb)
+        results.row(f"agent, {coding}: memory after {args.releases} releases", old_mb, "MB", aim=1.1 * young_mb, at_most=bound_mb)
         results.row(f"agent, {coding}: most memory", max(samples), "MB")
     results.details["agents"] = memory_mb
 

@@ -90,6 +90,7 @@ const ALL: &[Shipped] = &[
     ),
     shipped!("stop", "sdks/precheck.sh", "sdks/requirements.txt", "sdks/stop.py", "sdks/stop_client.py"),
     shipped!("upgrade"),
+    shipped!("upgrade-stops", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
     shipped!("watches"),
 ];
 

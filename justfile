@@ -144,6 +144,11 @@ flaky TIMES="10":
 fuzz SECONDS="10" *TARGETS:
     chaos/fuzz/run.sh {{SECONDS}} {{TARGETS}}
 
+# Run the generated tests of docs/INVARIANTS.md for longer than `cargo test` does, from a new seed or from CI_SEED.
+[group("test"), private]
+laws:
+    .ci/laws.sh
+
 # The whole matrix with 10,000 evaluations on three new seeds. Writes docs/guide/tested-clients.md.
 [group("test"), private]
 clients: build-dist
@@ -297,6 +302,8 @@ chaos-upgrade REVISION="" *ARGS: (build profile)
     set -euo pipefail
     previous=$(chaos/previous.sh {{REVISION}})
     {{run_scenario}} upgrade --previous "$previous" {{ARGS}}
+    # An older revision may lack stops.
+    [ -n "{{REVISION}}" ] || chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
     node/tests/run.sh {{programs}}/meridian mixed "$previous"
     # The page shows the versions of the last two releases.
     [ -n "{{REVISION}}" ] || MERIDIAN_EARLIER=$previous node/tests/manual/run.sh {{programs}}/meridian upgrade_a_cluster
@@ -359,7 +366,12 @@ chaos-stop: (build profile)
 chaos-outage *ARGS: (build profile)
     chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos outage {{ARGS}}
 
-# The same promises in a young cluster, with faults that end when their stop is judged.
+# Ten minutes of faults from a new seed, in the shape of production. Needs PyPI and HAProxy.
+[group("chaos"), private]
+chaos-random *ARGS: (build profile)
+    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos random {{ARGS}}
+
+# The promises of `outage` in a young cluster, with faults that end when their stop is judged.
 [group("chaos"), private]
 chaos-outage-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     chaos/sdks.sh {{BINARY}} {{CHAOS}} outage-short

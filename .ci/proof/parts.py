@@ -3,9 +3,13 @@
 # A release candidate must pass these, in this order. docs/releasing.md has their times.
 GATE = {
     **{f"ci-{part}": f"ci {part}" for part in ("default", "simulation", "clients", "deployment", "outages", "api")},
+    "laws": "laws",
+    "terraform-law": "terraform-seeds 2",
     "chaos-production": "chaos-production",
+    "chaos-random": "chaos-random",
     "chaos-stop": "chaos-stop",
     "chaos-upgrade": "chaos-upgrade",
+    "bench-uptime": "measure uptime",
     "packaging-install": "deb packaging-install",
     "image": "image",
     # It comes last, because it rewrites a page that the programs embed.
@@ -24,6 +28,7 @@ WEEKLY = {
     "slow-disks": "slow-disks target/dist/meridian",
     "soak": "soak 60",
     "sim-soak": "sim-soak --seeds 600",
+    "sim-liveness": "sim-soak --liveness --seeds 300",
     "sim-crashes": "sim-crashes --seeds 20",
     "sim-writes": "sim-writes --seeds 300",
     "fuzz": "fuzz 45",
@@ -53,7 +58,6 @@ WEEKLY = {
     "bench-distance": "measure distance",
     "bench-history": "measure history",
     "bench-sizing": "measure sizing",
-    "bench-uptime": "measure uptime",
     "bench-instructions": "measure instructions",
 }
 

@@ -28,7 +28,7 @@ jobs:
           - name: outages
             parts: chaos-outage-1 chaos-outage-2 chaos-outage-3 outage-far
           - name: soak
-            parts: soak
+            parts: soak sim-liveness
           - name: searches
             parts: sim-soak sim-crashes sim-writes fuzz
           - name: repeats
@@ -36,13 +36,15 @@ jobs:
           - name: third-parties
             parts: openapi unleash kubernetes terraform-upgrade
           - name: terraform
-            parts: terraform-hosts terraform-seeds terraform-runbook
+            parts: terraform-hosts terraform-runbook
+          - name: terraform-seeds
+            parts: terraform-seeds
           - name: packages
             parts: release-steps cargo-install macos-check
           - name: bench-reads
             parts: bench-polls bench-evaluation bench-streams bench-serving bench-sizing bench-instructions bench-agent bench-overload
           - name: bench-writes
-            parts: bench-publish bench-large bench-distance bench-history bench-faults bench-hung bench-failover bench-uptime
+            parts: bench-publish bench-large bench-distance bench-history bench-faults bench-hung bench-failover
     # A shared runner is too noisy to judge times, and lacks the flagd daemon.
     continue-on-error: ${{ startsWith(matrix.name, 'bench-') }}
     steps:

@@ -84,7 +84,8 @@ fn owners(at: &EnvironmentRef, release: ReleaseId) -> [Owner; 3] {
 #[test]
 fn held_values_follow_what_is_served_within_the_budget() {
     let mut shortages = 0;
-    for seed in 0..20 {
+    let first = std::env::var("CI_SEED").map_or(0, |seed| seed.parse().unwrap());
+    for seed in first..first + 20 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut process = Process::new();
         let modest = process.evaluate("blog", 255, BUDGET_BYTES / 6);

@@ -173,7 +173,8 @@ check_seeds() {
     wait_for_turn
     mkdir "$work/seeds"
     for ((seed = first; seed < first + ${SEEDS:-2}; seed++)); do life "$seed"; done
-    for bug in empty-machines-count-as-new members-change-before-lists replaced-secrets-return used-secrets-found-a-cluster a-twin-counts-as-the-cluster; do
+    for bug in empty-machines-count-as-new members-change-before-lists replaced-secrets-return used-secrets-found-a-cluster a-twin-counts-as-the-cluster \
+        the-command-ignores-another-cluster; do
         life "$first" "$bug"
     done
 }

@@ -5,7 +5,32 @@ set -eu
 directory=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 source "$directory/bin/ssh.sh"
 
-MERIDIAN_ENDPOINTS=$(<"$directory/endpoints") MERIDIAN_TOKEN=$(tr -d '[:space:]' <"$directory/operator-token")
+refuse() {
+    echo "error: $1, but this command belongs to the cluster of $directory" >&2
+    echo "hint: $2. $directory/bin/meridian reaches any cluster" >&2
+    exit 2
+}
+
+# On PATH this file looks like the program, so a stop that is meant for another cluster must not arrive here.
+# A variable may also be left over in the shell, so it cannot decide between the two.
+respect_other_cluster() {
+    local argument previous='' endpoint endpoints
+    for argument; do
+        [ "$argument" != -- ] || break
+        [ "$previous $argument" != "context use" ] || refuse "a selected context may name another cluster" "add --context to each command"
+        [ "${argument%%=*}" != --context ] || exec "$directory/bin/meridian" "$@"
+        previous=$argument
+    done
+    [ -z "${MERIDIAN_CONTEXT:-}" ] || refuse "MERIDIAN_CONTEXT names $MERIDIAN_CONTEXT" "unset it, or use --context"
+    IFS=', ' read -ra endpoints <<<"${MERIDIAN_ENDPOINTS:-}"
+    for endpoint in "${endpoints[@]#*=}"; do
+        [[ ,$(<"$directory/endpoints"), = *",https://${endpoint#https://},"* ]] || refuse "MERIDIAN_ENDPOINTS names $endpoint" "unset it"
+    done
+}
+
+respect_other_cluster "$@"
+MERIDIAN_ENDPOINTS=$(<"$directory/endpoints")
+MERIDIAN_TOKEN=${MERIDIAN_TOKEN:-$(tr -d '[:space:]' <"$directory/operator-token")}
 export MERIDIAN_ENDPOINTS MERIDIAN_TOKEN
 export MERIDIAN_CA=$directory/ca.pem MERIDIAN_CLIENT_CERTIFICATE=$directory/client.pem MERIDIAN_CLIENT_KEY=$directory/client-key.pem
 

@@ -44,7 +44,7 @@ identify_nodes() {
                 "To rename a region, replace its machines with new ones under the new name." \
                 "If this machine is a clone, stop the service meridian there, and move the contents of /var/lib/meridian away"
         is_used "$id" ||
-            fail "$address and $informant have two clusters with this name. Stop a copy from a rehearsal, and declare only the machines of the live one"
+            fail "$address and $informant have two clusters with this name. Stop a copy from a rehearsal, and declare only the machines of the live one. To use a machine of the copy, first move its data away"
     done
 }
 

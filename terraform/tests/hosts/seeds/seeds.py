@@ -9,6 +9,7 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
 import sys
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -125,7 +126,7 @@ class Life:
         if "secrets" in step.changes:
             former = self.world.meridian(self.foreign, list(self.addresses.values()), "whoami", "--deadline=3s")
             require(not former, "the cluster accepts the former secrets")
-        run(self.world.directory / "meridian", "env", "create", f"{min(self.projects)}/e{next(self.serials)}", "--deadline=60s")
+        self.check_command()
         if self.drained:
             require(self.meridian("undrain", "--region", self.drained), "the drain does not end")
             self.drained = None
@@ -283,6 +284,26 @@ class Life:
                 require(not members, f"Terraform has destroyed a member: {members}")
         for address in doomed:
             self.world.destroy(address)
+
+    def check_command(self) -> None:
+        """The operator's command changes the cluster, unless the operator names another cluster or a weaker token."""
+        command = self.world.directory / "meridian"
+        change = ["env", "create", f"{min(self.projects)}/e{next(self.serials)}"]
+        elsewhere = f"https://{CLIENT}:7400"
+        run(self.world.program, "context", "set", "other", f"--endpoints={elsewhere}", "--token=other")
+        reader = run(command, "operator", "create", f"r{next(self.serials)}", "--role=reader", "--deadline=60s").strip()
+        for words in [
+            [f"MERIDIAN_ENDPOINTS={elsewhere}", str(command), *change],
+            ["MERIDIAN_CONTEXT=other", str(command), *change],
+            [f"MERIDIAN_TOKEN={reader}", str(command), *change],
+            [str(command), "--context", "other", *change, "--deadline=1s"],
+            [str(command), *change, "--context=other", "--deadline=1s"],
+            [str(command), "context", "use", "other"],
+        ]:
+            require(
+                subprocess.run(["env", *words], check=False).returncode, f"the command overrides the operator's choice: {words}"
+            )
+        run("env", f"MERIDIAN_ENDPOINTS=a=https://{min(self.addresses.values())}:7400", command, *change, "--deadline=60s")
 
     def check_authority(self) -> None:
         for address in self.addresses.values():

@@ -130,4 +130,11 @@ BUGS = {
         is_plain_slip("twin", "certificate"),
         "goes over to a twin",
     ),
+    "the-command-ignores-another-cluster": Bug(
+        "command.sh",
+        "respect_other_cluster() {",
+        "respect_other_cluster() { return 0",
+        lambda story, step: step.changes == ["certificate"] and not (step.fault or step.mistake or step.signal or story.legacy),
+        "overrides the operator's choice",
+    ),
 }

@@ -57,6 +57,7 @@ class World:
         os.chdir(self.root)
         os.environ.pop("TF_DATA_DIR", None)
         os.environ.update(MACHINES=str(self.machines), PATH=f"{HERE / 'runner'}:{os.environ['PATH']}")
+        os.environ["XDG_CONFIG_HOME"] = str(work / "config")
         shutil.copy(HERE / "main.tf", self.root)
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "wan", "address", "02:00:00:00:00:01", "up", "type", "bridge")

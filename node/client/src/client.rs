@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -18,7 +17,7 @@ use crate::read::ReadMode;
 use crate::stubs::Stubs;
 use crate::sync::lock;
 use crate::upstream::Role;
-use crate::{Endpoint, Error, Fetched, Options, Secret, Tls, Upstream, Watch};
+use crate::{Config, Endpoint, Error, Fetched, Options, Secret, Tls, Upstream, Watch};
 
 /// A client of one cluster. Clones are cheap, and share connections and node health.
 ///
@@ -44,7 +43,7 @@ impl Client {
     /// Like [`Client::new`], for a token that expires. When a node denies the token, the client calls `renew`. If that
     /// gives another token, the call or the stream goes on with it. The time in `renew` can exceed a call's deadline.
     ///
-    /// If a new key has other targets, a watch or a subscription gets their objects only with the next version.
+    /// If a new key has other targets, watches, subscriptions and readers get the held version again, with the new objects.
     pub fn renewing<F>(options: Options, renew: impl Fn() -> F + Send + Sync + 'static) -> Result<Self, Error>
     where
         F: Future<Output = Result<Secret, Error>> + Send + 'static,
@@ -138,19 +137,23 @@ impl Client {
         Ok((response.try_into()?, coming))
     }
 
-    /// Fetches a config, as a patch if the caller holds the document of `since_version`.
+    /// Fetches a config, as a patch if the caller holds that of `since_version`. A lagging node can send an older one.
     pub(crate) async fn fetch(
         &self,
         mut message: GetConfigRequest,
-        held: Option<Bytes>,
+        held: Option<&Config>,
     ) -> Result<GetConfigResponse, Error> {
         message.takes_patch = held.is_some();
         let mut response = self.ask(message.clone()).await?;
         let patch = std::mem::take(&mut response.patch);
-        let (Some(held), Some(release), false) = (held, &response.release, patch.is_empty()) else {
+        let (Some(held), Some(release)) = (held, &response.release) else { return Ok(response) };
+        if response.not_modified && held.yields_to(release) {
+            return self.ask(GetConfigRequest { since_version: 0, takes_patch: false, ..message }).await;
+        }
+        if patch.is_empty() {
             return Ok(response);
-        };
-        match self.caller.patched(&held, &patch, release) {
+        }
+        match self.caller.patched(&held.document, &patch, release) {
             Some(document) => Ok(GetConfigResponse { document, ..response }),
             None => self.ask(GetConfigRequest { takes_patch: false, ..message }).await,
         }

@@ -48,8 +48,7 @@ impl Reader {
         let held = self.held.load_full();
         let since_version = held.as_ref().map_or(0, |held| held.release.version);
         let message = GetConfigRequest { since_version, ..self.message.clone() };
-        let held = held.map(|held| held.document.clone());
-        let response = match self.client.fetch(message, held).await?.try_into()? {
+        let response = match self.client.fetch(message, held.as_deref()).await?.try_into()? {
             Fetched::Config(config) => Response::Config(Arc::new(config)),
             Fetched::NotModified(freshness) => Response::NotModified(freshness),
         };

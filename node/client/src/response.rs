@@ -120,6 +120,12 @@ impl TryFrom<GetConfigResponse> for Fetched {
 }
 
 impl Config {
+    /// Whether `release` takes the place of this config. A key with other targets gets another document of the same version.
+    pub(crate) fn yields_to(&self, release: &Release) -> bool {
+        release.version > self.release.version
+            || release.version == self.release.version && release.digest != self.release.digest
+    }
+
     /// Extracts the config from a stream message; `None` for a "not modified" message.
     pub(crate) fn pushed(message: WatchConfigUpdate) -> Option<Self> {
         let release = message.release.filter(|_| !message.not_modified)?;

@@ -5,7 +5,7 @@
 //!
 //! # Guarantees
 //!
-//! - **Versions only rise**, across failovers and lagging regions. With a cache file this holds across
+//! - **Versions never fall**, across failovers and lagging regions. With a cache file this holds across
 //!   restarts, because a config is saved before it is served. A rollback is a higher version with
 //!   `rollback_of` set.
 //! - **It starts without a reachable node**, from the cache file or the defaults. [`Builder::init`] says

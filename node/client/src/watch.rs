@@ -39,7 +39,7 @@ const MAX_FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A newer config than all before it.
+    /// A newer config than all before it, or another document of the same version for a key with other targets.
     Config(Config),
     /// A node has accepted the watch and replaces any earlier one. Its config follows if that is newer.
     Connected {
@@ -69,7 +69,7 @@ pub(crate) enum Update {
 
 /// Follows the config of one environment for as long as [`Watch::next`] is called.
 ///
-/// - Versions only rise: the watch ignores older configs from a lagging node.
+/// - Versions never fall: the watch ignores older configs from a lagging node.
 /// - A slow reader skips to the newest config.
 /// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
 ///   one.
@@ -83,9 +83,7 @@ pub struct Watch {
     is_patched: bool,
     /// The document of `since_version`, as the base for a patch.
     document: Option<Bytes>,
-    /// Whether the held version comes again if a node has another document for it.
-    is_keeping: bool,
-    /// The digest of `since_version`, if it is known and the watch keeps a file.
+    /// The digest of `since_version`, if it is known.
     digest: Option<String>,
     /// Doubles after each timeout, so that a config eventually arrives from a slow node, or through a proxy that buffers it.
     first_message_timeout: Duration,
@@ -145,7 +143,6 @@ impl Watch {
             message,
             is_patched: false,
             document: None,
-            is_keeping: false,
             digest: None,
             progress: Progress::default(),
             held_revision,
@@ -187,12 +184,9 @@ impl Watch {
     }
 
     /// Lets the nodes take this watch for the successor of an earlier one that kept the same file. The path is absolute.
-    ///
-    /// Such a watch repeats its version if a renewed key has other targets, and so gets another document.
     #[doc(hidden)]
     pub fn keeping(mut self, file: &Path) -> Self {
         self.name = file.parent().and_then(|directory| name::of_keeper(directory, file.file_name()?));
-        self.is_keeping = true;
         self
     }
 
@@ -213,7 +207,7 @@ impl Watch {
         if config.release.version >= self.message.since_version {
             self.message.since_version = config.release.version;
             self.document = self.is_patched.then(|| config.document.clone());
-            self.digest = self.is_keeping.then(|| config.release.digest.clone());
+            self.digest = Some(config.release.digest.clone());
         }
     }
 
@@ -317,10 +311,11 @@ impl Watch {
         self.first_message_timeout = self.stream.caller.attempt_timeout;
         if let Some(release) = &message.release
             && release.version == self.message.since_version
-            && self.digest.take_if(|held| *held != release.digest).is_some()
+            && *self.digest.get_or_insert_with(|| release.digest.clone()) != release.digest
         {
             // Not 0, because a node that lags would then send an older version.
             self.message.since_version = release.version.saturating_sub(1);
+            self.digest = None;
             self.document = None;
             self.stream.restart_at(self.stream.peer().upgrade());
             return None;

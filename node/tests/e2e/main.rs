@@ -63,6 +63,7 @@ mod reference;
 mod regions;
 mod released;
 mod reload;
+mod renewed_keys;
 mod reports;
 mod restart;
 mod restore;

@@ -7,27 +7,27 @@ use tokio::sync::watch;
 
 use super::Snapshot;
 
-/// Yields each new version of a config. A slow reader skips to the newest.
+/// Yields each new version of a config, and the document of a key with other targets. A slow reader skips to the newest.
 pub struct Changes {
     receiver: watch::Receiver<Arc<Snapshot>>,
-    /// The version that the reader has.
-    version: u64,
+    /// What the reader has.
+    held: Arc<Snapshot>,
 }
 
 impl Changes {
     pub(super) fn new(mut receiver: watch::Receiver<Arc<Snapshot>>) -> Self {
-        let version = receiver.borrow_and_update().version();
-        Self { receiver, version }
+        let held = receiver.borrow_and_update().clone();
+        Self { receiver, held }
     }
 
     /// The next snapshot; `None` once the subscription has ended. Dropping the future loses none.
     pub async fn next(&mut self) -> Option<Arc<Snapshot>> {
-        let version = self.version;
-        let newer = self.receiver.wait_for(|snapshot| snapshot.version() > version).await.ok()?;
-        let snapshot = newer.clone();
-        drop(newer);
-        self.version = snapshot.version();
-        Some(snapshot)
+        let held = self.held.config();
+        let is_new = |snapshot: &Arc<Snapshot>| {
+            snapshot.config().is_some_and(|new| held.is_none_or(|held| held.yields_to(&new.release)))
+        };
+        self.held = self.receiver.wait_for(is_new).await.ok()?.clone();
+        Some(self.held.clone())
     }
 
     /// The same as a stream.

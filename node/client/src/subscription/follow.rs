@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_proto::config::{Demand, Freshness, GetConfigRequest, Release};
+use meridian_proto::config::{Demand, GetConfigRequest};
 use tokio::time::timeout;
 
+use super::Link;
 use super::state::State;
-use super::{Link, Source};
 use crate::watch::Update;
-use crate::{Client, Endpoint, Event, Fetched, Watch};
+use crate::{Client, Event, Fetched, Watch};
 
 /// Gives a lost stream time to move to another node before polling starts.
 const POLL_AFTER: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ impl Follow {
                     self.state.offer(config, Link::Streaming, endpoint.as_ref()).await;
                 }
                 Ok(Update::Heartbeat { freshness, serves }) => {
-                    self.confirm(serves, &freshness, Link::Streaming, endpoint.as_ref()).await;
+                    self.state.confirm(serves.as_ref(), &freshness, Link::Streaming, endpoint.as_ref()).await;
                 }
                 Ok(Update::Event(Event::Disconnected { endpoint, why, .. })) => {
                     self.state.lost(format!("{endpoint}: {why}"));
@@ -76,52 +76,23 @@ impl Follow {
         }
     }
 
-    /// Handles "not modified". A file may have the served version with other bytes, if it was written for a key
-    /// with other targets.
-    async fn confirm(
-        &self,
-        serves: Option<Release>,
-        freshness: &Freshness,
-        link: Link,
-        endpoint: Option<&Endpoint>,
-    ) {
-        let current = self.state.current();
-        let serves = serves.filter(|release| release.version >= current.version());
-        if current.source() != Source::Live
-            && serves
-                .as_ref()
-                .zip(current.config())
-                .is_some_and(|(served, held)| served.digest != held.release.digest)
-            && let Ok(Fetched::Config(config)) = self.client.get_config(self.request(0)).await
-        {
-            return self.state.offer(config, link, endpoint).await;
-        }
-        self.state.confirm(serves.as_ref(), freshness, link, endpoint).await;
-    }
-
-    fn request(&self, since_version: u64) -> GetConfigRequest {
-        let (project, environment) = (self.project.clone(), self.environment.clone());
-        GetConfigRequest {
-            project,
-            environment,
-            since_version,
-            demand: self.demand,
-            ..GetConfigRequest::default()
-        }
-    }
-
     async fn poll_once(&self) {
         let current = self.state.current();
-        let message = self.request(current.version());
-        let held = current.config().map(|config| config.document.clone());
-        let response = self.client.fetch(message, held).await.and_then(|response| {
+        let message = GetConfigRequest {
+            project: self.project.clone(),
+            environment: self.environment.clone(),
+            since_version: current.version(),
+            demand: self.demand,
+            ..GetConfigRequest::default()
+        };
+        let response = self.client.fetch(message, current.config()).await.and_then(|response| {
             let serves = response.release.clone();
             Ok((serves, response.try_into()?))
         });
         match response {
             Ok((_, Fetched::Config(config))) => self.state.offer(config, Link::Polling, None).await,
             Ok((serves, Fetched::NotModified(freshness))) => {
-                self.confirm(serves, &freshness, Link::Polling, None).await;
+                self.state.confirm(serves.as_ref(), &freshness, Link::Polling, None).await;
             }
             Err(error) => self.state.poll_failed(error.to_string()),
         }

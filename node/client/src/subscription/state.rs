@@ -95,13 +95,20 @@ impl State {
         }
     }
 
-    /// Takes a node's config if it is newer, or as new as one from a file. Saves it before serving it, so that
-    /// a restart cannot go back.
+    /// Takes a node's config if the held one yields to it, or is from a file and no newer. Saves it before serving it, so
+    /// that a restart cannot go back.
     pub(super) async fn offer(&self, config: Config, link: Link, endpoint: Option<&Endpoint>) {
         let _taking = self.taking.lock().await;
-        let (version, current) = (config.release.version, self.current());
-        let is_newer =
-            version > current.version() || version == current.version() && current.source() != Source::Live;
+        let current = self.current();
+        // A poll that ends after a stream has opened may have been sent with an earlier key.
+        let is_late = link == Link::Polling && *self.streaming.borrow();
+        let is_newer = match current.config() {
+            Some(held) if current.source() == Source::Live && is_late => {
+                config.release.version > held.release.version
+            }
+            Some(held) if current.source() == Source::Live => held.yields_to(&config.release),
+            Some(_) | None => config.release.version >= current.version(),
+        };
         if is_newer {
             self.cache_writer.keep(config.clone()).await;
         }
@@ -126,7 +133,9 @@ impl State {
         let current = self.current();
         if let Some(config) = current.config()
             && current.source() != Source::Live
-            && serves.is_some_and(|served| served.digest == config.release.digest)
+            && serves.is_some_and(|served| {
+                served.version >= current.version() && served.digest == config.release.digest
+            })
         {
             self.replace(current.next(Source::Live, config.clone()));
         }

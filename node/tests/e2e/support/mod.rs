@@ -30,7 +30,7 @@ pub(crate) use grpc::{admin, bearer, channel, statsig};
 pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
 pub(crate) use ports::reserve_ports;
 pub(crate) use process::{Process, command, is_alive, signal};
-pub(crate) use settings::{LAPSE, NO_PAUSES, SOON, Staleness, patience, patient_client};
+pub(crate) use settings::{LAPSE, NO_PAUSES, SOON, Staleness, patience, patient_client, patient_options};
 pub(crate) use team::Team;
 pub(crate) use turn::run_alone;
 pub(crate) use wait::{eventually, until};

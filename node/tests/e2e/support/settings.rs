@@ -48,12 +48,15 @@ pub(crate) fn patience() -> [(&'static str, String); 2] {
 
 /// A client that waits for a node that stalls.
 pub(crate) fn patient_client(endpoint: impl ToString, token: Option<&str>) -> Client {
-    let options = Options {
+    Client::new(patient_options(endpoint, token)).unwrap()
+}
+
+pub(crate) fn patient_options(endpoint: impl ToString, token: Option<&str>) -> Options {
+    Options {
         token: token.map(Into::into),
         deadline: SOON,
         attempt_timeout: SOON / 2,
         keepalive: Keepalive { timeout: SOON / 2, ..Keepalive::default() },
         ..Options::new([endpoint.to_string().parse().unwrap()])
-    };
-    Client::new(options).unwrap()
+    }
 }

@@ -188,8 +188,44 @@ fn follow_restores_deleted_or_edited_file_and_reloads() {
     follow.wait_says("stays so until the next version");
     assert_eq!(read(&at, FILE), "by hand");
     assert!(follow.stop(SOON).success());
-    start(&at, &["--keep-edits"]).wait_says("a start keeps no edit");
-    assert_eq!(read(&at, &format!("{FILE}.previous")), "by hand");
+}
+
+#[test]
+fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
+    let (at, mut follow) = following("edited", &["--keep-edits"]);
+    let mut version = 1;
+    let mut expected = "[1]".to_owned();
+    let mut is_running = true;
+    // An edit (e), a publish (p) and both come before and during each time without the command, from ( to ).
+    let events = ["", "e", "p", "ep"];
+    let lives = events.iter().flat_map(|before| events.map(|during| format!("{before}({during})")));
+    let steps: String = lives.collect();
+    for (index, step) in steps.char_indices() {
+        match step {
+            'e' => {
+                expected = format!("edit {index}");
+                at.write(FILE, &expected);
+            }
+            'p' => {
+                version += 1;
+                expected = format!("[{version}]");
+                publish_now(&at, &expected);
+            }
+            '(' => {
+                follow.kill();
+                is_running = false;
+            }
+            _ => {
+                follow = start(&at, &["--keep-edits"]);
+                is_running = true;
+            }
+        }
+        if is_running && step != 'e' {
+            assert_eq!(follow.json_line()["version"], version);
+            assert_eq!(read(&at, FILE), expected, "after {}", &steps[..=index]);
+        }
+    }
+    follow.kill();
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub struct Follow {
     /// The file's permissions, e.g. 640 [default: those of the existing file, or by the umask]
     #[arg(long, value_name = "OCTAL", value_parser = mode)]
     pub mode: Option<u32>,
-    /// Leave a change by another program in the file until the next version or start, and only warn
+    /// Leave a change by another program in the file until the next version, and only warn
     #[arg(long)]
     pub keep_edits: bool,
 }
@@ -158,7 +158,7 @@ impl Follower<'_> {
             let plan = tokio::select! {
                 biased;
                 () = stop.requested() => return Ok(Pass::Stopped),
-                plan = self.installer.plan(&config.document) => plan?,
+                plan = self.installer.plan(&config) => plan?,
             };
             // The version may have been taken back during its check. Only one is skipped, because versions that
             // come faster than the check must not keep all of them out.
@@ -166,7 +166,7 @@ impl Follower<'_> {
             if is_outdated && !std::mem::replace(&mut has_skipped, true) {
                 continue;
             }
-            let outcome = self.installer.carry_out(plan).await?;
+            let outcome = self.installer.carry_out(plan, &config.release).await?;
             let is_news = self.attempts.record(&config.release, &outcome, Instant::now());
             return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
         }

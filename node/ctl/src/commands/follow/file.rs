@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use meridian_client::proto::config::Release;
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
@@ -116,6 +117,17 @@ impl FollowedFile {
         absent_as_none(fs::remove_file(self.marker())).map(drop)
     }
 
+    /// Records that the file has got this release, so that a later start can tell an edit from an older version.
+    pub(super) fn record_installed(&mut self, release: &Release) -> io::Result<()> {
+        self.stage(record_of(release).as_bytes())?.persist(self.record())?;
+        self.sync_directory();
+        Ok(())
+    }
+
+    pub(super) fn was_installed(&self, release: &Release) -> io::Result<bool> {
+        Ok(absent_as_none(fs::read(self.record()))? == Some(record_of(release).into_bytes()))
+    }
+
     fn move_in(&mut self, from: &Path) -> io::Result<()> {
         match fs::rename(from, &self.path) {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => {
@@ -153,6 +165,10 @@ impl FollowedFile {
         self.beside(".", ".reload")
     }
 
+    fn record(&self) -> PathBuf {
+        self.beside(".", ".version")
+    }
+
     fn beside(&self, before: &str, after: &str) -> PathBuf {
         let mut name = OsString::from(before);
         name.push(self.path.file_name().unwrap_or_default());
@@ -163,6 +179,10 @@ impl FollowedFile {
     fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
     }
+}
+
+fn record_of(release: &Release) -> String {
+    format!("{} {}\n", release.version, release.digest)
 }
 
 /// Follows symbolic links, also to a file that is missing, because a rename would replace the link.

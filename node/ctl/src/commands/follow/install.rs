@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use meridian_client::Config;
+use meridian_client::proto::config::Release;
 use serde::Serialize;
 
 use super::file::FollowedFile;
@@ -41,6 +43,8 @@ impl InstallOutcome {
 pub(super) enum Plan {
     /// The file has it, and the program has the file.
     Nothing,
+    /// The file has got it before this start, and was edited since.
+    KeepEdit,
     /// The file has it, but its reload has not succeeded.
     Reload {
         has_fallback: bool,
@@ -67,12 +71,20 @@ impl<'a> Installer<'a> {
     }
 
     /// Runs the check. It leaves the file alone, so the caller may drop the future or the plan.
-    pub(super) async fn plan(&mut self, document: &[u8]) -> io::Result<Plan> {
+    pub(super) async fn plan(&mut self, config: &Config) -> io::Result<Plan> {
+        let document = &config.document[..];
         let current = self.file.read()?;
         let fallback = self.file.fallback()?;
         if current.as_deref() == Some(document) {
             let reload = Plan::Reload { has_fallback: fallback.is_some() };
             return Ok(if self.file.awaits_reload() { reload } else { Plan::Nothing });
+        }
+        if self.args.keep_edits
+            && current.is_some()
+            && !self.file.awaits_reload()
+            && self.file.was_installed(&config.release)?
+        {
+            return Ok(Plan::KeepEdit);
         }
         // A file whose reload never ended is not one to go back to.
         let old = fallback.or(current);
@@ -94,9 +106,13 @@ impl<'a> Installer<'a> {
     }
 
     /// The caller must not drop the future, because that would kill a reload.
-    pub(super) async fn carry_out(&mut self, plan: Plan) -> io::Result<InstallOutcome> {
+    pub(super) async fn carry_out(&mut self, plan: Plan, release: &Release) -> io::Result<InstallOutcome> {
         let outcome = match plan {
             Plan::Nothing => InstallOutcome::Unchanged,
+            Plan::KeepEdit => {
+                self.warn_of_edit();
+                InstallOutcome::Unchanged
+            }
             Plan::Reload { has_fallback } => match self.try_file(has_fallback).await? {
                 InstallOutcome::RejectedFirst(reason) if self.has_rejected => {
                     InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
@@ -105,12 +121,6 @@ impl<'a> Installer<'a> {
             },
             Plan::Replace { staged, old } => {
                 self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
-                if self.args.keep_edits && self.left.is_none() && old.is_some() {
-                    let name = self.file.path.display();
-                    self.output.warn(&format!(
-                        "{name} is replaced, because a start keeps no edit: its content is in {name}.previous"
-                    ));
-                }
                 self.left = None;
                 self.try_file(old.is_some()).await?
             }
@@ -125,6 +135,9 @@ impl<'a> Installer<'a> {
         };
         self.has_rejected = outcome.rejection().is_some();
         self.left = self.file.read()?;
+        if self.args.keep_edits && !self.has_rejected {
+            self.file.record_installed(release)?;
+        }
         Ok(outcome)
     }
 
@@ -137,7 +150,7 @@ impl<'a> Installer<'a> {
         let name = self.args.file.display();
         let what = match found {
             Some(edit) if self.args.keep_edits => {
-                self.output.warn(&format!("{name} was changed: it stays so until the next version or start"));
+                self.warn_of_edit();
                 self.left = Some(edit);
                 return Ok(());
             }
@@ -155,6 +168,11 @@ impl<'a> Installer<'a> {
         self.output.warn(&format!("{name} was {what}"));
         // The program may have read the change, or started without the file.
         self.reload_or_warn().await
+    }
+
+    fn warn_of_edit(&self) {
+        let name = self.args.file.display();
+        self.output.warn(&format!("{name} was changed: it stays so until the next version"));
     }
 
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.

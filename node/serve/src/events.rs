@@ -221,6 +221,20 @@ impl Events {
         entry.map_or_else(ActivityResponse::default, |entry| entry.activity.lock().answer(request))
     }
 
+    /// Drops the activity of a purged project whose name a new one has taken, and returns whether it did.
+    /// A node misses the time between the two if that is short, or if the node is down.
+    fn drop_inherited(&self, name: &Name, directory: &Directory) -> bool {
+        let Some(project) = directory.project(name) else { return false };
+        let Some(entry) = self.0.projects.peek(name) else { return false };
+        let is_older = entry.activity.lock().began_before(project.created_at_ms);
+        // A slow clock makes events look older too, so the audit log must confirm the earlier project.
+        let mut earlier =
+            directory.audit(0).take_while(|(sequence, _)| *sequence < project.first_audit_sequence);
+        is_older
+            && earlier.any(|(_, link)| link.project().is_ok_and(|of| of == name.as_str()))
+            && self.0.projects.remove(name).is_some()
+    }
+
     fn event(&self, kind: Kind, at: &EnvironmentRef, name: &str, who: String, detail: String) -> LiveEvent {
         LiveEvent {
             time_ms: now_ms(),
@@ -281,8 +295,10 @@ impl Table for Events {
     }
 
     fn prune(&self, key: &str, directory: &Directory) -> bool {
-        key.parse()
-            .is_ok_and(|name| directory.project(&name).is_none() && self.0.projects.remove(&name).is_some())
+        key.parse().is_ok_and(|name| match directory.project(&name) {
+            Some(_) => self.drop_inherited(&name, directory),
+            None => self.0.projects.remove(&name).is_some(),
+        })
     }
 }
 

@@ -4,7 +4,9 @@ use std::fs;
 
 use serde_json::json;
 
-use super::support::{CommandOutput, Fixture, ManualCluster, Process, Team, meridian, meridian_with, until};
+use super::support::{
+    CommandOutput, Fixture, ManualCluster, Process, Team, http_post_with, meridian, meridian_with, until,
+};
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
     cluster.meridian(&Vec::from_iter(line.split(' ')))
@@ -104,6 +106,34 @@ fn purged_project_leaves_its_successor_only_its_versions() {
     let seen = at.run(&format!("audit tail --token {}", token("new", "handed"))).says(&["create-project"]);
     assert!(!seen.contains("purge"), "{seen}");
     at.run("audit tail --project handed").says(&["purge-project", "purge-environment"]);
+}
+
+#[test]
+fn successor_of_a_purged_project_sees_only_its_own_events() {
+    let cluster = ManualCluster::new(1).start();
+    let create_with_event = |event: &str| {
+        run(&cluster, "project create shop").ok();
+        run(&cluster, "env create shop/web").ok();
+        let token = run(&cluster, "operator create ann --role reader --project shop").ok();
+        let shown = |view: &str| run(&cluster, &format!("events {view} shop --token {}", token.trim())).ok();
+        let at_first = shown("tail") + &shown("count");
+        assert!(at_first.contains("create-project"), "{at_first}");
+        assert!(!at_first.contains("purge") && !at_first.contains("bought"), "{at_first}");
+
+        let path = format!("/v1/rgstr?k={}", run(&cluster, "key create shop/web --public").ok().trim());
+        let batch = json!({"events": [{"eventName": event}]}).to_string();
+        let address = cluster.nodes[0].listen.http.to_string();
+        assert_eq!(http_post_with(&address, &path, &[], &batch).unwrap().0, 202);
+        until("the event is shown", || shown("tail").contains(event) && shown("count").contains(event));
+    };
+    create_with_event("bought");
+    for line in ["env delete shop/web --force --reason closed", "project delete shop", "project purge shop"] {
+        run(&cluster, line).ok();
+    }
+    create_with_event("rented");
+
+    let narrow = run(&cluster, "operator create bob --role reader --project shop/web").ok();
+    run(&cluster, &format!("events count shop --token {}", narrow.trim())).fails(6, &["events tail shop"]);
 }
 
 #[test]

@@ -17,22 +17,26 @@ pub(super) fn list_audit(caller: &Caller, request: &ListAuditRequest) -> Result<
     let project = project.map(|project| lookup::name("project", project)).transpose()?;
     let limit = super::page_size(request.limit);
     let view = caller.view()?;
-    // A purged project of the same name may have belonged to another team.
-    let first_sequence = |name: &Name| match view.directory.project(name) {
-        Some(known) if !caller.operator.reads_whole_cluster() => known.first_audit_sequence,
-        Some(_) | None => 0,
-    };
     let is_shown =
         |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
             Some(name) => {
                 project.as_ref().is_none_or(|wanted| *wanted == name)
                     && (caller.sees(&name) || caller.sees_within(&name) && sees_subject(caller, &name, link))
-                    && sequence >= first_sequence(&name)
+                    && sequence >= first_sequence(caller, &view.directory, &name)
             }
             None => project.is_none() && caller.operator.may(Role::Admin, None),
         };
     let records = page(&view.directory, request.after_sequence, limit, is_shown);
     Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
+}
+
+/// The first record of a project that the caller may read. A purged project of the same name may have belonged to
+/// another team.
+pub(super) fn first_sequence(caller: &Caller, directory: &Directory, project: &Name) -> u64 {
+    match directory.project(project) {
+        Some(known) if !caller.operator.reads_whole_cluster() => known.first_audit_sequence,
+        Some(_) | None => 0,
+    }
 }
 
 /// Whether a record is about an environment that the caller may read.

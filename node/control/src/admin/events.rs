@@ -18,6 +18,7 @@ use meridian_proto::reason;
 use meridian_serve::events::{MAX_EVENTS, merge};
 use tonic::Status;
 
+use super::audit;
 use super::caller::Caller;
 use crate::status;
 
@@ -153,7 +154,8 @@ impl Tail {
         // A lagging node must not move the position back.
         let newest = directory.audit_head().sequence.max(after);
         self.positions.insert(CHANGES, (0, newest));
-        changes(directory, &self.project, after).into()
+        let first = audit::first_sequence(&self.caller, directory, &self.project);
+        changes(directory, &self.project, after.max(first.saturating_sub(1))).into()
     }
 }
 

@@ -10,6 +10,7 @@ use meridian_client::Client;
 use meridian_client::proto::admin::{self, EventCount, TailEventsResponse};
 use serde::Serialize;
 
+use crate::error::{CommandError, Kind};
 use crate::exit::examples;
 use crate::names::Name;
 use crate::output::{Exit, Output};
@@ -55,7 +56,15 @@ pub(crate) async fn run(client: &Client, command: EventsCommand, output: Output)
         EventsCommand::Tail { project, follow } => tail(client, project.as_str(), follow, output).await,
         EventsCommand::Count { project } => {
             let counts = client.live_events(project.as_str()).next().await?.counts;
-            output.show(&EventCounts::from(counts.unwrap_or_default()))
+            // The first message lacks the counts only if the token may not read them.
+            let counts = counts.ok_or_else(|| {
+                let message =
+                    format!("this takes a reader of all of {project}, because counts cover all environments");
+                let hint =
+                    format!("`meridian events tail {project}` shows the events that this token may read");
+                CommandError::new(Kind::NotAllowed, message).hint(hint)
+            })?;
+            output.show(&EventCounts::from(counts))
         }
     }
 }

@@ -71,6 +71,12 @@ impl Activity {
         self.counts.get_or_insert_with(|| Box::new(Counts::since(now_ms)))
     }
 
+    /// Whether it keeps or has counted an event from before this time.
+    pub(super) fn began_before(&self, time_ms: u64) -> bool {
+        self.last.front().is_some_and(|event| event.time_ms < time_ms)
+            || self.counts.as_ref().is_some_and(|counts| counts.since_ms < time_ms)
+    }
+
     /// Puts the events of the previous run before those of this run, and adds its counts.
     pub(super) fn restore(&mut self, saved: ActivityResponse) {
         self.restored = Some((saved.memory, saved.next));

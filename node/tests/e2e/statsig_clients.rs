@@ -227,6 +227,42 @@ fn client_of_a_lost_release_follows_a_restored_cluster() {
 }
 
 #[test]
+fn store_has_the_values_of_flags_that_the_page_does_not_get() {
+    let cluster = ManualCluster::new(1).start();
+    prepare(&cluster);
+    let key = run(&cluster, "key create shop/web --public --target web");
+    let spec = |kind: &str, value: Value, targets: &[&str]| {
+        json!({"type": kind, "entity": kind, "salt": "s", "enabled": true, "idType": "userID", "rules": [],
+            "defaultValue": value, "targetAppIDs": targets})
+    };
+    let of_gate = |name: &str| json!({"ref_type": "gate", "param_type": "number", "gate_name": name, "pass_value": 1, "fail_value": 0});
+    let of_config = |name: &str| json!({"ref_type": "dynamic_config", "param_type": "number", "config_name": "hidden-c", "param_name": name});
+    let mut project = project();
+    project["feature_gates"]["hidden-a"] = spec("feature_gate", json!(true), &["api"]);
+    project["feature_gates"]["hidden-b"] = spec("feature_gate", json!(true), &[]);
+    project["dynamic_configs"]["hidden-c"] =
+        spec("dynamic_config", json!({"size": 9, "text": "hidden"}), &["api"]);
+    project["param_stores"] = json!({"home": {"targetAppIDs": ["web"], "parameters": {
+        "foreign": of_gate("hidden-a"),
+        "untargeted": of_gate("hidden-b"),
+        "size": of_config("size"),
+        "mistyped": of_config("text"),
+        "own": of_gate("checkout"),
+    }}});
+    publish(&cluster, &project, &[]);
+    let values = || {
+        let answer = ask(&cluster.nodes[0], &key, json!({"userID": "ann"}));
+        assert!(!answer.to_string().contains("hidden"), "{answer}");
+        let store = &answer["param_stores"]["home"];
+        assert_eq!(store["own"]["gate_name"], "checkout");
+        ["foreign", "untargeted", "size"].map(|name| store[name]["value"].clone())
+    };
+    assert_eq!(values(), [1, 1, 9]);
+    run(&cluster, "flag stop shop/web hidden-a");
+    assert_eq!(values(), [0, 1, 9]);
+}
+
+#[test]
 fn agent_evaluates_for_the_public_keys_of_its_targets() {
     let cluster = ManualCluster::new(1).start();
     let unbound = prepare(&cluster);

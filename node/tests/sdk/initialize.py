@@ -15,7 +15,7 @@ from projects import Project, public_projects
 from statsig_projects import RandomProject, random_user
 
 MAPS = ["feature_gates", "dynamic_configs", "layer_configs", "param_stores"]
-FLAGS_OF_PROJECT = 54
+FLAGS_OF_PROJECT = 64
 
 
 def ours(source, user, name_hash="none"):
@@ -48,8 +48,12 @@ def explain(theirs, document, target, name_hash):
             flag[name] = [exposure for exposure in flag[name] if exposure["gate"] not in hidden]
         if flag.get("allocated_experiment_name") in hidden:
             del flag["allocated_experiment_name"]
-    for name, store in theirs["param_stores"].items():
-        theirs["param_stores"][name] = {key: it for key, it in store.items() if it.get("gate_name") not in hidden}
+    gates = theirs["feature_gates"]
+    for store in theirs["param_stores"].values():
+        for name, parameter in store.items():
+            witness = gates.get(hashed(f"witness-{name}", name_hash))
+            if witness and parameter["gate_name"] not in gates:
+                store[name] = {"name": name, "ref_type": "static", "param_type": "number", "value": int(witness["value"])}
 
 
 def compare(client, matrix, project, target=None):

@@ -72,8 +72,15 @@ class RandomProject(StatsigProject):
             self.add_layer(f"layer-{number}")
         self.add_overrides()
         self.document["sdk_keys_to_app_ids"] = {f"client-of-{target}": target for target in TARGETS}
-        gate = {"ref_type": "gate", "param_type": "number", "gate_name": "gate-1", "pass_value": 1, "fail_value": 0}
-        parameters = {"size": gate, "title": {"ref_type": "static", "param_type": "string", "value": "Shop"}}
+        self.add_store()
+
+    def add_store(self):
+        """Each gate that the store reads has a witness in all targets, which shows its value to a key that lacks the gate."""
+        parameters = {"title": {"ref_type": "static", "param_type": "string", "value": "Shop"}}
+        for name in self.gates[:10]:
+            parameters[name] = {"ref_type": "gate", "param_type": "number", "gate_name": name, "pass_value": 1, "fail_value": 0}
+            rules = [rule("passes", [self.condition("pass_gate", name)], True)]
+            self.add("feature_gates", f"witness-{name}", False, rules, targetAppIDs=TARGETS)
         self.document["param_stores"] = {"store": {"parameters": parameters, "targetAppIDs": TARGETS}}
 
     def random_condition(self):

@@ -6,10 +6,11 @@ use meridian_flags::objects::Type;
 use meridian_model::Targets;
 use serde::Serialize;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::device::Device;
 use super::name::NameHash;
-use super::project::{Project, Spec, SpecId, Store};
+use super::project::{Parameter, Project, Spec, SpecId};
 use super::user::{User, Visit, Visitor};
 use super::walk::{Evaluated, Exposure, Failure, Walk};
 use crate::Budget;
@@ -33,7 +34,7 @@ pub struct Question<'a> {
 pub struct Answer {
     /// The members of a JSON object, without its braces.
     pub members: Vec<u8>,
-    /// The number of flags that it lacks because the engine could not evaluate them.
+    /// The number of flags and parameters that it lacks because the engine could not evaluate them.
     pub left_out: usize,
 }
 
@@ -96,10 +97,19 @@ pub(super) fn write(
     let writer = Writer { project, question };
     let mut walk =
         Walk::new(project, Visitor::new(question.user, question.device, question.visit), surroundings);
-    let is_shown = |spec: &Spec| spec.is_flag() && writer.is_own(spec.facts.targets.as_deref());
-    let shown = Vec::from_iter(project.specs.iter().enumerate().filter(|(_, spec)| is_shown(spec)));
-    budget.reserve_for(shown.len());
+    let shown = Vec::from_iter(project.specs.iter().enumerate().filter(|(_, spec)| writer.is_shown(spec)));
+    let stores = project.stores.iter().filter(|store| writer.is_own(store.targets.as_deref()));
+    let hidden = stores.clone().flat_map(|store| &store.parameters).filter_map(|it| writer.hidden_source(it));
+    budget.reserve_for(shown.len() + hidden.count());
     let mut left_out = shown.iter().filter(|(_, spec)| spec.of_type == Type::Bandit).count();
+    let mut evaluate = |id| {
+        let evaluated = budget.spend(|meter| {
+            let evaluated = walk.spec(id, meter)?;
+            writer.charge(&evaluated, meter).map(|()| evaluated)
+        });
+        left_out += usize::from(evaluated.is_err());
+        evaluated.ok()
+    };
     let mut json = Vec::with_capacity(FLAG_BYTES * shown.len());
     for (of_type, map) in
         [(Type::Gate, "feature_gates"), (Type::Config, "dynamic_configs"), (Type::Layer, "layer_configs")]
@@ -107,24 +117,47 @@ pub(super) fn write(
         push_key(&mut json, map);
         json.push(b'{');
         for &(id, spec) in shown.iter().filter(|(_, spec)| spec.of_type == of_type) {
-            let evaluated = budget.spend(|meter| {
-                let evaluated = walk.spec(id, meter)?;
-                writer.charge(&evaluated, meter).map(|()| evaluated)
-            });
-            match evaluated {
-                Ok(evaluated) => {
-                    push_member(&mut json, spec.name.hashed(question.hash), &writer.flag(spec, &evaluated))
-                }
-                Err(_) => left_out += 1,
+            if let Some(evaluated) = evaluate(id) {
+                push_member(&mut json, spec.name.hashed(question.hash), &writer.flag(spec, &evaluated));
             }
         }
         json.push(b'}');
     }
-    let stores = project.stores.iter().filter(|store| writer.is_own(store.targets.as_deref()));
-    let stores = stores.map(|store| (store.name.hashed(question.hash), writer.parameters(store)));
+    let stores = stores.map(|store| {
+        let parameters = store.parameters.iter().filter_map(|parameter| {
+            let written = match writer.hidden_source(parameter) {
+                Some(id) => static_parameter(parameter, &project.specs[id], &evaluate(id)?)?,
+                None => writer.parameter(parameter),
+            };
+            Some((&parameter.name, written))
+        });
+        (store.name.hashed(question.hash), BTreeMap::from_iter(parameters))
+    });
     push_member(&mut json, "param_stores", &BTreeMap::from_iter(stores));
     push_member(&mut json, "hash_used", &question.hash);
     Answer { members: json, left_out }
+}
+
+/// A parameter with the value that its source gives. `None` if the source has no such value of the parameter's type.
+fn static_parameter(parameter: &Parameter, source: &Spec, evaluated: &Evaluated<'_>) -> Option<Value> {
+    let members = &parameter.members;
+    let value = if source.of_type == Type::Gate {
+        members.get(if evaluated.is_passed { "pass_value" } else { "fail_value" })?.clone()
+    } else {
+        let values: BTreeMap<String, &RawValue> = serde_json::from_str(evaluated.value.get()).ok()?;
+        serde_json::from_str(values.get(members.get("param_name")?.as_str()?)?.get()).ok()?
+    };
+    // Clients do not check the type of a static value.
+    let of_type = match value {
+        Value::Null => return None,
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "number",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    };
+    (members.get("param_type")? == of_type)
+        .then(|| json!({"name": parameter.name, "ref_type": "static", "param_type": of_type, "value": value}))
 }
 
 fn push_key(json: &mut Vec<u8>, key: &str) {
@@ -143,6 +176,15 @@ fn push_member(json: &mut Vec<u8>, key: &str, value: &impl Serialize) {
 impl<'a> Writer<'a> {
     fn is_own(&self, targets: Option<&[String]>) -> bool {
         self.question.targets.is_none_or(|own| targets.unwrap_or_default().iter().any(|it| own.contains(it)))
+    }
+
+    fn is_shown(&self, spec: &Spec) -> bool {
+        spec.is_flag() && self.is_own(spec.facts.targets.as_deref())
+    }
+
+    /// The spec that a parameter reads, if the client cannot look it up in the answer.
+    fn hidden_source(&self, parameter: &Parameter) -> Option<SpecId> {
+        parameter.reference.as_ref()?.spec.filter(|id| !self.is_shown(&self.project.specs[*id]))
     }
 
     /// An answer never names a flag of another target. It may name a holdout or a gate that belongs to no target.
@@ -228,19 +270,12 @@ impl<'a> Writer<'a> {
         self.project.specs[id].name.hashed(self.question.hash)
     }
 
-    fn parameters(&self, store: &'a Store) -> BTreeMap<&'a str, serde_json::Map<String, serde_json::Value>> {
-        let mut written = BTreeMap::new();
-        for parameter in &store.parameters {
-            let mut members = parameter.members.clone();
-            members.insert("name".to_owned(), parameter.name.clone().into());
-            if let Some(reference) = &parameter.reference {
-                if !reference.spec.is_none_or(|id| self.may_name(id)) {
-                    continue;
-                }
-                members.insert(reference.member.to_owned(), reference.name.hashed(self.question.hash).into());
-            }
-            written.insert(&*parameter.name, members);
+    fn parameter(&self, parameter: &Parameter) -> Value {
+        let mut members = parameter.members.clone();
+        members.insert("name".to_owned(), parameter.name.clone().into());
+        if let Some(reference) = &parameter.reference {
+            members.insert(reference.member.to_owned(), reference.name.hashed(self.question.hash).into());
         }
-        written
+        members.into()
     }
 }

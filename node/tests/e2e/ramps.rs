@@ -81,6 +81,30 @@ fn no_user_loses_the_flag_on_the_way_up() {
 }
 
 #[test]
+fn split_by_company_outlasts_a_full_launch() {
+    let at = Fixture::empty("ramp-company");
+    let split = json!({"fractional": [{"var": "company"}, ["yes", 50], ["no", 50]]});
+    publish(&at, &json!({"cart": flagd("no", &split)}));
+    let has_flag = |context: Value| {
+        let (_, tried) = post(&at, "/evaluate/ENV", &json!({"id": "cart", "context": context}));
+        tried["published"]["value"] == true
+    };
+    let companies =
+        || Vec::from_iter((0..30).filter(|it| has_flag(json!({"id": "ann", "company": format!("c{it}")}))));
+    let half = companies();
+    assert!((1..30).contains(&half.len()), "{half:?}");
+
+    at.run("flag ramp ENV cart 100").says(&["→ everybody"]);
+    assert!(has_flag(json!({"id": "without-company"})));
+    for command in
+        ["flag stop ENV cart", "flag ramp ENV cart 0", "flag resume ENV cart", "flag ramp ENV cart 50"]
+    {
+        at.run(command).ok();
+    }
+    assert_eq!(companies(), half);
+}
+
+#[test]
 fn failed_check_stops_the_flag_and_a_corrected_one_is_launched() {
     let at = with_flag("ramp-stops", "flagd");
     let failed = ramp(&at, "1,10,50", "echo {flag} is slow; test {share} -lt 10")

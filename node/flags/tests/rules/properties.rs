@@ -90,6 +90,23 @@ proptest! {
     }
 
     #[test]
+    fn flagd_share_that_returns_restores_its_split(
+        hashed in select(vec![json!({"var": "team"}), json!({"cat": ["salt", {"var": "targetingKey"}]})]),
+        has_condition in any::<bool>(),
+        shares in vec(prop_oneof![Just(0), Just(100), 0..=100], 1..4),
+    ) {
+        let split = json!({"fractional": [hashed, ["on", 30], ["off", 70]]});
+        let targeting = if has_condition { json!({"if": [{"var": "beta"}, split]}) } else { split };
+        let mut index = flagd(json!({"targeting": targeting}));
+        for share in shares.into_iter().chain([30]).map(f64::from) {
+            index = edit(&index, "flag/f", |flag| flag.rules[0].share = share);
+            let rule = rules::read(&index, "flag/f").unwrap().rules.remove(0);
+            prop_assert_eq!((rule.share, &*rule.gives, rule.custom), (share, "on", None));
+        }
+        prop_assert_eq!(&object(&index, "flag/f")["targeting"], &targeting);
+    }
+
+    #[test]
     fn segment_is_read_as_written((format, mut wanted, _, _) in case()) {
         let (old, _) = staff(&Index::empty(format));
         wanted.truncate(rules::abilities(format).unwrap().max_segment_rules.unwrap_or(usize::MAX));

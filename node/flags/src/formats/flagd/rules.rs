@@ -170,7 +170,8 @@ fn read(source: &Source<'_>) -> Option<Flag> {
 fn read_rule(link: &Link<'_>, flag: &Flag) -> Rule {
     let conditions = link.test.map(conditions::read).unwrap_or_default();
     let rule = Rule { conditions, source: link.result.text().to_owned(), ..Rule::default() };
-    if let Some(gives) = variant(link.result, flag) {
+    let literal = FullShare::read(link.result).map_or(link.result, |full| full.variant);
+    if let Some(gives) = variant(literal, flag) {
         return Rule { gives, ..rule };
     }
     let Some(mut parts) = parts(link.result, flag) else {
@@ -192,9 +193,31 @@ fn read_rule(link: &Link<'_>, flag: &Flag) -> Rule {
     Rule { share, gives, also: parts, by: by.filter(|name| name != USER_ID), ..rule }
 }
 
+/// A share of 100 % that keeps its hashed expression, so that a lower share selects the same users as before.
+/// The variant comes first in an `or`, because a `fractional` alone leaves out users who lack the hashed attribute.
+struct FullShare<'a> {
+    variant: Node<'a>,
+    split: Node<'a>,
+}
+
+impl<'a> FullShare<'a> {
+    fn read(result: Node<'a>) -> Option<Self> {
+        let (_, arguments) = operation(result).filter(|(name, _)| name == "or")?;
+        let [variant, split] = arguments[..] else { return None };
+        let is_truthy = !variant.string()?.is_empty();
+        (is_truthy && split.member("fractional").is_some()).then_some(Self { variant, split })
+    }
+
+    fn write(variant: &str, hashed: Node<'_>) -> String {
+        let variant = quoted(variant);
+        format!(r#"{{"or":[{variant},{{"fractional":[{},[{variant},100]]}}]}}"#, hashed.text())
+    }
+}
+
 /// The expression whose value a `fractional` hashes.
 fn hashed(result: Node<'_>) -> Option<Node<'_>> {
-    let (_, arguments) = operation(result).filter(|(name, _)| name == "fractional")?;
+    let split = FullShare::read(result).map_or(result, |full| full.split);
+    let (_, arguments) = operation(split).filter(|(name, _)| name == "fractional")?;
     arguments.first().copied().filter(|first| first.kind() == json::Kind::Object)
 }
 
@@ -297,7 +320,7 @@ fn write_result(rule: &Rule, hashed: Option<Node<'_>>, otherwise: Option<&str>) 
     if let Some(custom) = &rule.custom {
         return custom.clone();
     } else if rule.share == 100.0 && rule.also.is_empty() {
-        return quoted(&rule.gives);
+        return hashed.map_or_else(|| quoted(&rule.gives), |hashed| FullShare::write(&rule.gives, hashed));
     }
     // The rule's own part comes first, so that its users keep it when it grows.
     let mut parts = rule.parts();

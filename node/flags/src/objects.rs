@@ -6,6 +6,7 @@
 
 mod check;
 mod conditions;
+mod counterpart;
 mod edit;
 mod error;
 mod index;

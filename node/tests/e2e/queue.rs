@@ -102,12 +102,20 @@ fn queued_stop_outlasts_the_abort_of_a_rollout_that_changes_its_flag() {
     let team = Team::staged("queue-stop");
     let flags = json!({"entry/cart": {"enabled": true, "max": 3}, "entry/added": {"enabled": true}});
     team.ann.with_file("flag set ENV FILE", &flags).ok();
-    team.bob.run("flag stop ENV cart added --queue").ok();
+    for _attempt in 0..2 {
+        let said = team
+            .bob
+            .run("flag stop ENV cart added --queue --request-id 0b6f1c52-7f0e-4c55-9d52-000000000094")
+            .ok();
+        assert!(!said.contains("stop/unguarded"), "{said}");
+    }
     team.bob.run("flag enable ENV banner --queue").ok();
     let aborted = team.ann.run("rollout abort ENV --reason bad");
     assert!(aborted.stderr.contains("paused with 1 change (entry/banner on)"), "{aborted:?}");
     until("the stop leaves the queue", || queue(&team).len() == 1);
     assert_eq!(team.served()["cart"], json!({"enabled": false}));
+    let history = team.bob.json("history ENV").to_string();
+    assert!(history.contains("no flag is left for entry/added"), "{history}");
 }
 
 #[test]

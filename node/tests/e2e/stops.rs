@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Fixture, ManualCluster, Team};
+use super::support::{Fixture, ManualCluster, Team, http_post_with, until};
 
 const STOP: &str = "flag stop ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -193,23 +193,144 @@ fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
     team.ann.publish(12, 1, "--now --reason test").says(&["pin/kept"]);
 }
 
-#[test]
-fn stop_outlasts_the_abort_of_a_rollout_that_changes_its_targets() {
-    let added = json!({"gate/cart": {"targetAppIDs": ["web", "api"]}});
-    let moved = json!({"feature/cart": {"project": "api"}});
-    for (project, format, document, patch, loses_target) in [
-        ("stop-added-target", "statsig", launched(&["cart", "other"]), added, false),
-        ("stop-moved-target", "unleash", unleash("release"), moved, true),
-    ] {
-        let staged = Fixture::staged(project, format, &document.to_string());
-        staged.write("patch", &patch);
-        staged.run("flag set ENV DIR/patch --merge").ok();
-        let said = staged.run(STOP).ok();
-        assert_eq!(said.contains("keys of target api lose the flag"), loses_target, "{said}");
-        staged.run("rollout abort ENV --reason wrong").ok();
-        assert!(publish(&staged, format, &document).contains("pin/kept"), "{project}");
-        assert_eq!(gets(&staged, "DE"), false, "{project}");
+/// One version of a rollout.
+#[derive(Clone)]
+struct Side {
+    format: &'static str,
+    document: Value,
+    /// Of the keys that read the flag `cart`.
+    target: Option<&'static str>,
+}
+
+impl Side {
+    fn of_each_format() -> [Self; 4] {
+        let mut set = flagd(&json!({"on": true, "off": false}), &json!("on"));
+        set["flags"]["cart"]["metadata"] = json!({"flagSetId": "web"});
+        [
+            Self { format: "flagd", document: set, target: Some("web") },
+            Self { format: "statsig", document: launched(&["cart", "other"]), target: Some("web") },
+            Self { format: "unleash", document: unleash("release"), target: Some("web") },
+            Self { format: "json", document: json!({"cart": true, "other": true}), target: None },
+        ]
     }
+
+    fn moved(&self) -> Self {
+        let document = self.document.to_string().replace("web", "api").parse().unwrap();
+        Self { document, target: Some("api"), ..*self }
+    }
+
+    fn publish(&self, at: &Fixture, options: &str) -> String {
+        at.write("side", &self.document);
+        let accepted = "--accept format --accept removed --again --reason test";
+        at.run(&format!("publish ENV DIR/side --format {} {accepted} {options}", self.format)).ok()
+    }
+
+    /// Whether its keys find the flag in this version, in the form that gives all users false.
+    fn is_off(&self, at: &Fixture, version: u64) -> bool {
+        let target = self.target.map(|target| format!("--target {target}")).unwrap_or_default();
+        let read = at.run(&format!("get ENV --version {version} {target}")).json();
+        let gate = &read["feature_gates"]["cart"];
+        let rule = &read["flags"]["cart"]["targeting"]["if"];
+        match self.format {
+            "flagd" => rule[0] == true && rule[1] == "off",
+            "statsig" => gate["enabled"] == false && gate["defaultValue"] == false,
+            "unleash" => read["features"][0]["name"] == "cart" && read["features"][0]["enabled"] == false,
+            _ => read["cart"] == false,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Way {
+    Now,
+    Alert,
+    Queue,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum End {
+    Done,
+    Abort,
+    OldFile,
+}
+
+fn stop_during_rollout(project: &str, old: &Side, new: &Side, way: Way, end: End) {
+    let case = format!("{} to {}, {way:?}, {end:?}", old.format, new.document);
+    let at = Fixture::staged(project, old.format, &old.document.to_string());
+    let head = || at.cluster.version(&at.environment);
+    new.publish(&at, "");
+    let stop = || match way {
+        Way::Now => at.run(STOP).ok(),
+        Way::Queue => at.run("flag stop ENV cart --queue").ok(),
+        Way::Alert => {
+            let bearer = format!("authorization: Bearer {}", at.cluster.operator_token);
+            let path = format!("/rollout/{}?action=stop&id=cart", at.environment);
+            http_post_with(&at.cluster.admin["solo"], &path, &[&bearer], "{}").unwrap().1
+        }
+    };
+    let mut said = stop() + &stop();
+    assert!(way == Way::Queue || old.is_off(&at, head() - 1) && new.is_off(&at, head()), "{case}: {said}");
+    match end {
+        End::Done => at.finish_rollout(),
+        End::Abort => said += &at.run("rollout abort ENV --reason test").ok(),
+        End::OldFile => said += &old.publish(&at, "--now"),
+    }
+    assert!(!said.contains("stop/"), "{case}: {said}");
+    until("the queue is empty", || at.admin.json("queue list ENV")["queue"] == json!([]));
+    let left = if end == End::Done { new } else { old };
+    assert!(left.is_off(&at, head()), "{case}");
+    assert_eq!(at.run("pin list ENV").ok().matches("stopped, gives false").count(), 1, "{case}");
+    left.publish(&at, "--now");
+    assert!(left.is_off(&at, head()), "{case}");
+    at.run("flag resume ENV cart --now --again --reason test").ok();
+    assert_eq!(at.served(), left.document, "{case}");
+}
+
+#[test]
+fn stop_reaches_both_versions_of_a_rollout_that_changes_the_format_or_the_target() {
+    let seed: u64 = std::env::var("CI_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let sides = Side::of_each_format();
+    let pairs = sides.iter().flat_map(|old| sides.iter().map(move |new| (old, new)));
+    // Nine seeds in a row try each pair in each way and with each end.
+    for (turn, (old, new)) in ((seed % 9) as usize..).zip(pairs) {
+        let new = if new.target.is_some() { new.moved() } else { new.clone() };
+        let way = [Way::Now, Way::Alert, Way::Queue][turn % 3];
+        let end = [End::Done, End::Abort, End::OldFile][turn / 3 % 3];
+        if new.document != old.document {
+            stop_during_rollout(&format!("stop-rollout-{turn}"), old, &new, way, end);
+        }
+    }
+}
+
+#[test]
+fn queued_stop_outlasts_a_rollout_that_switches_its_flag_off_or_removes_it() {
+    let [.., old] = Side::of_each_format();
+    for (project, document, end) in [
+        ("stop-off-aborted", json!({"cart": false, "other": true}), End::Abort),
+        ("stop-off-done", json!({"cart": false, "other": true}), End::Done),
+        ("stop-gone-aborted", json!({"other": true}), End::Abort),
+    ] {
+        stop_during_rollout(project, &old, &Side { document, ..old }, Way::Queue, end);
+    }
+}
+
+#[test]
+fn kill_switch_and_safe_value_follow_a_flag_into_another_format() {
+    let [mut old, .., new] = Side::of_each_format();
+    old.document["flags"]["cart"]["meridianSafeValue"] = "on".into();
+    let at = Fixture::staged("stop-follows", old.format, &old.document.to_string());
+    let colleague = at.operator("stop-follows-ann --role publisher --project stop-follows");
+    colleague.run("flag disable ENV other --now --reason test").ok();
+    at.admin
+        .with_file("publish ENV FILE --format json --accept format", &new.document)
+        .fails(4, &["--over flag/other"]);
+    new.publish(&at, "--keep-pins");
+    at.run(STOP).says(&["flag/cart gives true", "entry/cart gives true"]);
+    assert_eq!(at.served(), json!({"cart": true, "other": false}));
+
+    at.run("rollout abort ENV --reason test").ok();
+    publish(&at, old.format, &at.served());
+    at.run("flag resume ENV cart --now --reason test").says(&["all users still get true"]);
 }
 
 #[test]
@@ -299,7 +420,7 @@ fn agent_takes_both_keys_of_a_rotation_and_no_other() {
     for (key, expected) in [(&new, 200), (&old, 200), (&other, 403)] {
         // A busy node may answer too late for the agent, which then gives 503.
         let mut given = 503;
-        super::support::until("the agent knows", || {
+        until("the agent knows", || {
             given = status(key);
             given != 503
         });

@@ -90,30 +90,25 @@ fn text_from_git_does_not_undo_a_rollback() {
 }
 
 #[test]
-fn stop_claims_no_success_while_a_rollout_changes_the_format() {
-    let flagd =
-        r#"{"flags":{"pay":{"state":"ENABLED","defaultVariant":"on","variants":{"on":true,"off":false}}}}"#;
-    let documents = [("json", PAY, "entry/pay"), ("flagd", flagd, "flag/pay"), ("text", "pay: true\n", "")];
-    for (from, old, old_id) in documents {
-        for (to, new, new_id) in documents.into_iter().filter(|(to, ..)| *to != from) {
-            let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);
-            at.cluster.publish(&at.environment, to, new, &["--accept", "format"]).ok();
-            let id = if from == "text" { new_id } else { old_id };
-            let stop = format!("flag stop ENV {id} --now --reason test");
-            if to == "text" {
-                at.run(&stop).fails(1, &["rollout abort"]);
-            } else {
-                let said = at.run(&stop).ok();
-                assert!(said.contains("NOT STOPPED") && !said.contains("in all regions"), "{said}");
-                at.says(&format!("{stop} --wait"), 1, &["NOT STOPPED"]);
-            }
+fn stop_holds_beside_a_text_and_again_when_its_flag_returns() {
+    let documents = [("json", PAY), ("text", "pay: true\n")];
+    for [(from, old), (to, new)] in [documents, [documents[1], documents[0]]] {
+        let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);
+        at.cluster.publish(&at.environment, to, new, &["--accept", "format"]).ok();
+        at.says("flag stop ENV pay --now --reason test --wait", 1, &["NOT STOPPED", "format text"]);
+        let versions = [3, 4].map(|version| at.run(&format!("get ENV --version {version}")).ok());
+        assert_eq!(versions, [old, new].map(|it| it.replace(":true", ":false")));
+        if to == "text" {
+            at.finish_rollout();
+        } else {
             at.run("rollout abort ENV --reason test").ok();
-            if from == "text" {
-                assert_eq!(at.run("get ENV").ok(), old);
-            } else {
-                at.says(&stop, 0, &["gives false until"]);
-            }
         }
+        let options = ["--accept", "format", "--again", "--now", "--reason", "test"];
+        at.cluster.publish(&at.environment, "text", "pay: 1\n", &options).says(&["stop/no-flag"]);
+        at.cluster.publish(&at.environment, "json", PAY, &options).ok();
+        assert_eq!(at.served()["pay"], false);
+        at.run("flag resume ENV pay --now --again --reason test").ok();
+        assert_eq!(at.served()["pay"], true);
     }
 }
 

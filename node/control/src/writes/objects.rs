@@ -1,6 +1,7 @@
 //! Prepares a change of objects. The leader makes the next document from the newest one, and proposes an ordinary
 //! publish that expects that version.
 
+pub(super) mod counterparts;
 mod derive;
 mod guesses;
 pub(super) mod message;
@@ -12,6 +13,7 @@ mod undo;
 
 use meridian_flags::formats::Finding;
 use meridian_flags::formats::change::{Content, emptied};
+use meridian_model::pin::names;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::{Format, Mutation, Version};
@@ -55,9 +57,19 @@ pub(super) async fn prepare_objects(
         directory.must_be_idle(at)?;
     }
 
+    let newest = directory.release(at, environment.head);
+    let settled = running.and(directory.settled(at));
+    let changes_format = settled.zip(newest).is_some_and(|(settled, newest)| settled.format != newest.format);
+    let is_stopped = |named: &NamedChange| {
+        directory.pins(at).any(|(_, pin)| pin.stop.is_some() && names(&named.name, &pin.id))
+    };
+    // A queued stop meets the settled document if the rollout is aborted.
+    let outlasts_abort = changes.iter().all(|named| named.change.is_stop())
+        && (changes_format || !changes.iter().all(is_stopped));
     let bases = Bases {
-        newest: directory.release(at, environment.head),
-        settled: running.filter(|_| is_now).and(directory.settled(at)),
+        newest,
+        settled: settled.filter(|_| is_now || outlasts_abort),
+        is_queued: waits_for.is_some(),
         compared: options.based_on,
         ..Bases::default()
     };

@@ -2,7 +2,7 @@
 
 mod stops;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -233,10 +233,9 @@ impl Writes {
         let mut retreats = Vec::new();
         let mut drops = Vec::new();
         for (number, change) in due_changes(&view.directory, at) {
-            let change = self.without_absent_flags(&view, &sender, at, change).await?;
-            match self.judge(&view, &sender, at, &change).await? {
-                Verdict::Fits => fit.push((number, change)),
-                Verdict::GoesFirst => retreats.push((number, change)),
+            match self.judge(&view, &sender, at, change).await? {
+                Verdict::Fits => fit.push((number, change.clone())),
+                Verdict::GoesFirst => retreats.push((number, change.clone())),
                 Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
             }
         }
@@ -262,27 +261,6 @@ impl Writes {
                 released => released,
             },
         }
-    }
-
-    /// An abort may remove one flag of a stop, which must still stop the others.
-    async fn without_absent_flags(
-        &self,
-        view: &View,
-        sender: &Sender,
-        at: &EnvironmentRef,
-        change: &Arc<QueuedChange>,
-    ) -> Result<Arc<QueuedChange>, WriteError> {
-        if !is_plain_stop(change) {
-            return Ok(change.clone());
-        }
-        let head = view.directory.head(at);
-        let write = write_of(at, head, &[]);
-        let job = Job::new(&self.0, sender, &write);
-        let mut rest = QueuedChange::clone(change);
-        if let Ok(newest) = job.documents.index_of(&*view.directory.find_release(at, head)?).await? {
-            rest.objects.retain(|object| newest.get(&object.id).is_some());
-        }
-        Ok(if rest.objects.is_empty() { change.clone() } else { Arc::new(rest) })
     }
 
     async fn judge(
@@ -361,21 +339,24 @@ fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Wr
 }
 
 fn named_changes(changes: &[&QueuedChange]) -> Vec<NamedChange> {
-    // Two operators may have queued the same stop.
-    let mut seen = BTreeSet::new();
     let objects = changes.iter().flat_map(|change| &change.objects);
-    let objects = objects.filter(|it| it.change != ObjectChange::Stop(None) || seen.insert(it.id.clone()));
     objects.map(|object| NamedChange { name: object.id.to_string(), change: object.change.clone() }).collect()
 }
 
 /// What a queued change does, and its message: `flag/banner on: winter sale`.
 pub(crate) fn describe(change: &QueuedChange) -> String {
-    with_message(objects_of(change), change)
+    with_message(done_to(&change.objects), change)
 }
 
 /// The part of a release's message for one queued change: `flag/banner on (ann): winter sale`.
-pub(super) fn describe_with_author(change: &QueuedChange) -> String {
-    with_message(format!("{} (queued by {})", objects_of(change), change.by), change)
+pub(super) fn describe_release(change: &QueuedChange, base: &Index) -> String {
+    let is_absent = |it: &&QueuedObject| it.change.is_stop() && base.counterpart(&it.id).is_none();
+    let made = done_to(change.objects.iter().filter(|object| !is_absent(object)));
+    let left_out = match done_to(change.objects.iter().filter(is_absent)) {
+        absent if absent.is_empty() => absent,
+        absent => format!("; no flag is left for {absent}"),
+    };
+    with_message(format!("{made} (queued by {}{left_out})", change.by), change)
 }
 
 /// The pins of a queued change are those of its operator.
@@ -390,8 +371,8 @@ pub(super) fn maker(change: &QueuedChange) -> Maker {
     }
 }
 
-fn objects_of(change: &QueuedChange) -> String {
-    what_was_done(change.objects.iter().map(|object| (&*object.id, &object.change)), MAX_NAMED_BYTES)
+fn done_to<'a>(objects: impl IntoIterator<Item = &'a QueuedObject>) -> String {
+    what_was_done(objects.into_iter().map(|object| (&*object.id, &object.change)), MAX_NAMED_BYTES)
 }
 
 fn with_message(done: String, change: &QueuedChange) -> String {

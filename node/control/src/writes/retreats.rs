@@ -9,6 +9,7 @@ use meridian_model::queue::ObjectChange;
 use meridian_model::{EnvironmentRef, Mutation, Shown};
 
 use super::attempt::{Attempt, Prepared};
+use super::objects::counterparts::in_each_version;
 use super::objects::stops::force;
 use super::{NamedChange, WriteError};
 
@@ -54,7 +55,7 @@ impl Attempt<'_> {
             return Ok(StopPace::Usual);
         }
         let pins = self.pins().all();
-        let changes = changes.to_vec();
+        let changes = in_each_version(self, changes, served.clone()).await?;
         let at = at.clone();
         let pace = move || {
             let served = Vec::from_iter(served.iter().map(Arc::as_ref));
@@ -86,12 +87,13 @@ fn why_staged(
     let settled = served[0];
     let id = Change::Stop.resolve(&stop.name, &Vec::from_iter(served.iter().rev().copied()))?;
     let named = if let ObjectChange::Stop(named) = &stop.change { named.as_deref() } else { None };
-    let why = match (known_safe_value(settled, &id), force(&id, named, served, pins)?) {
-        _ if settled.get(&id).is_none() => format!(
+    let settled_id = settled.counterpart(&id).unwrap_or_else(|| id.clone());
+    let why = match (known_safe_value(settled, &settled_id), force(&id, named, served, pins)?) {
+        _ if settled.get(&settled_id).is_none() => format!(
             "only the running rollout has that flag, and `meridian rollout abort {at} --reason TEXT` takes it back"
         ),
         (None, _) => format!("its safe value is not known: a flag declares one in {SAFE_VALUE}"),
-        (Some(safe), _) if may_launch_another(settled, &id, &safe) => {
+        (Some(safe), _) if may_launch_another(settled, &settled_id, &safe) => {
             "it could launch another flag".to_owned()
         }
         (Some(safe), Change::Force(stop)) if stop.value.json == safe => return Ok(None),

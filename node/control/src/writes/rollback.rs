@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use meridian_flags::pins::Effect as PinEffect;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, Seen};
 use meridian_model::pin::{Cause, PinMode};
@@ -108,7 +109,7 @@ fn ignore_abort(attempt: &Attempt<'_>, retreat: &Rollout) -> Prepared {
 /// No operator reads the receipt of a guard, so its reason names the stops that end.
 fn name_ended_stops(mut prepared: Prepared) -> Prepared {
     let mut ended =
-        prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect.ends_pin());
+        prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect == PinEffect::Undone);
     if let (Some(first), Some(Mutation::StepRollout { reason, .. })) = (ended.next(), &mut prepared.mutation)
     {
         let note = format!("; this ends the stop of {}{}", Shown(&first.pin.id), and_more(ended.count()));

@@ -145,6 +145,20 @@ impl Stop {
         Self { targets: index.targets(id).map(str::to_owned).collect(), ..self.clone() }
     }
 
+    /// The stop for another served version. A flag that can have only one target keeps the one of that version.
+    pub(crate) fn in_version(&self, served: &Index, id: &str) -> Self {
+        match dialect(self.format).stop.targets {
+            Targets::One(_) if served.get(id).is_some() => self.with_targets_of(served, id),
+            Targets::One(_) | Targets::Several(_) | Targets::None => self.clone(),
+        }
+    }
+
+    /// Whether the document can give its value. It cannot if the flag has values of another type there.
+    pub(crate) fn fits(&self, index: &Index, id: &str) -> bool {
+        let old = index.get(id).map(|object| index.source(object));
+        self.holds_in(index, id) || self.force(index, id, Layout::default()).as_deref() != old
+    }
+
     /// Whether the document has no boolean for this stop of a nested flag.
     pub(crate) fn misses(&self, index: &Index, id: &str) -> bool {
         self.is_nested && index.nested(id).is_none()

@@ -131,15 +131,16 @@ impl Writer {
     pub fn hits_of_objects(&self, pins: &[Numbered], steps: &[Step<'_>], switched: &Switched) -> Vec<PinHit> {
         let undone = pins.iter().filter(|(_, pin)| {
             steps.iter().any(|Step { old, new }| {
-                old.differs(new, &pin.id) && has_returned(new, pin) && !has_returned(old, pin)
+                old.differs(new, &id_in(new, pin)) && has_returned(new, pin) && !has_returned(old, pin)
             })
         });
         let hits = undone.map(|(number, pin)| {
+            let is_switched_on = steps.iter().any(|step| switched.on.contains(&id_in(step.new, pin)));
             let effect = match pin.cause {
                 // A kill switch needs no warning, because the warning's way back would switch the object on.
                 Cause::ByHand | Cause::TakenBack if switched.off.contains(&pin.id) => Effect::Adopted,
                 _ if self.overrides(pin) => Effect::Overridden,
-                Cause::Off | Cause::ByHand if switched.on.contains(&pin.id) => Effect::Overridden,
+                Cause::Off | Cause::ByHand if is_switched_on => Effect::Overridden,
                 Cause::Off if switched.off.contains(&pin.id) => Effect::Overridden,
                 Cause::Off | Cause::ByHand | Cause::TakenBack => Effect::Undone,
             };
@@ -253,7 +254,7 @@ impl Writer {
         }
         match (pin.cause, &pin.pinned) {
             // The files may add the flag again.
-            (Cause::Off, _) => next.get(&pin.id).map(|_| Effect::Adopted),
+            (Cause::Off, _) => next.get(&id_in(next, pin)).map(|_| Effect::Adopted),
             (Cause::ByHand, Pinned::Object { fields, .. }) => {
                 let [now, then] = [newest?, next].map(|index| ObjectValue::of(index, &pin.id));
                 let agrees = fields.iter().all(|field| now.hash_at(&field.path) == then.hash_at(&field.path));
@@ -287,6 +288,11 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
     pin.cause != Cause::Off
         && !is_inverted(document, &pin.id)
         && returning.all(|field| is_switch(&field.path))
+}
+
+/// A kill switch follows its flag into another format.
+pub(super) fn id_in(document: &Index, pin: &Pin) -> Id {
+    document.counterpart(&pin.id).filter(|_| pin.cause == Cause::Off).unwrap_or_else(|| pin.id.clone())
 }
 
 fn has_returned(document: &Index, pin: &Pin) -> bool {
@@ -328,6 +334,10 @@ fn return_in(document: &Index, pin: &Pin) -> Return {
     // The program may read the flag from a text, in which the leader cannot find it.
     if pin.cause == Cause::Off && document.format().is_opaque() {
         return Return::WholeObject;
+    }
+    if pin.cause == Cause::Off && document.is_foreign(&pin.id) {
+        let is_on = document.get(&id_in(document, pin)).is_some_and(|flag| flag.enabled == Some(true));
+        return if is_on { Return::WholeObject } else { Return::Nothing };
     }
     // An object that has lost its switch is not off any more.
     let is_off =

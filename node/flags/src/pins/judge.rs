@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
-use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
+use meridian_model::pin::{Cause, Numbered, Pin, PinMode, names};
 use meridian_model::published::Published;
 use meridian_model::queue::Intent;
 use meridian_model::{Format, Version};
 
 use super::below::{Below, StepsBelow, last_published};
-use super::hits::{outlasts_stop, returns_in_write};
-use super::stops::{Stops, held, in_force, stop_of};
+use super::hits::{id_in, outlasts_stop, returns_in_write};
+use super::stops::{Stops, held, in_force, is_dormant, remade, stop_of};
 use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, planted};
 use crate::formats::Options;
 use crate::objects::nested::is_displaced;
@@ -110,7 +110,9 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         let stop = in_force.get(&pin.id).filter(|stop| !displaces(writer, &served, sent, &pin.id, stop));
         if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&next, &pin.id)) {
             return true;
-        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id)) {
+        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id))
+            || waits_for_flag(writer, &served, sent, pin)
+        {
             ruling.without_flag.push(pin.clone());
             return false;
         }
@@ -151,7 +153,7 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         if let [settled, _] = served[..] {
             let is_pinned = write.makes.is_some() || writer.reminds(write.maker);
             ids.extend(is_pinned.then(|| changed_ids(settled, &next)).into_iter().flatten().map(|it| it.id));
-            ruling.settled = write.replaces.then(|| in_force.force(settled)).flatten();
+            ruling.settled = write.replaces.then(|| in_force.in_version(settled).force(settled)).flatten();
         }
         let steps = Vec::from_iter(served.iter().map(|old| Step { old, new: &next }));
         let below = write.makes.map(|_| StepsBelow::new(&stops, &steps));
@@ -179,6 +181,23 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
 fn displaces(writer: &Writer, served: &[&Index], sent: &Index, id: &str, stop: &Stop) -> bool {
     let is_bound = stop.is_nested && writer.origin != Origin::Rollback && !writer.takes_rollout_back();
     is_bound && (sent.format() != Format::Json || served.iter().any(|old| is_displaced(old, sent, id)))
+}
+
+/// Whether the document has another format, in which a stop of the same name goes on.
+fn is_handed_over(writer: &Writer, stops: &[Numbered], served: &[&Index], sent: &Index, pin: &Pin) -> bool {
+    let Some((_, name)) = pin.id.split_once('/').filter(|_| sent.is_foreign(&pin.id)) else { return false };
+    let mut others =
+        stops.iter().map(|(_, it)| it).filter(|it| names(name, &it.id) && !sent.is_foreign(&it.id));
+    others.any(|it| !writer.overrides(it) && in_force(served, it).is_some())
+        && !planted("stop-ignores-its-counterpart")
+}
+
+/// Whether a stop lets a document without its flag pass, because regions serve such a document already.
+fn waits_for_flag(writer: &Writer, served: &[&Index], sent: &Index, pin: &Pin) -> bool {
+    let is_served = served.iter().any(|it| it.format() == sent.format() && it.counterpart(&pin.id).is_none());
+    writer.pinning.mode != PinMode::Warn
+        && sent.counterpart(&pin.id).is_none()
+        && (sent.is_foreign(&pin.id) && is_served || is_dormant(served, pin))
 }
 
 /// The objects that `next` switches on although a mirror has them off. A write that repairs gets them switched off.
@@ -213,22 +232,27 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
     let (mut hits, mut staying) = (Vec::new(), Stops::default());
     for (number, pin) in pins {
         let as_switch = as_switches.iter().find(|hit| hit.number == *number).map(|hit| hit.effect);
-        // If the served documents cannot be read, the flag's own safe value may be the pinned one.
-        let stop = in_force(served, pin).or_else(|| {
-            let own = Stop::new(sent, &pin.id, None).ok().flatten().filter(|_| served.is_empty())?;
-            (own.value.digest() == pin.stop.as_ref()?.value).then(|| Arc::new(own))
-        });
+        let is_dormant = mode != PinMode::Warn && is_dormant(served, pin);
+        let lacks_value = served.is_empty() || is_dormant;
+        let stop = in_force(served, pin).or_else(|| remade(sent, pin).filter(|_| lacks_value));
         // A target that the rollout has added goes with it, and must not take the stop along.
         let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
-        let stop = stop.map(|it| if goes_back { Arc::new(it.with_targets_of(sent, &pin.id)) } else { it });
+        let has_served_targets = served.iter().any(|it| it.targets(&pin.id).eq(sent.targets(&pin.id)));
+        let stop = stop.map(|stop| match goes_back {
+            true => Arc::new(stop.with_targets_of(sent, &pin.id)),
+            false if has_served_targets => Arc::new(stop.in_version(sent, &pin.id)),
+            false => stop,
+        });
         let misses =
             |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);
         let misses = stop.as_deref().is_some_and(misses);
         let holds = !misses && stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
         let effect = match mode {
             // No region has it: it came with a rollout whose abort could not compare the documents.
-            _ if stop.is_none() && !served.is_empty() => Some(Effect::Adopted),
+            _ if stop.is_none() && !lacks_value => Some(Effect::Adopted),
             _ if writer.overrides(pin) => Some(Effect::Overridden),
+            _ if is_handed_over(writer, pins, served, sent, pin) => Some(Effect::Adopted),
+            _ if waits_for_flag(writer, served, sent, pin) => Some(Effect::Kept),
             // A source that had the flag off before the stop has decided nothing, and may still launch it.
             _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
             _ if misses && mode != PinMode::Warn => Some(Effect::Kept),
@@ -282,12 +306,13 @@ fn judge_other_pins(
 
 /// The document with the state of each pin that stops it. `None` if no pin does, or if that gives no valid document.
 fn keep(hits: &[PinHit], from: Option<&Arc<Index>>, next: &Index) -> Option<Index> {
-    let stopping = Vec::from_iter(hits.iter().filter(|hit| hit.effect == Effect::Stops).map(|hit| &hit.pin));
-    let ids: BTreeSet<&Id> = stopping.iter().map(|pin| &pin.id).collect();
-    let changes = ids.into_iter().map(|id| {
-        let is_switch = stopping.iter().all(|pin| pin.id != *id || pin.cause == Cause::Off)
+    let stopping = hits.iter().filter(|hit| hit.effect == Effect::Stops).map(|hit| &hit.pin);
+    let mut by_id = BTreeMap::<Id, Vec<_>>::new();
+    stopping.for_each(|pin| by_id.entry(id_in(next, pin)).or_default().push(pin));
+    let changes = by_id.iter().map(|(id, stopping)| {
+        let is_switch = stopping.iter().all(|pin| pin.cause == Cause::Off)
             && next.get(id).is_some_and(|object| object.enabled.is_some());
-        let is_in_rules = stopping.iter().any(|pin| pin.id == *id && pin.is_in_rules());
+        let is_in_rules = stopping.iter().any(|pin| pin.is_in_rules());
         let off = if is_in_rules { Change::Stop } else { Change::Switch(false) };
         let change = if is_switch { off } else { Change::AsIn(from?.clone()) };
         Some((id.clone(), change))
@@ -329,6 +354,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     let mut ruling = Ruling { hits, ..Ruling::default() };
 
     let by_id = BTreeMap::from_iter(named.iter().map(|named| (&named.id, named)));
+    let served = Vec::from_iter(steps.iter().map(|step| step.old));
     for (number, pin) in stops {
         // A stop that the running rollout ends does not bind the newest document.
         let bound = &steps[..steps.len().saturating_sub(usize::from(pin.ends_with.is_some()))];
@@ -342,7 +368,8 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
                 {
                     !is_rollback && is_displaced(old, new, &pin.id) && !is_displaced(old, old, &pin.id)
                 }
-                stop => stop.is_some() && held(new, &pin).is_none(),
+                Some(_) => held(new, &pin).is_none(),
+                None => new.counterpart(&pin.id).is_some() && is_dormant(&served, &pin),
             })
         };
         let effect = match by_id.get(&pin.id) {

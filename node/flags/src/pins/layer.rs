@@ -41,10 +41,12 @@ pub struct Layered {
 impl Layer<'_> {
     pub fn edit(&self, changes: &[(Id, Change)], options: Options<'_>) -> Result<Layered, ObjectError> {
         let Self { served, version, pins, .. } = *self;
-        let changes =
-            Vec::from_iter(changes.iter().map(|(id, change)| {
-                (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone()))
-            }));
+        let changes = Vec::from_iter(changes.iter().map(|(id, change)| match change {
+            Change::Force(stop) if !planted("one-stop-for-both-versions") => {
+                (id.clone(), Change::Force(Arc::new(self.own_stop(id, stop))))
+            }
+            _ => (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone())),
+        }));
         let named = BTreeMap::from_iter(changes.iter().map(|(id, change)| (id, change)));
         let recorded = |id: &Id| stop_of(pins, id)?.published_at(version);
         let all = Stops::of(served, pins);
@@ -119,6 +121,15 @@ impl Layer<'_> {
         });
         warnings.extend(kept.take(MAX_WARNINGS));
         Ok(Layered { new, warnings, published })
+    }
+
+    /// A stop may come from the other version of a rollout. A flag that cannot give its value gives its own safe one.
+    fn own_stop(&self, id: &Id, stop: &Stop) -> Stop {
+        let stop = stop.in_version(self.served, id);
+        if stop_of(self.pins, id).is_some() || stop.fits(self.served, id) {
+            return stop;
+        }
+        Stop::new(self.served, id, None).ok().flatten().unwrap_or(stop)
     }
 
     fn has_read(&self, id: &str) -> bool {

@@ -31,6 +31,10 @@ impl Stops {
         Self(self.0.iter().map(|(id, stop)| (id.clone(), over(id, stop))).collect())
     }
 
+    pub(super) fn in_version(&self, served: &Index) -> Self {
+        Self(self.0.iter().map(|(id, stop)| (id.clone(), Arc::new(stop.in_version(served, id)))).collect())
+    }
+
     pub fn get(&self, id: &str) -> Option<&Arc<Stop>> {
         self.0.get(id)
     }
@@ -58,6 +62,22 @@ pub(super) fn in_force(documents: &[&Index], pin: &Pin) -> Option<Arc<Stop>> {
     let value = pin.stop.as_ref()?.value;
     let waiting = || documents.iter().find_map(|document| Stop::without_flag(document, &pin.id, value));
     documents.iter().rev().find_map(|document| held(document, pin)).or_else(|| waiting().map(Arc::new))
+}
+
+/// Whether a stop waits for its flag, because a change of the format has taken that from all served versions.
+pub(super) fn is_dormant(served: &[&Index], pin: &Pin) -> bool {
+    !served.is_empty()
+        && served.iter().all(|document| document.counterpart(&pin.id).is_none())
+        && in_force(served, pin).is_none()
+}
+
+/// The stop of a pin whose value no served document has. That may be the flag's safe value, or short enough for the pin.
+pub(super) fn remade(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
+    let pinned = pin.stop.as_ref()?;
+    let mut stops = [None, Some(&*pinned.shown)]
+        .into_iter()
+        .filter_map(|named| Stop::new(document, &pin.id, named).ok()?);
+    stops.find(|stop| stop.value.digest() == pinned.value).map(Arc::new)
 }
 
 /// The newest stop of a flag.

@@ -17,6 +17,7 @@ use meridian_replication::failpoint::planted;
 use meridian_replication::utc;
 use serde_json::Value;
 
+use super::counterparts::in_each_version;
 use super::resumes::Resumes;
 use super::stops;
 use crate::writes::attempt::Attempt;
@@ -34,6 +35,8 @@ pub(in crate::writes) struct Bases<'a> {
     pub(super) newest: Option<&'a Arc<Release>>,
     /// During a rollout, the release of the regions that it has not reached.
     pub(super) settled: Option<&'a Arc<Release>>,
+    /// The change waits for the running rollout.
+    pub(super) is_queued: bool,
     /// The version in which the named objects must be as in the newest.
     pub(super) compared: Option<Version>,
     /// For a retry, what the first attempt made of `newest` and of `settled`. A resume needs them, because its pin is gone.
@@ -45,6 +48,7 @@ pub(in crate::writes) struct Derived {
     pub(in crate::writes) changes: Vec<ObjectChange>,
     /// The id of each of the `changes`.
     pub(in crate::writes) ids: Vec<Id>,
+    pub(in crate::writes) is_queued: bool,
     /// The stopped flags whose value the leader has guessed.
     pub(super) guessed: Vec<Id>,
     /// The resumed flags that stay stopped in the settled document.
@@ -79,25 +83,25 @@ pub(super) async fn derive(
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
     let settled = documents.base_index(bases.settled).await?;
-    // A nested stop outlasts a rollback to a text, so it needs its resume.
-    if newest.format().is_opaque() && changes.iter().any(|named| named.change != ObjectChange::Resume) {
-        let replaces_flags = directory.settled(at).is_some_and(|settled| !settled.format.is_opaque());
-        // A stop in the other regions would end as the text reaches them.
-        let way = if replaces_flags {
-            format!("take its rollout back with `meridian rollout abort {at} --reason TEXT`, and repeat this")
-        } else {
-            format!("publish the whole file, or go back with `meridian rollback {at}`")
-        };
-        return Err(WriteError::Invalid(format!("a text has no flags or objects: {way}")));
+    let served = Vec::from_iter(settled.iter().chain([&newest]).cloned());
+    let has_flags = served.iter().any(|document| !document.format().is_opaque());
+    // A stop outlasts the change to a text, so it needs its resume.
+    let fits_text =
+        |it: &NamedChange| it.change == ObjectChange::Resume || has_flags && it.change.is_switch();
+    if newest.format().is_opaque() && !changes.iter().all(fits_text) {
+        return Err(WriteError::Invalid(format!(
+            "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
+        )));
     }
+    let changes = in_each_version(attempt, changes, served).await?;
     let compared =
         documents.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
     let mut old = BTreeMap::new();
-    for version in old_versions(changes) {
+    for version in old_versions(&changes) {
         let release = directory.find_release(at, version)?;
         old.extend(documents.base_index(Some(&release)).await?.map(|index| (version, index)));
     }
-    let resumes = Resumes::of(attempt, changes, &pins).await?;
+    let resumes = Resumes::of(attempt, &changes, &pins).await?;
     let made =
         bases.made.map(|made| made.filter(|_| changes.iter().any(|it| it.change == ObjectChange::Resume)));
     let made_of_newest = documents.base_index(made[0]).await?;
@@ -105,7 +109,9 @@ pub(super) async fn derive(
     let [newest_version, settled_version] =
         [bases.newest, bases.settled].map(|it| it.map_or(0, |it| it.version));
     let has_resumes = attempt.pins().has_resumes();
-    let has_two_groups = directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
+    let is_queued = bases.is_queued;
+    let has_two_groups =
+        !is_queued && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
     // The queue sets this for its own check.
     let read_version = bases.compared.filter(|_| attempt.queued.is_empty());
     let [newest_name, settled_name] =
@@ -116,7 +122,6 @@ pub(super) async fn derive(
             ]
         });
     let id_lists = id_lists(attempt.write, directory);
-    let changes = changes.to_vec();
     let based_on = bases.compared;
     let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
     let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
@@ -156,7 +161,10 @@ pub(super) async fn derive(
                 if let ObjectChange::Stop(named) = asked
                     && forces
                 {
-                    *change = stops::force(id, named.as_deref(), &served, &pins).map_err(refused)?;
+                    // The queue chooses the value when one version is left.
+                    let sources =
+                        if is_queued && newest.get(id).is_some() { &[&*newest][..] } else { &served };
+                    *change = stops::force(id, named.as_deref(), sources, &pins).map_err(refused)?;
                 }
                 if asked.intent() == Intent::Stop
                     && !has_resumes
@@ -246,7 +254,7 @@ pub(super) async fn derive(
             let guessed = guessed.map(|(id, _)| id.clone()).collect();
             let ids = changes.into_iter().map(|(id, _)| id).collect();
             let uncorrected = resumes.uncorrected(&draft.newest.new);
-            Ok(Derived { draft, ids, changes: asked, guessed, waiting, uncorrected, publications })
+            Ok(Derived { draft, ids, changes: asked, is_queued, guessed, waiting, uncorrected, publications })
         })
         .await
 }

@@ -33,7 +33,8 @@ pub(super) async fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Fi
     let deadline = tokio::time::Instant::now() + PATIENCE.min(attempt.sender.time_left() / 4);
     let mut warnings = Vec::new();
     for id in derived.guessed.iter().take(MAX_WARNINGS) {
-        let Some(guess) = SafeValue::of(&derived.draft.newest.new, id) else { continue };
+        let guesses = derived.draft.documents().filter_map(|edited| SafeValue::of(&edited.new, id));
+        let Some(guess) = guesses.last() else { continue };
         let earlier =
             tokio::time::timeout_at(deadline, Box::pin(earlier(attempt, derived, id, &guess))).await;
         let way = match earlier.ok().flatten() {

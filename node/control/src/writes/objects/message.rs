@@ -12,7 +12,8 @@ use crate::writes::queue;
 
 pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes, .. }: &Derived) -> String {
     if !attempt.queued.is_empty() {
-        let parts = attempt.queued.iter().map(|(_, change)| queue::describe_with_author(change));
+        let parts =
+            attempt.queued.iter().map(|(_, change)| queue::describe_release(change, &draft.newest.old));
         let mut message = Vec::from_iter(parts).join("; ");
         message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
         return message;

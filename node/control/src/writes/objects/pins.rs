@@ -1,6 +1,6 @@
 //! The facts of a change of objects: the pins that it makes and undoes, and the queued changes that it overtakes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_flags::objects::{Index, edit_between};
@@ -10,7 +10,7 @@ use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
 use super::stops::describe_stops;
-use super::{Derived, guesses, resumes};
+use super::{Derived, counterparts, guesses, resumes};
 use crate::writes::attempt::Attempt;
 use crate::writes::pins::PinCheck;
 use crate::writes::{Receipt, WriteError, queue};
@@ -44,17 +44,24 @@ pub(super) async fn object_facts(
     }
 
     let own = pins.maker(origin);
+    let mut queued = BTreeMap::new();
+    for (_, change) in attempt.queued {
+        for object in &change.objects {
+            let id = draft.newest.old.counterpart(&object.id).unwrap_or_else(|| object.id.clone());
+            queued.entry(id).or_insert(change);
+        }
+    }
     let named = Vec::from_iter(ids.iter().zip(changes).map(|(id, change)| {
-        let queued =
-            attempt.queued.iter().find(|(_, change)| change.objects.iter().any(|object| object.id == *id));
-        let maker = queued.map_or_else(|| own.clone(), |(_, change)| queue::maker(change));
+        let maker = queued.get(id).map_or_else(|| own.clone(), |change| queue::maker(change));
         let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
         Named { id: id.clone(), intent: change.intent(), is_rollback, maker }
     }));
     let writer = pins.writer(origin);
     let all = pins.all();
-    let documents: Vec<[Arc<Index>; 2]> =
-        draft.documents().map(|edited| [edited.old.clone(), edited.new.clone()]).collect();
+    // The queue releases a change on one version, so the two need not agree on a stop's value.
+    let is_of_newest = derived.is_queued && ids.iter().all(|id| draft.newest.new.get(id).is_some());
+    let edited = draft.settled.iter().filter(|_| !is_of_newest).chain([&draft.newest]);
+    let documents: Vec<[Arc<Index>; 2]> = edited.map(|it| [it.old.clone(), it.new.clone()]).collect();
     // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
     let ruling = offload(move || {
         let steps = Vec::from_iter(documents.iter().map(|[old, new]| Step { old, new }));
@@ -65,6 +72,9 @@ pub(super) async fn object_facts(
     pins.refuse_pinned(&pin_check)?;
     pins.refuse_guarded(&pin_check)?;
     let mut facts = pins.record(pin_check, receipt);
+    if let Some(facts) = &mut facts {
+        counterparts::hand_over(attempt, &draft.newest.new, facts);
+    }
     if let Some(facts) = facts.as_mut().filter(|_| pins.has_resumes()) {
         let waiting =
             attempt.directory.pins(&attempt.write.at).filter(|(_, pin)| derived.waiting.contains(&pin.id));

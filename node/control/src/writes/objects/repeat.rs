@@ -6,11 +6,12 @@ use meridian_flags::objects::{Id, SafeValue, changed_ids, differs_only_in_switch
 use meridian_flags::pins::Stops;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
+use meridian_proto::rule::STOP_PREFIX;
 use meridian_replication::Committed;
 
 use super::derive::derive;
 use super::stops::describe_stops;
-use super::{Bases, Derived, describe};
+use super::{Bases, Derived, describe, prepare_objects};
 use crate::writes::attempt::Attempt;
 use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
@@ -32,10 +33,16 @@ pub(in crate::writes) async fn repeat_objects(
         Outcome::Refused(refusal) => return Err(refusal.into()),
         Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
             let head = directory.find_environment(at)?.head;
-            return Ok(Receipt {
-                revision,
-                ..Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head)
-            });
+            let mut receipt = Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head);
+            // A client takes a stop that the answer does not confirm for the work of an old node.
+            if changes.iter().any(|named| named.change.is_stop())
+                && let Ok(again) = Box::pin(prepare_objects(attempt, changes, format)).await
+            {
+                receipt.stops = again.receipt.stops;
+                receipt.warnings = again.receipt.warnings;
+                receipt.warnings.retain(|warning| warning.rule.starts_with(STOP_PREFIX));
+            }
+            return Ok(Receipt { revision, ..receipt });
         }
         Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),
         Outcome::Published { version, time_ms } => (version, time_ms),
@@ -45,8 +52,8 @@ pub(in crate::writes) async fn repeat_objects(
     let bases = Bases {
         newest: directory.release_before(at, twin.map_or(version, |twin| twin.version)),
         settled: twin.and_then(|twin| directory.release(at, twin.follows?)),
-        compared: None,
         made: [made, twin],
+        ..Bases::default()
     };
     let oldest = directory.releases(at, 0..Version::MAX).next().map_or(1, |oldest| oldest.version);
     let mut needed =

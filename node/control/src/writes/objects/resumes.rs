@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Change, Id, Index, Resumption, has_other_form, published_in, resolve};
+use meridian_flags::objects::{
+    Change, Id, Index, Resumption, SafeValue, has_other_form, published_in, resolve,
+};
 use meridian_flags::pins::{held, stop_of};
 use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
@@ -230,9 +232,14 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
         );
         warnings.push(Finding::warning(rule::STOP_GUESSED, text));
     } else if is_off(derived, id) {
+        // A flag that is published in the form of a stop may give any value.
+        let state = match SafeValue::of(&derived.draft.newest.new, id).filter(|value| value.json != "false") {
+            Some(value) => format!("all users still get {}", Shown(&value.json)),
+            None => "it stays off".to_owned(),
+        };
         let text = match pin.was_off_at_source && attempt.directory.follows_mirror(at) {
-            true => "it stays off, because the mirror's source has it off".to_owned(),
-            false => format!("it stays off, because it was last published so; {}", enable_hint(attempt, id)),
+            true => format!("{state}, because the mirror's source has it off"),
+            false => format!("{state}, because it was last published so; {}", enable_hint(attempt, id)),
         };
         warnings.push(Finding::warning(rule::STOP_STILL_OFF, text));
     }

@@ -8,7 +8,7 @@ use meridian_flags::objects::{
     Change, Connection, Id, Index, ObjectError, SafeValue, Stop, is_inverted, is_running_experiment,
     why_no_flag,
 };
-use meridian_flags::pins::held;
+use meridian_flags::pins::{held, stop_of};
 use meridian_flags::retreat::known_safe_value;
 use meridian_model::Shown;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
@@ -20,7 +20,7 @@ use meridian_proto::formats::STOPS_STATE_VERSION;
 use super::Derived;
 use crate::writes::Receipt;
 use crate::writes::attempt::Attempt;
-use crate::writes::draft::{Draft, Edited};
+use crate::writes::draft::Edited;
 use crate::writes::error::as_argument;
 
 /// Further flags get no warning of their own, so that the receipt stays small.
@@ -28,6 +28,27 @@ pub(super) const MAX_WARNINGS: usize = 100;
 
 /// The change that forces one value in each of the `documents`. The settled one is the first, because its value is tested.
 pub(in crate::writes) fn force(
+    id: &Id,
+    named: Option<&str>,
+    documents: &[&Index],
+    pins: &[Numbered],
+) -> Result<Change, ObjectError> {
+    let own = force_in_format(id, named, documents, pins);
+    let counterpart = documents.iter().filter_map(|it| it.counterpart(id)).find(|other| other != id);
+    let Some(Ok(Change::Force(other))) = counterpart.map(|id| force_in_format(&id, named, documents, pins))
+    else {
+        return own;
+    };
+    let is_chosen = named.is_some() || stop_of(pins, id).is_some();
+    let is_tested = documents[0].get(id).is_some();
+    match &own {
+        Ok(Change::Force(stop)) if is_chosen || other.is_guess || is_tested && !stop.is_guess => own,
+        _ => force_in_format(id, Some(&other.value.json), documents, pins)
+            .or_else(|_| force_in_format(id, None, documents, pins)),
+    }
+}
+
+fn force_in_format(
     id: &Id,
     named: Option<&str>,
     documents: &[&Index],
@@ -64,7 +85,7 @@ pub(in crate::writes) fn force(
 /// Lists the stops that now hold, and warns of each that does less than the operator expects.
 pub(super) fn describe_stops(
     attempt: &Attempt<'_>,
-    Derived { draft, ids, changes, .. }: &Derived,
+    Derived { draft, ids, changes, is_queued, .. }: &Derived,
     facts: Option<&Facts>,
     receipt: &mut Receipt,
 ) {
@@ -74,16 +95,24 @@ pub(super) fn describe_stops(
     let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
     let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
     let stopped = Vec::from_iter(stopped.filter(|_| attempt.write.options.mirror.is_none()));
+    let serves_settled = !is_queued && directory.running_rollout(at).is_some_and(|it| !it.is_last_stage());
+    let served = draft.settled.iter().filter(|_| serves_settled).chain([&draft.newest]).map(|it| &it.new);
     let mut warnings = Vec::new();
     for (id, change) in &stopped {
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-        let other_format = other_format(attempt, draft, id);
-        receipt.stops.extend(pin.filter(|_| is_binding && other_format.is_none()).cloned());
+        receipt.stops.extend(pin.filter(|_| is_binding).cloned());
 
         let warning = |rule, message| Finding::warning(rule, message).at(Shown(id));
-        warnings.extend(other_format.map(|text| warning(rule::STOP_UNFORCED, text)));
+        if let Some(other) = served.clone().find(|it| it.is_foreign(id) && it.counterpart(id).is_none()) {
+            let text = format!(
+                "NOT STOPPED in regions that serve the format {}, because that version has no such flag: see \
+                 `meridian rollout status {at}`",
+                other.format()
+            );
+            warnings.push(warning(rule::STOP_UNFORCED, text));
+        }
         let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
         let is_forced = |index: &Index| {
             index.get(id).is_none_or(|object| {
@@ -101,13 +130,12 @@ pub(super) fn describe_stops(
             );
             warnings.push(warning(rule::STOP_UNFORCED, text));
         }
-        if let Some(target) = draft.documents().find_map(|edited| lost_target(edited, id)) {
-            let text = format!(
-                "keys of target {} lose the flag and use their code's default, because the stop holds back its move \
-                 to that target: to get the stop, they need its former target too",
-                Shown(target)
-            );
-            warnings.push(warning(rule::STOP_NO_FLAG, text));
+        let values =
+            BTreeSet::from_iter(draft.documents().filter_map(|it| Some(SafeValue::of(&it.new, id)?.json)));
+        if values.len() > 1 && !is_queued {
+            let text = "a later write can undo this stop, because the rollout's two versions give different safe values: \
+                        stop it again after the rollout";
+            warnings.push(warning(rule::STOP_UNGUARDED, text.to_owned()));
         }
         let ends_groups =
             |it: &Edited| is_running_experiment(&it.old, id) && !is_running_experiment(&it.new, id);
@@ -160,34 +188,6 @@ pub(super) fn describe_stops(
         warn(rule::STOP_RESTORED, text.to_owned());
     }
     receipt.warnings.splice(..0, warnings);
-}
-
-/// The warning for a stop that misses some regions, because the running rollout changes the format.
-fn other_format(attempt: &Attempt<'_>, draft: &Draft, id: &str) -> Option<String> {
-    let at = &attempt.write.at;
-    let old = draft.settled.as_ref()?.new.format();
-    let new = draft.newest.new.format();
-    if old == new {
-        None
-    } else if draft.newest.new.get(id).is_none() {
-        Some(format!(
-            "NOT STOPPED where the rollout arrives, because it changes the format to {new}: take it back with \
-             `meridian rollout abort {at} --reason TEXT`"
-        ))
-    } else {
-        let is_served = !attempt.directory.running_rollout(at)?.is_last_stage();
-        is_served.then(|| {
-            format!(
-                "NOT STOPPED in the regions that still have the format {old}: `meridian rollout advance {at} \
-                 --reason TEXT` takes the stop to the next stage"
-            )
-        })
-    }
-}
-
-/// A flag of flagd or Unleash has one target, and its stop keeps the one from before the running rollout.
-fn lost_target<'a>(edited: &'a Edited, id: &str) -> Option<&'a str> {
-    edited.old.targets(id).find(|target| edited.new.targets(id).all(|kept| kept != *target))
 }
 
 /// The experiments to which a layer hands its users, as words of a command.

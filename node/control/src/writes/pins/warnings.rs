@@ -99,8 +99,9 @@ fn way_back(directory: &Directory, at: &EnvironmentRef, pin: &Pin, may_be_staged
 }
 
 pub(super) fn no_flag(at: &EnvironmentRef, pin: &Pin) -> Finding {
+    let flag = if pin.id.starts_with("entry/") { "one boolean at this path" } else { "this flag" };
     let text = format!(
-        "the stop has no effect until the document has one boolean at this path again: {pin}; \
+        "the stop has no effect until the document has {flag} again: {pin}; \
          `meridian flag resume {at} {}` ends it",
         as_argument(&pin.id)
     );

@@ -56,7 +56,7 @@ pub(super) fn earlier_ticket(attempt: &Attempt<'_>, change: &QueuedChange) -> Op
 /// A kill switch drops the queued changes of its object, because one of them could switch it on.
 pub(in crate::writes) fn overtake(
     attempt: &Attempt<'_>,
-    Derived { draft, ids, changes, .. }: &Derived,
+    Derived { draft, ids, changes, is_queued, .. }: &Derived,
     receipt: &mut Receipt,
 ) -> Vec<DroppedChange> {
     let directory = attempt.directory;
@@ -71,12 +71,11 @@ pub(in crate::writes) fn overtake(
         matches!(intents.get(&object.id), Some(Intent::Off | Intent::Stop))
             && (object.change.intent().lifts() || stop_of(&repeated, &object.id).is_none())
     };
-    let is_behind_rollout = directory.running_rollout(at).is_some() && draft.settled.is_none();
     // A mirror's switch leaves no stop.
     let replaces = |stop: &QueuedChange| {
         options.mirror.is_none()
             && stop.objects.iter().all(|object| intents.get(&object.id) == Some(&Intent::Stop))
-            && !(is_behind_rollout && is_urgent_stop(directory, at, stop))
+            && !(*is_queued && is_urgent_stop(directory, at, stop))
     };
     let mut drops = Vec::new();
     for (number, change) in directory.queue(at) {

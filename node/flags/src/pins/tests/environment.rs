@@ -20,13 +20,21 @@ pub(super) struct Environment {
     pub(super) pins: Vec<Numbered>,
     /// The last write has warned that a stop may have another item.
     pub(super) has_warned: bool,
+    /// The last write has warned that it undoes a pin.
+    pub(super) has_undone: bool,
     /// Edits and rollbacks leave pins, as they do beside git.
     pub(super) has_source: bool,
 }
 
 impl Environment {
     pub(super) fn new(first: &Arc<Index>) -> Self {
-        Self { releases: vec![first.clone()], pins: Vec::new(), has_warned: false, has_source: false }
+        Self {
+            releases: vec![first.clone()],
+            pins: Vec::new(),
+            has_warned: false,
+            has_undone: false,
+            has_source: false,
+        }
     }
 
     pub(super) fn version(&self) -> Version {
@@ -48,6 +56,36 @@ impl Environment {
     pub(super) fn stop(&mut self, id: &Id, value: Option<&str>) -> Option<()> {
         let stop = Stop::new(self.served(), id, value).ok()??;
         self.change(id, Change::Force(Arc::new(stop)), false)
+    }
+
+    /// Stops a flag of the release before the last one in both, as if the last one were in its stages.
+    pub(super) fn stop_during_rollout(&mut self, id: &Id) -> Option<()> {
+        let old = self.releases.last_chunk::<2>()?.clone();
+        let mut changes = Vec::new();
+        for served in &old {
+            if let Some(id) = served.counterpart(id) {
+                changes.push((id.clone(), Change::Force(Arc::new(Stop::new(served, &id, None).ok()??))));
+            }
+        }
+        changes.dedup_by_key(|(id, _)| id.clone());
+        let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
+        for served in &old {
+            let layer = Layer { served, version: 0, pins: &[], staying: &[], based_on: None };
+            self.releases.push(layer.edit(&changes, options).unwrap().new);
+        }
+        let steps = Vec::from_iter(
+            old.iter().zip(self.releases.last_chunk::<2>()?).map(|(old, new)| Step { old, new }),
+        );
+        let named = Vec::from_iter(changes.into_iter().map(|(id, _)| Named {
+            id,
+            intent: Intent::Stop,
+            is_rollback: false,
+            maker: maker(Origin::Objects, true),
+        }));
+        let writer = writer(Origin::Objects, "ann", PinMode::Default);
+        let ruling = judge(&writer, &[], Write::Objects { steps: &steps, named: &named });
+        self.pins.extend((0..).zip(ruling.new.pins.into_iter().map(Arc::new)));
+        Some(())
     }
 
     pub(super) fn resume(&mut self, id: &Id) -> Option<()> {
@@ -120,6 +158,7 @@ impl Environment {
             return None;
         }
         self.has_warned = !ruling.other_items.is_empty();
+        self.has_undone = ruling.hits.iter().any(|hit| hit.effect == Effect::Undone);
         self.releases.push(document);
         let version = self.version();
         self.pins.retain(|(number, _)| {

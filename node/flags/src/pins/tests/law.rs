@@ -88,7 +88,13 @@ fn covers_each_form(counts: &Counts, sequences: u64) -> bool {
 
 #[test]
 fn law_of_a_stop_notices_planted_bugs() {
-    for bug in ["edits-see-the-stop", "rollback-takes-the-forced-switch", "abort-needs-the-added-target"] {
+    for bug in [
+        "edits-see-the-stop",
+        "rollback-takes-the-forced-switch",
+        "abort-needs-the-added-target",
+        "one-stop-for-both-versions",
+        "stop-ignores-its-counterpart",
+    ] {
         BUG.set(bug);
         assert!(generated(5_000, 5_000).is_err(), "{bug}");
     }
@@ -153,8 +159,43 @@ fn generated(seed: u64, sequences: u64) -> Result<Counts, String> {
         pool.insert(0, first.clone());
         pool.truncate(DOCUMENTS_PER_FORMAT);
         walk(random.u64(..), &first, pool, &mut counts)?;
+        for next in pools.iter().filter_map(|pool| random.choice(pool)) {
+            for id in ids(&first).iter().filter(|id| next.counterpart(id).is_some()) {
+                check_rollout(&first, next, id)
+                    .map_err(|law| format!("{id} from {}\nto {}\n{law}", line(&first), line(next)))?;
+            }
+        }
     }
     Ok(counts)
+}
+
+/// A stop meets a rollout that may change the format, or the flag's target, type or switch.
+fn check_rollout(settled: &Arc<Index>, next: &Arc<Index>, id: &Id) -> Result<(), &'static str> {
+    let mut done = Environment::new(settled);
+    done.releases.push(next.clone());
+    if settled.counterpart(id).and_then(|id| done.stop_during_rollout(&id)).is_none() {
+        return Ok(());
+    }
+    let mut aborted = done.clone();
+    aborted.abort().ok_or("an abort is refused")?;
+    for (mut environment, file) in [(aborted, settled), (done, next)] {
+        let id = file.counterpart(id).unwrap();
+        let served = environment.served().clone();
+        let value = SafeValue::of(&served, &id).ok_or("a version lacks the stop")?;
+        if !file.targets(&id).all(|target| served.targets(&id).any(|kept| kept == target)) {
+            return Err("a target loses the flag");
+        } else if environment.has_undone {
+            return Err("an abort undoes the stop");
+        }
+        // Values of two types leave only a kill switch.
+        if environment.pins.iter().all(|(_, pin)| pin.stop.is_some()) {
+            environment.publish(file).ok_or("the version's own file is refused")?;
+            if SafeValue::of(environment.served(), &id) != Some(value) {
+                return Err("a publish undoes the stop");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Each accepted write ends one sequence, because a resume is tried after it. Writes take their content from the `pool`.

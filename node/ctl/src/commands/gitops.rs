@@ -11,6 +11,7 @@ pub(super) mod diff;
 mod directory;
 mod drift;
 mod id_lists;
+mod matched;
 mod overrides;
 mod pins;
 mod plan;

@@ -21,7 +21,7 @@ pub(super) struct Agreement {
     pub(super) on: Subject,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Subject {
     Document {

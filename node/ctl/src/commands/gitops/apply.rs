@@ -20,7 +20,7 @@ use super::release::{PlannedAbort, PlannedRelease};
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
 use super::work::{self, Work};
-use super::{bounds, check, pins, report, wait, writes};
+use super::{bounds, check, matched, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
 use crate::commands::write;
 use crate::error::CommandError;
@@ -119,7 +119,8 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
     if applier.apply(&mut rest).await.is_err() {
         rest.list_in(&mut applier.ledger);
     } else if !applier.ledger.has_changed && applier.ledger.is_empty() {
-        let why = if applier.rollouts.is_empty() && plan.kept_stops.is_empty() {
+        // A saved plan knows neither of later stops, nor of later changes of the limits and policies that matched.
+        let why = if !applier.run.is_saved && applier.rollouts.is_empty() && plan.kept_stops.is_empty() {
             ": the cluster is as it should be"
         } else {
             ""
@@ -237,6 +238,7 @@ impl Applier<'_> {
         if self.run.is_saved {
             plan.check_bounds(self.run.client, state).await?;
             plan.reserved = prune::reserved(self.run.client, state, plan).await?;
+            matched::check(self, plan).await?;
         }
         self.reserved = mem::take(&mut plan.reserved);
         if self.run.prunes {

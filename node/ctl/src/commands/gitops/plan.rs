@@ -11,6 +11,7 @@ use super::bounds;
 use super::cluster::ClusterState;
 use super::directory::{ConfigFile, Directory, LeftOut, ListFile};
 use super::id_lists::{self, Compared, PlannedList};
+use super::matched::{Matched, Part};
 use super::overrides::Overrides;
 use super::pins::{self, OtherPin};
 use super::policies::PolicyChanges;
@@ -40,6 +41,9 @@ pub(super) struct Plan {
     /// The unchanged files that `apply` sends all the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) agreements: Vec<Agreement>,
+    /// Plans from older versions lack this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) matched: Vec<Matched>,
     /// A warning for each stop that alone keeps an environment from being as its file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) kept_stops: Vec<String>,
@@ -112,6 +116,12 @@ pub(super) async fn make_plan(
             plan.unchanged = unchanged;
         }
         Err(error) => refuse(Item::default(), error)?,
+    }
+    for (at, policy) in &directory.choices {
+        let name = at.to_string();
+        if state.choice(&name) == policy {
+            plan.add_matched(&name, Part::Choice { policy: policy.clone() });
+        }
     }
     let environments = directory.environments();
     let chosen = BTreeSet::from_iter(directory.choices.iter().map(|(at, _)| at.to_string()));
@@ -193,6 +203,7 @@ impl Plan {
         self.rollouts.policy_choices.retain(|it| !others.contains(&it.project));
         self.on_its_way.retain(|it| !others.contains(&it.project));
         self.agreements.retain(|it| !others.contains(&it.project));
+        self.matched.retain(|it| !others.contains(&it.project));
         self.without_file.retain(|it| !others.contains(&it.project));
         self.left_out.skipped_projects.extend(others);
         let skipped = &mut self.left_out.skipped_in_projects;
@@ -203,6 +214,7 @@ impl Plan {
         self.rollouts.policy_choices.retain(|it| keeps(&it.project, &it.environment));
         self.on_its_way.retain(|it| keeps(&it.project, &it.environment));
         self.agreements.retain(|it| keeps(&it.project, &it.environment));
+        self.matched.retain(|it| keeps(&it.project, &it.environment));
         self.without_file.retain(|it| keeps(&it.project, &it.environment));
         Ok(())
     }
@@ -264,6 +276,8 @@ impl Plan {
             });
             if is_newest {
                 self.agree(state, &name, agreed(None));
+            } else {
+                self.add_matched(&name, Part::File(agreed(None)));
             }
             return Ok(());
         }
@@ -301,7 +315,18 @@ impl Plan {
         Ok(())
     }
 
+    fn add_matched(&mut self, name: &str, part: Part) {
+        if let Some((project, environment)) = name.split_once('/') {
+            self.matched.push(Matched {
+                project: project.to_owned(),
+                environment: environment.to_owned(),
+                part,
+            });
+        }
+    }
+
     fn agree(&mut self, state: &ClusterState, name: &str, on: Subject) {
+        self.add_matched(name, Part::File(on.clone()));
         if let Some((project, environment)) = name.split_once('/').filter(|_| state.needs_agreement(name)) {
             self.agreements.push(Agreement {
                 project: project.to_owned(),

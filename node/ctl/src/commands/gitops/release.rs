@@ -134,6 +134,10 @@ impl DryRun {
         self.response.effect() == Effect::Unchanged
     }
 
+    pub(super) fn reverts_rollout(&self) -> bool {
+        self.response.reverts_rollout > 0
+    }
+
     /// Whether the file has off what each stop keeps off. The two can still differ in their form.
     pub(super) fn agrees_with_stops(&self) -> bool {
         let mut kept = self.response.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
@@ -223,7 +227,8 @@ pub(super) async fn plan(
             .hint_if_not_json(format, &format!("name it {environment}.text or {environment}.text.jsonc"))
     })?;
     let response = &dry_run.response;
-    let aborts = (response.reverts_rollout > 0)
+    let aborts = dry_run
+        .reverts_rollout()
         .then_some(PlannedAbort { version: response.reverts_rollout, suffices: response.abort_suffices });
     if response.effect() == Effect::Unchanged && aborts.is_none() {
         let kept =

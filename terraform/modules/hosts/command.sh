@@ -2,7 +2,7 @@
 # Runs the operator's commands against the cluster of this directory. Each apply writes this file again.
 # shellcheck disable=SC1091,SC2154 # apply.sh writes bin/ssh.sh, with the variables
 set -eu
-directory=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
+directory=$(dirname -- "$(realpath -- "$0")")
 source "$directory/bin/ssh.sh"
 
 refuse() {
@@ -12,20 +12,25 @@ refuse() {
 }
 
 # On PATH this file looks like the program, so a stop that is meant for another cluster must not arrive here.
-# A variable may also be left over in the shell, so it cannot decide between the two.
+# A variable or a selected context may also be left over, so it cannot decide between the two.
 respect_other_cluster() {
-    local argument previous='' endpoint endpoints
+    local argument endpoint endpoints selected names_endpoints=${MERIDIAN_ENDPOINTS:+yes}
+    [[ ${1:-} != context || ${2:-} = set ]] || exec "$directory/bin/meridian" "$@"
     for argument; do
         [ "$argument" != -- ] || break
-        [ "$previous $argument" != "context use" ] || refuse "a selected context may name another cluster" "add --context to each command"
         [ "${argument%%=*}" != --context ] || exec "$directory/bin/meridian" "$@"
-        previous=$argument
+        [ "${argument%%=*}" != --endpoints ] || names_endpoints=yes
     done
     [ -z "${MERIDIAN_CONTEXT:-}" ] || refuse "MERIDIAN_CONTEXT names $MERIDIAN_CONTEXT" "unset it, or use --context"
     IFS=', ' read -ra endpoints <<<"${MERIDIAN_ENDPOINTS:-}"
     for endpoint in "${endpoints[@]#*=}"; do
         [[ ,$(<"$directory/endpoints"), = *",https://${endpoint#https://},"* ]] || refuse "MERIDIAN_ENDPOINTS names $endpoint" "unset it"
     done
+    # Named endpoints turn off the selected context, as they do for the program.
+    [ -z "$names_endpoints" ] || return 0
+    selected=$("$directory/bin/meridian" context list --output json 2>/dev/null | jq -r '.contexts[] | select(.selected).name')
+    [ -z "$selected" ] ||
+        refuse "context $selected is selected" "add \`--context $selected\` to use it, or run \`$0 context use --none\`"
 }
 
 respect_other_cluster "$@"

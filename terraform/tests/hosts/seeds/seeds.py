@@ -298,12 +298,18 @@ class Life:
             [f"MERIDIAN_TOKEN={reader}", str(command), *change],
             [str(command), "--context", "other", *change, "--deadline=1s"],
             [str(command), *change, "--context=other", "--deadline=1s"],
-            [str(command), "context", "use", "other"],
         ]:
             require(
                 subprocess.run(["env", *words], check=False).returncode, f"the command overrides the operator's choice: {words}"
             )
-        run("env", f"MERIDIAN_ENDPOINTS=a=https://{min(self.addresses.values())}:7400", command, *change, "--deadline=60s")
+        own = f"https://{min(self.addresses.values())}:7400"
+        run(command, "context", "set", "reader", f"--endpoints={own}", f"--token={reader}")
+        for context in ["other", "reader"]:
+            run(self.world.program, "context", "use", context)
+            require(subprocess.run([command, *change], check=False).returncode, f"the command ignores the context {context}")
+        run("env", f"MERIDIAN_ENDPOINTS=a={own}", command, *change, "--deadline=60s")
+        run(command, "context", "use", "--none")
+        run(command, "whoami", "--deadline=60s")
 
     def check_authority(self) -> None:
         for address in self.addresses.values():

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `survey` | asks all nodes, and sums their counts for operators |
 //! | `doubts` | the missing and the rejecting clients of a survey |
-//! | `ended_keys` | the clients of revoked and expired keys |
+//! | `ended_keys` | the clients of revoked, expired and lost keys |
+//! | `denials` | the clients that still ask with such a key |
 //! | `groups` | sums a survey by region and SDK key |
 //! | `rule` | judges the counts of one such group |
 //! | `judge` | decides on a rollout from its groups, without I/O or a clock |
@@ -28,6 +29,7 @@ use meridian_serve::uptake;
 mod controller;
 #[cfg(test)]
 mod count_law;
+mod denials;
 mod doubts;
 mod ended_keys;
 mod groups;
@@ -48,9 +50,13 @@ pub use survey::Survey;
 /// The threshold of the alert `MeridianRolloutHeld`.
 const LONG_HOLD_MS: u64 = 15 * 60_000;
 
-/// The rollouts that have been held for long, and the versions that clients reject outside a rollout.
-pub(crate) async fn diagnoses(handle: &Handle, patience: Duration) -> Vec<(EnvironmentRef, Diagnosis)> {
-    let request = UptakeRequest::default();
+/// The rollouts that have been held for long, the versions that clients reject outside a rollout, and the denied clients.
+/// Only the readers of the whole cluster may see a diagnosis without an environment.
+pub(crate) async fn diagnoses(
+    handle: &Handle,
+    patience: Duration,
+) -> Vec<(Option<EnvironmentRef>, Diagnosis)> {
+    let request = UptakeRequest { with_rosters: true, ..UptakeRequest::default() };
     let Ok(survey) = tokio::time::timeout(patience, Survey::ask(handle, &request)).await else {
         return Vec::new();
     };
@@ -64,7 +70,7 @@ pub(crate) async fn diagnoses(handle: &Handle, patience: Duration) -> Vec<(Envir
         );
         Some((at, Subject::Rollouts.warning(seen, advice)))
     });
-    long.chain(survey.rejections()).collect()
+    long.chain(survey.rejections()).map(|(at, it)| (Some(at), it)).chain(survey.denials()).collect()
 }
 
 /// The paused rollouts. Each refuses the publishes of its environment until an operator acts.

@@ -20,6 +20,7 @@ use crate::listener::Protocol;
 use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
+use crate::reads::denials::Asker;
 
 pub mod bundle;
 pub mod caching;
@@ -118,6 +119,12 @@ impl<'a> Call<'a> {
         self.context.access.charge(self.entry, reader, purpose, self.from).wait().await?;
         self.answering.set_project(&reader.environment.project).await;
         Ok(())
+    }
+
+    /// Lists the client for the count, if its read has failed because its key is not valid.
+    pub(crate) fn count_denial(&self, secret: &str) {
+        let access = &self.context.access;
+        access.count_denial(access.ended_key(secret, Asker::Client).as_ref(), &self.head.headers, self.from);
     }
 
     fn end(self, result: Result<Response, Refusal>) -> Response {

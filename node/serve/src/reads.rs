@@ -5,6 +5,7 @@ pub mod agents;
 pub mod consistency;
 pub(crate) mod counting;
 pub mod countries;
+pub(crate) mod denials;
 pub mod evaluations;
 pub mod id_sets;
 mod outcomes;

@@ -10,6 +10,7 @@
 //! | `client_id` | how a client names its process |
 //! | `agent` | an agent that follows this node, and its clients |
 //! | `roster` | the clients of one key that were lost or refused |
+//! | `denied` | the clients whose credential is not valid |
 //! | `saved`, `roster_file` | the rosters across a restart |
 //! | `progress` | which clients of one key have a version |
 //! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
@@ -44,6 +45,7 @@ mod agent;
 mod baselines;
 mod client_id;
 mod clients;
+mod denied;
 mod edges;
 mod history;
 mod ledger;
@@ -64,13 +66,14 @@ pub use baselines::Baselines;
 pub use client_id::ClientId;
 pub(crate) use client_id::SESSION_IDS;
 pub use clients::{Clients, Counted, Exposed, TrackedStream};
+pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
 pub use poller::{Holds, Poll};
 pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
-pub use roll_call::{Missing, roll_call};
+pub use roll_call::{Missing, SKEW_MS, roll_call};
 pub(crate) use roster::stable_hash;
-pub use roster::{MISSING_MS, REFUSED_MS, Refused};
+pub use roster::{MISSING_MS, REFUSED_MS, Refused, address_hash};
 pub use roster_file::RosterFile;
 pub use saved::SavedRosters;
 
@@ -255,6 +258,7 @@ impl Uptake {
         let mut edges = self.edges.lock().ask(&request.questions);
         let roster_bytes = request.with_rosters.then_some(MAX_ROSTER_BYTES);
         if !request.with_rosters {
+            edges.iter_mut().for_each(|edge| edge.denials.clear());
             edges.iter_mut().flat_map(|edge| &mut edge.versions).for_each(|counts| counts.roster = None);
         }
         if !request.with_traffic {
@@ -320,6 +324,7 @@ impl Uptake {
             streams: self.clients.open_streams(),
             versions,
             rejections: rejections.take(MAX_REJECTIONS).cloned().collect(),
+            denials: roster_bytes.map(|_| self.clients.denials()).unwrap_or_default(),
             boot: self.boot,
             uptime_ms: self.clients.uptime_ms(),
             ..NodeUptake::default()

@@ -28,7 +28,7 @@ pub(super) fn text(Continuation { next_version, revision, clock_is_behind }: Con
         "versions continue at {next_version} and revisions at {revision}, above all lost ones. a client that holds a \
          lost version keeps it until the next publish to its environment. stops that are newer than this data are \
          lost: repeat each `meridian flag stop` before that publish, with all flags of an environment in one command\n\
-         newer keys and tokens are lost too, so their clients get no stop and are not counted: bring each key back with \
+         newer keys and tokens are lost too, so their clients get no stop: bring each key back with \
          `meridian key create PROJECT/ENV --import -`, and give each such edge a new token"
     );
     if clock_is_behind {

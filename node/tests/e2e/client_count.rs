@@ -3,7 +3,9 @@
 use meridian_model::KeyHash;
 use rustix::process::Signal;
 
-use crate::support::{CommandOutput, ManualCluster, Process, file, signal, until};
+use crate::support::{
+    CommandOutput, ManualCluster, Node, Process, file, http_get_with, meridian, signal, until,
+};
 
 const ON: &str = r#"{"cart": true, "pool": 8}"#;
 const STOP: &str = "flag stop shop/live cart --now --reason INC-7";
@@ -115,4 +117,87 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
 
     std::fs::write(key_file.path(), new).unwrap();
     until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+}
+
+const CONFIG: &str = "/v1/projects/shop/environments/live/config";
+
+fn fetch(node: &Node, path: &str, key: &str) -> (u16, String) {
+    let bearer = format!("authorization: Bearer {}", key.trim());
+    http_get_with(&node.listen.http.to_string(), path, &[&bearer]).unwrap()
+}
+
+fn id_of(key: &str) -> String {
+    KeyHash::of(key.trim()).id().to_string()
+}
+
+fn stop_for_all(cluster: &ManualCluster) -> CommandOutput {
+    run(cluster, &format!("{STOP} --wait clients:100% --wait-for 1s"))
+}
+
+/// No roster knows these clients, as it is 15 minutes after the end of a stream.
+#[test]
+fn client_that_asks_an_edge_with_an_expired_key_is_missing_until_the_revocation() {
+    let cluster = ManualCluster::seeded(1, ON);
+    let token = run(&cluster, "operator create edges --role edge").ok();
+    let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
+    edge.start_ready();
+    let paths = [CONFIG, "/api/client/features", "/v2/download_config_specs"];
+    let [job, keys @ ..] = [" --job", "", "", ""].map(|option| {
+        let key = run(&cluster, &format!("key create shop/live{option}")).ok();
+        run(&cluster, &format!("key rotate {} --overlap 1s", id_of(&key))).ok();
+        key
+    });
+    for (key, path) in
+        keys.iter().zip(paths).chain([(&job, CONFIG), (&"secret-of-a-stranger".to_owned(), CONFIG)])
+    {
+        until("the edge denies the key", || matches!(fetch(&edge, path, key).0, 401 | 403));
+    }
+    until("the three services hold the wait", || {
+        let late = stop_for_all(&cluster);
+        late.code == 11 && late.stderr.contains("0 of 3") && late.stdout.contains("is missing: it was denied")
+    });
+    let status = run(&cluster, "status").ok();
+    for revoke in keys.map(|key| format!("key revoke {}", id_of(&key))) {
+        assert!(status.contains(&revoke), "{status}");
+        run(&cluster, &revoke).ok();
+    }
+    until("the wait ends", || stop_for_all(&cluster).code == 0);
+}
+
+#[test]
+fn agent_and_edge_whose_credentials_a_restore_has_lost_are_named_and_hold_the_wait() {
+    let mut cluster = ManualCluster::seeded(1, ON);
+    let revoked = run(&cluster, "key create shop/live").ok();
+    run(&cluster, &format!("key revoke {}", id_of(&revoked))).ok();
+    let files = tempfile::tempdir().unwrap();
+    let backup = files.path().join("backup").display().to_string();
+    cluster.meridian(&["backup", &backup]).ok();
+    let key = run(&cluster, "key create shop/live").ok();
+    let token = run(&cluster, "operator create edges --role edge").ok();
+    let mut agent = cluster.agent(0, &cluster.endpoints(), key.trim());
+    let mut edge = cluster.edge(1, &cluster.endpoints(), token.trim());
+    agent.start_ready();
+    edge.start_ready();
+
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    std::fs::remove_dir_all(&node.data_dir).unwrap();
+    meridian(&["restore", &backup, "--config", node.config.to_str().unwrap()]).ok();
+    node.start_ready();
+    assert_eq!(fetch(node, CONFIG, &revoked).0, 401);
+    let late = stop_for_all(&cluster);
+    assert!(late.code == 11 && late.stderr.contains("more to appear"), "{late:?}");
+    let lost = [id_of(&key), id_of(&token)];
+    let names_both = |text: &str| lost.iter().all(|id| text.contains(id)) && !text.contains(&id_of(&revoked));
+    until("the wait names both", || names_both(&stop_for_all(&cluster).stderr));
+    for command in ["status", "doctor"] {
+        let said = run(&cluster, command).stdout;
+        assert!(names_both(&said), "{said}");
+    }
+    assert!(fetch(&agent, CONFIG, &key).1.contains("true"));
+
+    run(&cluster, &format!("key create shop/live --import {}", key.trim())).ok();
+    let said = run(&cluster, &format!("{STOP} --wait clients:99.9% --wait-for 1m")).ok();
+    assert!(said.contains("1 of 1") && !said.contains(&id_of(&key)), "{said}");
+    assert!(fetch(&agent, CONFIG, &key).1.contains("false"));
 }

@@ -1242,7 +1242,7 @@ pub struct ProgressAdditions {
     /// For people: the clients that are missing or reject the version, and what the nodes do not know.
     #[prost(string, repeated, tag = "5")]
     pub doubts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A member or an edge has fallen silent in the last 15 minutes, so `clients` lacks its clients.
+    /// `clients` may lack those of a member or an edge that has lately fallen silent, is denied, or was lost before a restore.
     #[prost(bool, tag = "6")]
     pub has_silent_node: bool,
 }

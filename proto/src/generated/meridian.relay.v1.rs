@@ -185,6 +185,9 @@ pub struct NodeUptake {
     /// The environments without a rollout whose clients reject the served version.
     #[prost(message, repeated, tag = "15")]
     pub rejections: ::prost::alloc::vec::Vec<Rejection>,
+    /// Absent before 0.5.0, and unless rosters were asked for.
+    #[prost(message, repeated, tag = "16")]
+    pub denials: ::prost::alloc::vec::Vec<Denial>,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
@@ -295,6 +298,24 @@ pub struct Rejection {
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
 }
+/// A client that has lately asked for a config with a credential that the node does not accept.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Denial {
+    /// The id that the credential has or would have, as a big-endian number.
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    /// As in `Sighting`.
+    #[prost(fixed64, tag = "2")]
+    pub name: u64,
+    /// Empty: the entry stands for the clients of the key that have found no room.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The time since its last request.
+    #[prost(uint64, tag = "4")]
+    pub ago_ms: u64,
+    #[prost(bool, tag = "5")]
+    pub is_edge: bool,
+}
 /// Which clients have come to a node, and which it has lost. A client is missing only if no other roster shows it later.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Roster {
@@ -386,6 +407,8 @@ pub mod absence {
         NoPoll = 4,
         /// The address got the version, but a limit refuses other requests from it. That holds no wait either.
         PartlyRefused = 5,
+        /// Only the member that joins the rosters sets it, for a `Denial`.
+        Denied = 6,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -400,6 +423,7 @@ pub mod absence {
                 Self::Refused => "CAUSE_REFUSED",
                 Self::NoPoll => "CAUSE_NO_POLL",
                 Self::PartlyRefused => "CAUSE_PARTLY_REFUSED",
+                Self::Denied => "CAUSE_DENIED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -411,6 +435,7 @@ pub mod absence {
                 "CAUSE_REFUSED" => Some(Self::Refused),
                 "CAUSE_NO_POLL" => Some(Self::NoPoll),
                 "CAUSE_PARTLY_REFUSED" => Some(Self::PartlyRefused),
+                "CAUSE_DENIED" => Some(Self::Denied),
                 _ => None,
             }
         }

@@ -29,6 +29,9 @@ pub struct Status {
     /// Served versions that clients reject. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rejection_notes: Vec<String>,
+    /// Clients that ask with an expired or a lost key. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub denial_notes: Vec<String>,
     /// The members' certificates that end soon, the earliest first. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificate_notes: Vec<String>,
@@ -96,6 +99,7 @@ impl From<ClusterStatusResponse> for Status {
             risks: [majorities, seen("redundancy"), seen("latency")].concat(),
             policy_notes: seen("policies"),
             rejection_notes: seen("rejections"),
+            denial_notes: seen("denials"),
             certificate_notes: seen("certificates"),
             placement: placement.unwrap_or_default(),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_model::EnvironmentRef;
+use meridian_model::{EnvironmentRef, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, Node};
 use meridian_replication::{ListedMember, NodeReport, NodeStatus, NotReady, Readiness};
@@ -34,8 +34,9 @@ use facts::{ClusterFacts, is_current};
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
     of_cluster: ClusterStatusResponse,
-    /// The rollouts that are held or paused, the rejected versions, and the histories that fill a disk.
-    of_environments: Vec<(EnvironmentRef, Diagnosis)>,
+    /// The rollouts that are held or paused, the rejected versions, the denied clients, and the histories that fill a disk.
+    /// `None` stands for an environment that may be any.
+    of_environments: Vec<(Option<EnvironmentRef>, Diagnosis)>,
 }
 
 /// Works on a node that is not ready too, because operators need it most then.
@@ -47,7 +48,10 @@ pub(crate) async fn cluster_status(caller: &Caller) -> ClusterStatusResponse {
 pub(crate) fn visible_status(caller: &Caller, whole: WholeStatus) -> ClusterStatusResponse {
     let mut status = whole.of_cluster;
     // Not among the problems, because one held rollout must not stop a rolling restart.
-    let visible = whole.of_environments.into_iter().filter(|(at, _)| caller.sees_environment(at));
+    let visible = whole.of_environments.into_iter().filter(|(at, _)| match at {
+        Some(at) => caller.sees_environment(at),
+        None => caller.operator.may(Role::Reader, None),
+    });
     status.diagnoses.extend(visible.map(|(_, diagnosis)| diagnosis));
     sort_by_severity(&mut status.diagnoses);
     status
@@ -63,8 +67,8 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
         policy_checks::diagnoses(handle)
     );
     let view = handle.catalog().view();
-    of_environments.extend(rollout::pauses(&view.directory));
-    of_environments.extend(history_checks::diagnoses(handle, &reports).await);
+    let histories = history_checks::diagnoses(handle, &reports).await;
+    of_environments.extend(rollout::pauses(&view.directory).chain(histories).map(|(at, it)| (Some(at), it)));
     let fleet = view.directory.fleet();
     let seen = ClusterFacts {
         reports: &reports,

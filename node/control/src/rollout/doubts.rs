@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_model::facts::ObjectEdit;
 use meridian_model::pin::Cause;
+use meridian_model::rollout::duration_text;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
@@ -11,10 +12,9 @@ use meridian_proto::relay::{Rejection, Roster};
 use meridian_serve::observability::diagnosis::Subject;
 use meridian_serve::uptake::{self, Missing};
 
+use super::denials::{Denied, causes};
 use super::survey::{Survey, absence_text};
-
-/// Keeps a sentence readable.
-const MAX_NAMED: usize = 3;
+use super::words::some_of;
 
 impl Survey {
     /// What the nodes know beyond the numbers of [`Self::progress`].
@@ -29,7 +29,9 @@ impl Survey {
         additions.awaited_clients = rosters().map(|roster| u64::from(roster.awaited)).sum();
         additions.missing_clients = awaited.iter().map(|client| u64::from(client.client_count())).sum();
         additions.has_overflowed = rosters().any(|roster| roster.has_overflowed);
-        additions.has_silent_node = self.has_silent_node(at);
+        let denied = self.still_denied.get(&(at.to_string(), version)).map_or(&[][..], Vec::as_slice);
+        let has_uncounted = self.return_ms > 0 || denied.iter().any(Denied::is_uncounted);
+        additions.has_silent_node = has_uncounted || self.has_silent_node(at);
 
         let mut laggards = answers.iter().flat_map(|(_, counts)| &counts.laggards);
         let rejection = laggards.find_map(|client| {
@@ -53,7 +55,17 @@ impl Survey {
             nodes("an older program keeps no roster of missing clients on", |roster| roster.is_none()),
             nodes("some clients may be unknown after the recent start of", |roster| {
                 roster.is_some_and(|it| it.has_forgotten)
+            })
+            .filter(|_| self.return_ms == 0),
+            (self.return_ms > 0).then(|| {
+                let time = duration_text(self.return_ms.div_ceil(60_000) * 60);
+                format!(
+                    "the cluster was restored or recovered, so its earlier clients have {time} more to appear"
+                )
             }),
+            causes(denied).map(|causes| format!("clients are denied, because {causes}")),
+            has_uncounted
+                .then(|| "a wait for `clients:99.9%` leaves out the clients that no node counts".to_owned()),
         ];
         additions.doubts = doubts.into_iter().flatten().collect();
         additions
@@ -118,13 +130,4 @@ fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection,
         runbook: "alerts/MeridianConfigRejected.md".to_owned(),
         ..Subject::Rollouts.warning(seen, advice)
     }
-}
-
-/// Names the first few, and counts the others. `None` if there are none.
-fn some_of<T>(all: &[T], name: impl Fn(&T) -> String) -> Option<String> {
-    let mut names = Vec::from_iter(all.iter().take(MAX_NAMED).map(name));
-    if all.len() > MAX_NAMED {
-        names.push(format!("and {} more", all.len() - MAX_NAMED));
-    }
-    (!names.is_empty()).then(|| names.join(", "))
 }

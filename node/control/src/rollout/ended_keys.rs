@@ -1,48 +1,109 @@
-//! Decides which clients of a revoked or expired key can still be missing.
+//! Decides how a key has ended, and which of its clients can still be missing.
 
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::KeyId;
+use meridian_model::audit::{DONE, Record, action};
 use meridian_model::state::Directory;
-use meridian_proto::relay::{Absence, VersionUptake};
+use meridian_proto::relay::{Absence, KeyRoster, VersionUptake};
+
+/// An unknown key passes for a lost one for this long after a restore or a recovery. That reaches the next working day,
+/// and it ends because an invented key looks the same.
+pub(super) const LOST_KEYS_MS: u64 = 86_400_000;
+
+/// The actions whose subject is a credential that they end.
+const ENDINGS: [&str; 6] = [
+    action::REVOKE_KEY,
+    action::ROTATE_KEY,
+    action::EXPIRE_KEY,
+    action::REVOKE_OPERATOR,
+    action::ROTATE_OPERATOR,
+    action::EXPIRE_OPERATOR,
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
     Valid,
     /// Its clients may run on by accident, and get no change.
     Expired,
-    /// An operator has sent its clients away for good.
+    /// It may be newer than the data from which the cluster continues.
+    Lost,
+    /// An operator has sent its clients away for good, or it never had any.
     Revoked,
 }
 
-impl KeyState {
-    /// Needs a member's directory, because an edge keeps no expired keys.
-    pub(super) fn of(directory: &Directory, key: u64) -> Self {
+/// Judges SDK keys and the tokens of edges.
+pub(super) struct KeyStates<'a> {
+    /// A member's, because an edge keeps no expired keys.
+    pub(super) directory: &'a Directory,
+    /// Whether the last restore or recovery is less than [`LOST_KEYS_MS`] ago.
+    pub(super) is_restored: bool,
+    /// The ids that this history has ended itself. Only the audit log remembers a revoked key.
+    ended: OnceCell<BTreeSet<String>>,
+}
+
+impl<'a> KeyStates<'a> {
+    pub(super) fn new(directory: &'a Directory, now_ms: u64) -> Self {
+        // The floor is the time of the restore, unless `--min-version` or a wrong clock has raised it.
+        let floor = directory.version_floor();
+        let is_recent = |time_ms: u64| time_ms > 0 && time_ms.abs_diff(now_ms) < LOST_KEYS_MS;
+        let mut recent = newest_records(directory).take_while(|record| is_recent(record.time_ms));
+        let is_restored =
+            is_recent(floor) || floor > now_ms && recent.any(|it| it.action == action::SKIP_VERSIONS);
+        Self { directory, is_restored, ended: OnceCell::new() }
+    }
+
+    pub(super) fn of(&self, key: u64) -> KeyState {
         let id = KeyId(key.to_be_bytes());
-        match (directory.key_by_id(id), directory.known_key(id)) {
-            (Some(_), _) => Self::Valid,
-            (None, Some(_)) => Self::Expired,
-            (None, None) => Self::Revoked,
+        let knows = |rows: &Directory| rows.known_key(id).is_some() || rows.known_operator(id).is_some();
+        if self.directory.key_by_id(id).is_some() || self.directory.operator_by_id(id).is_some() {
+            KeyState::Valid
+        } else if knows(self.directory) {
+            KeyState::Expired
+        } else if self.is_restored && !knows(self.directory.rows_with(id)) && !self.has_ended(id) {
+            KeyState::Lost
+        } else {
+            KeyState::Revoked
         }
     }
+
+    fn has_ended(&self, id: KeyId) -> bool {
+        let is_ending = |record: &Record| ENDINGS.contains(&record.action.as_str()) && record.outcome == DONE;
+        let subjects = || newest_records(self.directory).filter(is_ending).map(|it| it.subject).collect();
+        self.ended.get_or_init(subjects).contains(&id.to_string())
+    }
+}
+
+fn newest_records(directory: &Directory) -> impl Iterator<Item = Record> {
+    directory.audit(0).rev().filter_map(|(_, link)| link.record().ok())
 }
 
 /// Drops the clients of revoked keys from the rosters, and those that have come back with another key.
 /// Each answer comes with its own age.
-pub(super) fn forget_departed(answers: &mut [(u64, &mut VersionUptake)], state: impl Fn(u64) -> KeyState) {
+pub(super) fn forget_departed(answers: &mut [(u64, &mut VersionUptake)], keys: &KeyStates<'_>) {
     let last_keys = last_keys(answers);
     for roster in answers.iter_mut().filter_map(|(_, counts)| counts.roster.as_mut()) {
-        roster.keys.retain(|listed| state(listed.key) != KeyState::Revoked);
+        roster.keys.retain(|listed| keys.of(listed.key) != KeyState::Revoked);
+        let mut moved = Vec::new();
         for listed in &mut roster.keys {
             let key = listed.key;
-            let has_expired = state(key) == KeyState::Expired;
+            let has_ended = keys.of(key) != KeyState::Valid;
             // An application may use two valid keys under one name. An agent has one key.
             let has_changed_key = |absence: &Absence| {
-                (has_expired || absence.agent_streams.is_some())
+                (has_ended || absence.agent_streams.is_some())
                     && last_keys.get(&absence.name).is_some_and(|last| last.key != key)
             };
             listed.absences.retain(|absence| !has_changed_key(absence));
+            // The pollers of an agent still lag under its old key. Under the new one, the roll call sees that they have moved.
+            for sighting in listed.sightings.iter_mut().filter(|it| has_ended && it.lags) {
+                if let Some(last) = last_keys.get(&sighting.name).filter(|last| last.key != key) {
+                    moved.push(KeyRoster { key: last.key, sightings: vec![*sighting], absences: Vec::new() });
+                    sighting.lags = false;
+                }
+            }
         }
+        roster.keys.extend(moved);
     }
 }
 

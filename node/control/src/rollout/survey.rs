@@ -13,17 +13,18 @@ use meridian_proto::admin_v2::Edge;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{
-    Absence, LaggingClient, NameUse, NodeTraffic, NodeUptake, Rejection, TrialQuestion, UptakeQuestion,
-    VersionUptake,
+    Absence, Denial, LaggingClient, NameUse, NodeTraffic, NodeUptake, Rejection, TrialQuestion,
+    UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::millis;
 use meridian_serve::uptake::{
     self, Baselines, EDGE_LIFETIME_MS, MISSING_MS, Missing, UNKNOWN_VERSION, covers, forget_replaced,
     roll_call,
 };
+use meridian_serve::{millis, now_ms};
 
-use super::ended_keys::{KeyState, forget_departed};
+use super::denials::{Denied, further_missing, still_denied};
+use super::ended_keys::{KeyStates, forget_departed};
 use super::groups::{is_in_stage, proof_ms};
 use super::words::{Phase, Words};
 
@@ -49,6 +50,11 @@ pub struct Survey {
     pub(super) kept: Baselines,
     /// By environment and version. Their `answer` is an index into `nodes`.
     pub(super) missing: BTreeMap<(String, Version), Vec<Missing>>,
+    pub(super) denied: Vec<Denied>,
+    /// Those of `denied` that may lack a version, by environment and version.
+    pub(super) still_denied: BTreeMap<(String, Version), Vec<Denied>>,
+    /// The time that the clients of lost members still have to appear after a restore or a recovery.
+    pub(super) return_ms: u64,
 }
 
 /// A member or an edge.
@@ -58,7 +64,7 @@ pub(super) struct Node {
     /// The machine and the address of an edge.
     pub(super) edge: Option<String>,
     /// The projects of an edge. Empty: all.
-    scope: Vec<String>,
+    pub(super) scope: Vec<String>,
     pub(super) is_drained: bool,
     /// `None` if it answers. A member's time stops at [`MISSING_MS`], and the controller replaces it with its own.
     pub(super) silent_ms: Option<u64>,
@@ -74,6 +80,7 @@ pub(super) struct Node {
     /// The age of an edge's report.
     pub(super) age_ms: u64,
     pub(super) rejections: Vec<Rejection>,
+    pub(super) denials: Vec<Denial>,
     streams: u64,
     traffic: Option<NodeTraffic>,
     pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
@@ -117,6 +124,7 @@ impl Node {
             uptime_ms: answer.uptime_ms,
             age_ms: answer.age_ms,
             rejections: answer.rejections,
+            denials: answer.denials,
             streams: answer.streams,
             traffic: answer.traffic,
             versions: answer.versions.into_iter().filter_map(keyed).collect(),
@@ -229,13 +237,20 @@ impl Survey {
             let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
             survey.nodes.push(Node { edge: Some(name), ..Node::new(edge.id, region, edge) });
         }
-        survey.call_rolls(KeyState::of);
+        survey.call_rolls(now_ms());
         survey
     }
 
     /// Finds the missing clients, and corrects the nodes' counts by them.
-    pub(super) fn call_rolls(&mut self, key_state: impl Fn(&Directory, u64) -> KeyState) {
+    pub(super) fn call_rolls(&mut self, now_ms: u64) {
         self.discount_edges_ahead();
+        let keys = KeyStates::new(&self.directory, now_ms);
+        self.denied = Denied::all(&self.nodes, &keys);
+        if keys.is_restored {
+            // No client can return before a member runs, which may be long after the restore.
+            let uptimes = self.nodes.iter().filter(|node| node.edge.is_none()).map(|node| node.uptime_ms);
+            self.return_ms = MISSING_MS.saturating_sub(uptimes.max().unwrap_or(0));
+        }
         let mut questions = BTreeMap::<_, (Vec<usize>, Vec<_>)>::new();
         for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.silent_ms.is_none()) {
             for (question, counts) in &mut node.versions {
@@ -247,9 +262,20 @@ impl Survey {
             }
         }
         for (question, (indexes, mut answers)) in questions {
-            forget_departed(&mut answers, |key| key_state(&self.directory, key));
+            let denied = still_denied(&self.denied, &question.0, &answers);
+            forget_departed(&mut answers, &keys);
             let mut missing = roll_call(&mut answers, question.1);
             missing.iter_mut().for_each(|client| client.answer = indexes[client.answer]);
+            for client in further_missing(&denied, &missing) {
+                // An edge lists its denials before it has heard the question.
+                let counts = &mut answers[indexes.binary_search(&client.answer).unwrap_or(0)].1;
+                counts.clients = counts.clients.saturating_add(1);
+                missing.retain(|it| {
+                    it.absence.cause() != Cause::NoPoll || it.absence.name != client.absence.name
+                });
+                missing.push(client);
+            }
+            self.still_denied.insert(question.clone(), denied);
             self.missing.insert(question.clone(), missing);
         }
     }
@@ -545,6 +571,7 @@ pub(super) fn absence_text(absence: &Absence) -> String {
         Cause::Silent | Cause::Unspecified => "fell silent",
         Cause::Refused => "was refused by a limit",
         Cause::PartlyRefused => "had some requests refused by a limit",
+        Cause::Denied => "was denied",
         Cause::NoPoll => "last polled",
     };
     format!("{agent}{event} {} ago", duration_text(absence.ended_ago_ms / 1_000))

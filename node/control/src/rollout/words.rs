@@ -231,3 +231,14 @@ fn blind_spot(counts: &Counts) -> &'static str {
         ""
     }
 }
+
+/// Names the first few, and counts the others. `None` if there are none.
+pub(super) fn some_of<T>(all: &[T], name: impl Fn(&T) -> String) -> Option<String> {
+    /// Keeps a sentence readable.
+    const MAX_NAMED: usize = 3;
+    let mut names = Vec::from_iter(all.iter().take(MAX_NAMED).map(name));
+    if all.len() > MAX_NAMED {
+        names.push(format!("and {} more", all.len() - MAX_NAMED));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}

@@ -209,7 +209,7 @@ impl View for Overview {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
         self.outlook.iter().try_for_each(|outlook| outlook.write(now_ms, to))?;
-        for note in status.rejection_notes.iter().chain(&status.policy_notes) {
+        for note in status.rejection_notes.iter().chain(&status.denial_notes).chain(&status.policy_notes) {
             writeln!(to, "NOTE: {}", clean(note))?;
         }
         if let Some(first) = status.certificate_notes.first() {

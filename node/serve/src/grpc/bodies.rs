@@ -30,6 +30,7 @@ use crate::grpc::{
     MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_SDK_REQUEST_BYTES, MAX_UPLOAD_BYTES, status,
 };
 use crate::reads::access::Access;
+use crate::reads::denials::Asker;
 use crate::shares::{Holder, Share, Shares, holders};
 
 /// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.
@@ -118,6 +119,14 @@ impl Bodies {
         Guard { bodies: self.clone(), authorize }.around(service)
     }
 
+    /// A denied edge goes on serving its copy.
+    fn count_denied_edge(&self, head: &Parts) {
+        let token = crate::auth::bearer(&head.headers)
+            .filter(|_| head.uri.path() == "/meridian.relay.v1.RelayService/Follow");
+        let key = token.and_then(|token| self.access.ended_key(token, Asker::Edge));
+        self.access.count_denial(key.as_ref(), &head.headers, crate::auth::origin(&head.extensions));
+    }
+
     /// Returns the message with its room, and the room for the response of a query.
     async fn read(
         &self,
@@ -125,7 +134,9 @@ impl Bodies {
         head: &mut Parts,
         mut body: Body,
     ) -> Result<(Body, Option<Room>, Option<Room>), Status> {
-        authenticate(&self.access, &head.headers, &mut head.extensions).await?;
+        authenticate(&self.access, &head.headers, &mut head.extensions)
+            .await
+            .inspect_err(|_| self.count_denied_edge(head))?;
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
         let has_zstd = uploads::has_zstd(method, &head.headers);
         if has_zstd {

@@ -36,6 +36,7 @@ use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
+use crate::reads::denials::{Asker, EndedKey};
 
 #[derive(Clone)]
 pub struct Calls(pub(super) Arc<CallContext>);
@@ -236,18 +237,19 @@ pub(crate) struct AuthError {
     reason: Option<Reason>,
     /// See [`DeniedError::may_be_new`].
     may_be_new: bool,
+    key: Option<EndedKey>,
     status: Status,
 }
 
 impl AuthError {
     fn not_ready(status: Status) -> Self {
-        Self { reason: Some(Reason::NotReady), may_be_new: false, status }
+        Self { reason: Some(Reason::NotReady), may_be_new: false, key: None, status }
     }
 }
 
 impl From<Status> for AuthError {
     fn from(status: Status) -> Self {
-        Self { reason: None, may_be_new: false, status }
+        Self { reason: None, may_be_new: false, key: None, status }
     }
 }
 
@@ -262,6 +264,7 @@ impl From<DeniedError> for AuthError {
         Self {
             reason: Some(denied.reason()),
             may_be_new: denied.may_be_new(),
+            key: None,
             status: status::denied(&denied),
         }
     }
@@ -309,13 +312,16 @@ impl Caller<'_> {
                     || (unknown.status.code() == Code::NotFound
                         && *consistency != Consistency::default()) =>
             {
-                let charged = self.access.admission.charge_keyless(self.entry).wait().await;
+                let count = || self.access.count_denial(unknown.key.as_ref(), self.headers, Some(self.from));
+                let charged =
+                    self.access.admission.charge_keyless(self.entry).wait().await.inspect_err(|_| count());
                 charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
                 // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
-                match Box::pin(self.access.checker.catch_up()).await {
+                let result = match Box::pin(self.access.checker.catch_up()).await {
                     Ok(()) => look_up(),
                     Err(why) => Err(AuthError::not_ready(status::uncertain(&why))),
-                }
+                };
+                result.inspect_err(|_| count())
             }
             result => result,
         };
@@ -329,6 +335,13 @@ impl Caller<'_> {
         }
         self.answering.set_project(&reader.environment.project).await;
         Ok(reader)
+    }
+
+    fn denial(&self, secret: &str) -> AuthError {
+        AuthError {
+            key: self.access.ended_key(secret, Asker::Client),
+            ..self.access.auth.denial(secret).into()
+        }
     }
 
     /// Records the denial, if it is one.
@@ -350,6 +363,7 @@ impl Caller<'_> {
         let credential = auth::bearer(self.headers).ok_or_else(|| AuthError {
             reason: Some(Reason::NoCredential),
             may_be_new: false,
+            key: None,
             status: Status::unauthenticated(
                 "send an sdk key or an operator token as `authorization: Bearer …`",
             ),
@@ -358,7 +372,7 @@ impl Caller<'_> {
         let auth = &self.access.auth;
         let reader = match self.reader {
             Some(reader) => reader.clone(),
-            None => match auth.authenticate(credential).ok_or_else(|| auth.denial(credential))? {
+            None => match auth.authenticate(credential).ok_or_else(|| self.denial(credential))? {
                 Credential::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
                 Credential::Operator(operator) => {
                     let environment = lookup::environment_name(project, environment)?;
@@ -384,7 +398,7 @@ impl Caller<'_> {
         self.access.serves(call)?;
         match self.access.auth.authenticate(secret) {
             Some(Credential::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
-            Some(Credential::Operator(_)) | None => Err(self.access.auth.denial(secret).into()),
+            Some(Credential::Operator(_)) | None => Err(self.denial(secret)),
         }
     }
 }

@@ -179,7 +179,11 @@ async fn admit(call: &Call<'_>, purpose: Purpose) -> Result<(Reader, Consistency
     let environment = EnvironmentRef::parse(&call.segment("project"), &call.segment("environment"))
         .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
     let consistency = Consistency::from_headers(headers).map_err(invalid_header)?;
-    let reader = call.context.authorize(credential, environment, call).await?;
+    let reader = call.context.authorize(credential, environment, call).await;
+    if reader.is_err() && matches!(purpose, Purpose::Read) {
+        call.count_denial(credential);
+    }
+    let reader = reader?;
     call.charge(&reader, purpose).await?;
     Ok((reader, consistency))
 }

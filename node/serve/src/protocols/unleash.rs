@@ -136,7 +136,7 @@ async fn identify(call: &Call<'_>) -> Result<Reader, Refusal> {
     let key = auth::bearer(headers).or_else(|| headers.get(AUTHORIZATION)?.to_str().ok());
     let key =
         key.filter(|key| !key.is_empty()).ok_or_else(|| Refusal::no_credential("no sdk key", SEND_A_KEY))?;
-    match authenticate(&call.context.access, call.entry, key).await? {
+    match authenticate(&call.context.access, call.entry, key).await.inspect_err(|_| call.count_denial(key))? {
         Credential::Key(hash, environment) => Ok(Reader { environment, holder: Holder::Key(hash) }),
         Credential::Operator(_) => {
             let text = "this is an operator's token, which names no environment";

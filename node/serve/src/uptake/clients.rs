@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::client_id::ClientId;
+use super::denied::Denied;
 use super::history::WINDOW_MS;
 use super::ledger::Ledger;
 use super::poller::Poll;
@@ -25,6 +26,7 @@ use super::roster::{REFUSED_MS, Refused, Room, Roster};
 use super::{local, progress};
 use crate::millis;
 
+mod denials;
 mod restart;
 mod tracked;
 
@@ -68,8 +70,9 @@ pub struct Clients {
     changes: AtomicU64,
     /// Until when clients of an earlier run may be absent from the rosters.
     forgotten_until: AtomicU64,
-    /// Until when a key of this slot has refused clients, or 0. The requests of other keys take no lock.
+    /// Until when a key of this slot has refused or denied clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
+    denied: RwLock<Denied>,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
 }
@@ -119,6 +122,7 @@ struct Environment {
 
 pub(super) struct Key {
     pub(super) ledger: Mutex<Ledger>,
+    project: Name,
     /// Those of the environment.
     reporters: Arc<AtomicU32>,
     /// Spares the search for rejections the streams of most keys.
@@ -172,6 +176,7 @@ impl Clients {
             changes,
             forgotten_until,
             refused_until,
+            denied: RwLock::default(),
             ended,
         }
     }
@@ -273,7 +278,7 @@ impl Clients {
 
     pub fn refused(&self, counted: Counted<'_>, address: IpAddr, what: Refused) {
         let now = self.uptime_ms();
-        self.refusal_slot(counted.id).store(now + REFUSED_MS, Relaxed);
+        self.refusal_slot(counted.id).fetch_max(now + REFUSED_MS, Relaxed);
         self.key(counted).ledger.lock().roster.refused(address, what, now);
     }
 
@@ -290,6 +295,7 @@ impl Clients {
 
     /// Records that an address gets this version, in case it was refused before.
     pub fn admitted(&self, key: u64, address: IpAddr, version: Version) {
+        self.end_denial(key, address);
         if let Some(key) = self.index.read().keys.get(&key) {
             key.ledger.lock().roster.admitted(address, version);
         }
@@ -307,6 +313,7 @@ impl Clients {
             let ledger = Ledger::new(counted.is_canary, Roster::new(room.clone()), self.uptime_ms());
             Arc::new(Key {
                 ledger: Mutex::new(ledger),
+                project: counted.at.project.clone(),
                 reporters: environment.reporters.clone(),
                 may_have_rejections: AtomicBool::new(false),
             })
@@ -322,6 +329,7 @@ impl Clients {
         for slot in self.refused_until.iter().filter(|slot| slot.load(Relaxed) != 0) {
             _ = slot.fetch_update(Relaxed, Relaxed, |until| (until <= now).then_some(0));
         }
+        self.denied.write().expire(now);
         let mut unused = Vec::new();
         let index = self.index.read();
         for (at, environment) in &index.environments {

@@ -41,6 +41,9 @@ const MAX_BYTES: usize = 4 << 20;
 /// The longest name of a machine on Linux.
 const MAX_HOST_BYTES: usize = 64;
 
+/// A report that must shrink keeps one denial for each of this many keys, because one is enough to hold a wait.
+const MIN_DENIALS: usize = 16;
+
 /// What an edge costs besides its report.
 const ENTRY_BYTES: usize = 256;
 
@@ -121,6 +124,7 @@ impl Edges {
         let is_asked = |it: &UptakeQuestion| asked.contains(&(it.environment.as_str(), it.version));
         for edge in &mut edges {
             let is_present = edge.age_ms < AWAY_MS;
+            edge.denials.retain(|_| is_present);
             edge.versions.retain(|it| is_present && it.question.as_ref().is_some_and(is_asked));
         }
         edges
@@ -191,6 +195,8 @@ impl Edges {
 pub(super) fn make_room(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
     if used_bytes > max_bytes / 2 {
         edge.traffic = None;
+        edge.denials.dedup_by_key(|denial| denial.key);
+        edge.denials.truncate(MIN_DENIALS);
         edge.versions.iter_mut().for_each(|counts| fit_roster(counts, &mut 0));
     }
 }

@@ -14,7 +14,7 @@ use meridian_proto::relay::{Absence, Sighting, VersionUptake};
 use super::roster::{MISSING_MS, address_hash};
 
 /// The ages of two nodes differ by up to this, because a question does not reach them at the same moment.
-const SKEW_MS: u64 = 500;
+pub const SKEW_MS: u64 = 500;
 
 /// A client can give up a silent connection this long before the node does.
 const LATE_NOTICE_MS: u64 = 60_000;
@@ -33,7 +33,7 @@ impl Missing {
     pub fn client_count(&self) -> u32 {
         match self.absence.cause() {
             Cause::NoPoll | Cause::PartlyRefused => 0,
-            Cause::SentAway | Cause::Silent | Cause::Refused | Cause::Unspecified => {
+            Cause::SentAway | Cause::Silent | Cause::Refused | Cause::Denied | Cause::Unspecified => {
                 self.absence.agent_streams.unwrap_or(0).max(1)
             }
         }

@@ -275,7 +275,7 @@ impl Visit {
 }
 
 /// An IPv4 address is its own hash.
-pub(super) fn address_hash(address: Option<IpAddr>) -> u32 {
+pub fn address_hash(address: Option<IpAddr>) -> u32 {
     match address {
         Some(IpAddr::V4(address)) => address.to_bits(),
         Some(IpAddr::V6(address)) => stable_hash(&address.octets()) as u32,

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use meridian_model::EnvironmentRef;
 
+use super::denied::SavedDenial;
 use super::ledger::Ledger;
 use super::record::Origin;
 use super::roster::{Ended, Ending, MISSING_MS, Roster, Visit};
@@ -17,6 +18,8 @@ pub struct SavedRosters {
     /// For this long, any key may have clients that no roster lists.
     #[prost(uint64, tag = "2")]
     pub(super) forgotten_for_ms: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) denials: Vec<SavedDenial>,
 }
 
 #[derive(prost::Message)]
@@ -59,7 +62,7 @@ struct SavedStream {
 impl SavedRosters {
     /// Stands in for rosters that an earlier run has not left behind.
     pub fn lost() -> Self {
-        Self { keys: Vec::new(), forgotten_for_ms: MISSING_MS }
+        Self { forgotten_for_ms: MISSING_MS, ..Self::default() }
     }
 }
 

@@ -308,9 +308,12 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
         )];
     };
     let mut effects = Vec::from_iter(change.changed.iter().map(|changed| line(changed, switch)));
-    let subject = match &change.changed[..] {
-        [only] => format!("{} is", only.id),
-        several => format!("{} objects are", several.len()),
+    let subject = match (&change.changed[..], &change.stops[..]) {
+        ([only], _) => format!("{} is", only.id),
+        // After a restore, a write that changes nothing makes a release too.
+        ([], [only]) => format!("{} is", only.id),
+        ([], _) => "the named objects are".to_owned(),
+        (several, _) => format!("{} objects are", several.len()),
     };
     let short = format!("{subject} {}", switch.unwrap_or("changed"));
     let long = if effects.len() == 1 { effects.remove(0) } else { short.clone() };

@@ -105,8 +105,11 @@ pub(super) fn key<'a>(call: &Call<'a>) -> Option<Cow<'a, str>> {
 
 pub(super) async fn admit(call: &Call<'_>, purpose: Purpose) -> Result<Reader, Refusal> {
     let key = key(call).ok_or_else(no_key)?;
-    let Credential::Key(hash, environment) = authenticate(&call.context.access, call.entry, &key).await?
-    else {
+    let credential = authenticate(&call.context.access, call.entry, &key).await;
+    if credential.is_err() && matches!(purpose, Purpose::Read) {
+        call.count_denial(&key);
+    }
+    let Credential::Key(hash, environment) = credential? else {
         return Err(unknown_key());
     };
     let reader = Reader { environment, holder: Holder::Key(hash) };

@@ -21,6 +21,7 @@ impl Clients {
         }
         SavedRosters {
             keys,
+            denials: self.denied.read().save(self.uptime_ms()),
             forgotten_for_ms: self.forgotten_until.load(Relaxed).saturating_sub(self.uptime_ms()),
         }
     }
@@ -31,6 +32,9 @@ impl Clients {
             let Ok(at) = EnvironmentRef::parse(&listed.project, &listed.environment) else { continue };
             let key = self.key(Counted { at: &at, id: listed.id, is_canary: listed.is_canary });
             listed.restore(&mut key.ledger.lock().roster, down_ms, || self.next_serial());
+        }
+        for denial in saved.denials {
+            self.await_admission(self.denied.write().restore(denial, down_ms));
         }
         self.forgotten_until.store(saved.forgotten_for_ms.saturating_sub(down_ms), Relaxed);
     }

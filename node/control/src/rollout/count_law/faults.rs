@@ -1,0 +1,176 @@
+//! What goes wrong with clients, keys and nodes.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use meridian_model::Version;
+use meridian_serve::uptake::SavedRosters;
+
+use super::bugs::Bug;
+use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, Tracked, World};
+use super::keys::SHARED_KEY;
+
+/// The lead of another history. No run publishes as many versions.
+const JUMP: Version = 1_000;
+
+impl World {
+    /// The edge, or a client that was sent away, takes a version of another history. This history then publishes.
+    pub(super) fn visit_other_history(&mut self) {
+        let number = self.random.usize(..self.clients.len());
+        if self.random.u8(..4) == 0 {
+            self.servers[EDGE].serves = self.version + JUMP;
+        } else if let Client { fault: None, has_ended: false, .. } = self.clients[number] {
+            if let Some(index) = self.connection_of(number) {
+                self.connections.remove(index).tracked.send_away();
+            }
+            self.clients[number].holds = self.version + JUMP;
+        }
+        self.publish();
+    }
+
+    /// All nodes reach the highest version that any reader holds, so they have only lagged.
+    pub(super) fn catch_up(&mut self) {
+        let held = self.clients.iter().map(|client| client.holds).chain([self.servers[EDGE].serves]);
+        self.version = held.fold(self.version, Version::max);
+        self.cut_off = None;
+        self.replicate();
+    }
+
+    /// A node crashes or stops in order, and starts with what it has saved. A hung client does not notice that.
+    pub(super) fn restart_node(&mut self) {
+        let node = self.random.usize(..NODES);
+        let is_crash = self.random.bool();
+        let mut open = Vec::new();
+        for connection in self.connections.extract_if(.., |it| it.server == node) {
+            let is_alive = connection.dead_since_s.is_none();
+            let client = &mut self.clients[connection.client];
+            if is_alive && client.fault == Some(Fault::Hangs) {
+                client.fault = Some(Fault::Away);
+            }
+            if is_alive && !is_crash { connection.tracked.send_away() } else { open.push(connection) }
+        }
+        let saved = match self.bug {
+            Some(Bug::RestartLosesRoster) => SavedRosters::lost(),
+            _ => self.servers[node].clients.save(),
+        };
+        drop(open);
+        let down_s = self.random.u64(..4);
+        self.now_s.fetch_add(down_s, Relaxed);
+        self.servers[node].clients = self.boot();
+        self.servers[node].clients.restore(saved, down_s * 1_000);
+    }
+
+    /// An operator ends a faulty client. An agent or `follow` starts again in the same place.
+    pub(super) fn kill_faulty_client(&mut self) {
+        let faulty = (0..self.clients.len()).filter(|number| self.clients[*number].fault.is_some());
+        let Some(number) = self.random.choice(Vec::from_iter(faulty)) else { return };
+        let Client { kind, agent, fault, .. } = self.clients[number];
+        match kind {
+            Kind::Agent(own) => {
+                // The count cannot know the applications that do not return to a restarted agent.
+                self.clients.iter_mut().filter(|it| it.agent == Some(own)).for_each(|it| it.fault = None);
+                self.connections.retain(|it| it.server != own);
+                self.servers[own].clients = self.boot();
+            }
+            Kind::Reporter => {}
+            _ if self.connection_of(number).is_some() => self.clients[number].has_ended = true,
+            _ => return,
+        }
+        // An agent is on the same host, so it sees each connection close.
+        let closes =
+            |it: &mut Connection| it.client == number && (it.dead_since_s.is_none() || agent.is_some());
+        let closed = Vec::from_iter(self.connections.extract_if(.., closes));
+        if self.bug == Some(Bug::EndedStillRejects) && fault == Some(Fault::Rejects) {
+            self.kept.extend(closed);
+        }
+        let client = &mut self.clients[number];
+        client.fault = None;
+        client.id = self.random.u64(1..);
+        if self.bug == Some(Bug::RestartChangesName) {
+            client.name = client.id;
+        }
+    }
+
+    /// Lets one thing happen to a healthy client.
+    pub(super) fn disturb(&mut self) {
+        let now_s = self.now_s.load(Relaxed);
+        let number = self.random.usize(..self.clients.len());
+        let Client { kind, fault: None, has_ended: false, .. } = self.clients[number] else { return };
+        let absence = self.random.choice([Fault::Away, Fault::Refused]).unwrap();
+        let fault = match (self.random.u8(..6), self.connection_of(number)) {
+            (_, None) => absence,
+            (0, _) => Fault::Hangs,
+            (1, _) if matches!(kind, Kind::Reporter | Kind::Released) => Fault::Rejects,
+            (2, Some(index)) if kind != Kind::BehindNat => {
+                self.connections[index].dead_since_s = Some(now_s);
+                absence
+            }
+            (3, Some(index)) if !matches!(kind, Kind::Agent(_)) => {
+                self.connections.remove(index);
+                // An agent sees its dead connections close too.
+                self.connections.retain(|it| it.client != number || it.server < NODES);
+                self.clients[number].has_ended = true;
+                return self.start_any(None);
+            }
+            (_, Some(index)) => {
+                let connection = self.connections.remove(index);
+                if self.bug != Some(Bug::SentAwayHasLeft) {
+                    connection.tracked.send_away();
+                }
+                absence
+            }
+        };
+        self.clients[number].fault = Some(fault);
+        self.clients[number].fault_until_s = now_s + self.random.choice([1, 2, 5, 20, 100]).unwrap();
+    }
+
+    /// The key of a client expires for this time, or an operator revokes it.
+    pub(super) fn end_key(&mut self, seconds: u64) {
+        let Some(number) = self.deny_any(seconds) else { return };
+        let client = &mut self.clients[number];
+        // A poller stays in the count until its polls are overdue, and the applications of an agent run on.
+        if matches!(client.kind, Kind::Poller | Kind::Agent(_)) || self.random.u8(..3) > 0 {
+            return self.keys.expire(client.key);
+        }
+        self.keys.revoke(client.key);
+        self.unwanted.push(client.key);
+        client.fault = None;
+        client.has_ended = true;
+    }
+
+    /// The members start without their rosters, and may lack one key for this time. A recovery keeps the first roster.
+    pub(super) fn restore(&mut self, seconds: u64) {
+        let lost = self.random.bool().then(|| self.deny_any(seconds)).flatten();
+        self.keys.restore(lost.map(|number| self.clients[number].key));
+        for node in 0..EDGE {
+            let survives = node == 0 && self.random.bool();
+            let saved = if survives { self.servers[node].clients.save() } else { SavedRosters::lost() };
+            self.servers[node].clients = self.boot();
+            self.servers[node].clients.restore(saved, 0);
+        }
+        for connection in self.connections.extract_if(.., |it| it.server < EDGE) {
+            let client = &mut self.clients[connection.client];
+            if connection.dead_since_s.is_none() {
+                client.fault = Some(Fault::Away);
+                client.fault_until_s = self.now_s.load(Relaxed) + self.random.choice([1, 300]).unwrap();
+            }
+        }
+    }
+
+    /// Sends away a healthy client that has a key of its own, and returns its number.
+    fn deny_any(&mut self, seconds: u64) -> Option<usize> {
+        let is_fit =
+            |it: &Client| it.key != SHARED_KEY && it.holds > 0 && it.fault.is_none() && !it.has_ended;
+        let fit = (0..self.clients.len()).filter(|number| is_fit(&self.clients[*number]));
+        let number = self.random.choice(Vec::from_iter(fit))?;
+        for connection in self.connections.extract_if(.., |it| it.client == number) {
+            match connection.tracked {
+                // A dead stream without a name would pass for a second client if the node sent it away.
+                Tracked::Stream(mut stream) if connection.dead_since_s.is_some() => stream.is_lost = true,
+                tracked => tracked.send_away(),
+            }
+        }
+        self.clients[number].fault = Some(Fault::Denied);
+        self.clients[number].fault_until_s = self.now_s.load(Relaxed) + seconds;
+        Some(number)
+    }
+}

@@ -1,0 +1,44 @@
+//! Adds clients to the list of the denied ones, and takes them off it.
+
+use std::net::IpAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
+use meridian_model::Name;
+use meridian_proto::relay::Denial;
+
+use super::Clients;
+use crate::uptake::{DeniedClient, MISSING_MS};
+
+impl Clients {
+    /// `project` is that of the key, if the directory knows it.
+    pub fn denied(&self, client: DeniedClient, project: Option<Name>) {
+        // An edge keeps no expired keys, but knows those that it has served.
+        let project = project.or_else(|| Some(self.index.read().keys.get(&client.key)?.project.clone()));
+        let mut denied = self.denied.write();
+        if denied.add(client, project, self.uptime_ms()) {
+            self.note_change();
+        }
+        if denied.contains(&client) {
+            self.await_admission(client);
+        }
+    }
+
+    pub fn denials(&self) -> Vec<Denial> {
+        self.denied.read().list(self.uptime_ms())
+    }
+
+    /// No roster shows a single fetch without a name, so the admission of such a client must end its denial.
+    pub(super) fn await_admission(&self, client: DeniedClient) {
+        if client.name == 0 {
+            self.refusal_slot(client.key).fetch_max(self.uptime_ms() + MISSING_MS, Relaxed);
+        }
+    }
+
+    /// Skips a list that is being written, because a flood of invented keys must not delay a valid request.
+    pub(super) fn end_denial(&self, key: u64, address: IpAddr) {
+        let client = DeniedClient { key, address: Some(address), ..DeniedClient::default() };
+        if self.denied.try_read().is_some_and(|denied| denied.contains(&client)) {
+            self.denied.write().remove(&client);
+        }
+    }
+}

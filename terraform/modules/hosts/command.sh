@@ -11,10 +11,19 @@ refuse() {
     exit 2
 }
 
+# Whether each of these endpoints, separated by commas, is a node of this cluster.
+are_own() {
+    local endpoint endpoints
+    IFS=', ' read -ra endpoints <<<"$1"
+    for endpoint in "${endpoints[@]#*=}"; do
+        [[ ,$(<"$directory/endpoints"), = *",https://${endpoint#https://},"* ]] || return 1
+    done
+}
+
 # On PATH this file looks like the program, so a stop that is meant for another cluster must not arrive here.
 # A variable or a selected context may also be left over, so it cannot decide between the two.
 respect_other_cluster() {
-    local argument endpoint endpoints selected names_endpoints=${MERIDIAN_ENDPOINTS:+yes}
+    local argument selected name names_endpoints=${MERIDIAN_ENDPOINTS:+yes}
     [[ ${1:-} != context || ${2:-} = set ]] || exec "$directory/bin/meridian" "$@"
     for argument; do
         [ "$argument" != -- ] || break
@@ -22,15 +31,16 @@ respect_other_cluster() {
         [ "${argument%%=*}" != --endpoints ] || names_endpoints=yes
     done
     [ -z "${MERIDIAN_CONTEXT:-}" ] || refuse "MERIDIAN_CONTEXT names $MERIDIAN_CONTEXT" "unset it, or use --context"
-    IFS=', ' read -ra endpoints <<<"${MERIDIAN_ENDPOINTS:-}"
-    for endpoint in "${endpoints[@]#*=}"; do
-        [[ ,$(<"$directory/endpoints"), = *",https://${endpoint#https://},"* ]] || refuse "MERIDIAN_ENDPOINTS names $endpoint" "unset it"
-    done
+    are_own "${MERIDIAN_ENDPOINTS:-}" || refuse "MERIDIAN_ENDPOINTS names $MERIDIAN_ENDPOINTS" "unset it"
     # Named endpoints turn off the selected context, as they do for the program.
     [ -z "$names_endpoints" ] || return 0
-    selected=$("$directory/bin/meridian" context list --output json 2>/dev/null | jq -r '.contexts[] | select(.selected).name')
-    [ -z "$selected" ] ||
-        refuse "context $selected is selected" "add \`--context $selected\` to use it, or run \`$0 context use --none\`"
+    selected=$("$directory/bin/meridian" context list --output json 2>/dev/null | jq '.contexts[] | select(.selected)')
+    [ -n "$selected" ] || return 0
+    if ! $needs_tunnel && are_own "$(jq -r '.endpoints | join(",")' <<<"$selected")"; then
+        exec "$directory/bin/meridian" "$@"
+    fi
+    name=$(jq -r .name <<<"$selected")
+    refuse "context $name is selected" "add \`--context $name\` to use it, or run \`$0 context use --none\`"
 }
 
 respect_other_cluster "$@"

@@ -307,6 +307,8 @@ class Life:
         for context in ["other", "reader"]:
             run(self.world.program, "context", "use", context)
             require(subprocess.run([command, *change], check=False).returncode, f"the command ignores the context {context}")
+        if not self.story.has_bastion:
+            require("reader" in run(command, "whoami", "--deadline=60s"), "the command refuses a context of its own cluster")
         run("env", f"MERIDIAN_ENDPOINTS=a={own}", command, *change, "--deadline=60s")
         run(command, "context", "use", "--none")
         run(command, "whoami", "--deadline=60s")

@@ -17,10 +17,12 @@ use prometheus_client::registry::Registry;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+mod generation;
 mod store;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use generation::Generation;
 use store::{Store, StoreError};
 
 /// A crash loses the counts of one interval, or of several while more changes than one save may write.

@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -21,12 +21,13 @@ use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::LiveEvent;
 use meridian_proto::admin::live_event::Kind;
 use meridian_proto::raft::{ActivityRequest, ActivityResponse};
+use meridian_replication::Catalog;
 use parking_lot::Mutex;
 use prost::Message as _;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use crate::counters::Table;
+use crate::counters::{Generation, Table};
 use crate::now_ms;
 use activity::Activity;
 use batch::Batch;
@@ -115,6 +116,8 @@ pub struct Events(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     node_id: u64,
+    /// Set on members, because only they show and save events.
+    catalog: OnceLock<Arc<Catalog>>,
     projects: Cache<Name, ProjectEntry, ByBytes>,
     metrics: Metrics,
 }
@@ -143,7 +146,7 @@ impl Events {
     fn within(capacity_bytes: u64, node_id: u64, metrics: Metrics) -> Self {
         let options = crate::cache_options(capacity_bytes);
         let projects = Cache::with_options(options, ByBytes, Default::default(), Default::default());
-        Self(Arc::new(Inner { node_id, projects, metrics }))
+        Self(Arc::new(Inner { node_id, catalog: OnceLock::new(), projects, metrics }))
     }
 
     /// A client opened a config stream.
@@ -217,22 +220,19 @@ impl Events {
     }
 
     pub fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
-        let entry = request.project.parse::<Name>().ok().and_then(|name| self.0.projects.get(&name));
-        entry.map_or_else(ActivityResponse::default, |entry| entry.activity.lock().answer(request))
+        let Ok(project) = request.project.parse::<Name>() else { return ActivityResponse::default() };
+        let Some(entry) = self.0.projects.get(&project) else { return ActivityResponse::default() };
+        let mut activity = entry.activity.lock();
+        activity.advance(self.generation(&project));
+        activity.answer(request)
     }
 
-    /// Drops the activity of a purged project whose name a new one has taken, and returns whether it did.
-    /// A node misses the time between the two if that is short, or if the node is down.
-    fn drop_inherited(&self, name: &Name, directory: &Directory) -> bool {
-        let Some(project) = directory.project(name) else { return false };
-        let Some(entry) = self.0.projects.peek(name) else { return false };
-        let is_older = entry.activity.lock().began_before(project.created_at_ms);
-        // A slow clock makes events look older too, so the audit log must confirm the earlier project.
-        let mut earlier =
-            directory.audit(0).take_while(|(sequence, _)| *sequence < project.first_audit_sequence);
-        is_older
-            && earlier.any(|(_, link)| link.project().is_ok_and(|of| of == name.as_str()))
-            && self.0.projects.remove(name).is_some()
+    fn generation(&self, project: &Name) -> Generation {
+        self.0
+            .catalog
+            .get()
+            .map(|catalog| Generation::of(project, &catalog.view().directory))
+            .unwrap_or_default()
     }
 
     fn event(&self, kind: Kind, at: &EnvironmentRef, name: &str, who: String, detail: String) -> LiveEvent {
@@ -256,6 +256,7 @@ impl Events {
         let Ok(entry) = self.0.projects.get_or_insert_with(project, fresh);
         let bytes = {
             let mut activity = entry.activity.lock();
+            activity.advance(self.generation(project));
             change(&mut activity);
             activity.revision = activity.revision.wrapping_add(1);
             activity.bytes()
@@ -268,7 +269,7 @@ impl Events {
     }
 }
 
-/// A row is a project's complete `ActivityResponse`.
+/// A row is a project's complete `ActivityResponse`, with its generation.
 impl Table for Events {
     fn name(&self) -> &'static str {
         "events"
@@ -284,21 +285,24 @@ impl Table for Events {
 
     fn encode(&self, key: &str) -> Option<Vec<u8>> {
         let entry = self.0.projects.peek(&key.parse::<Name>().ok()?)?;
-        let row = entry.activity.lock().answer(&ActivityRequest { with_counts: true, ..Default::default() });
-        Some(row.encode_to_vec())
+        let activity = entry.activity.lock();
+        let row = activity.answer(&ActivityRequest { with_counts: true, ..Default::default() });
+        Some(activity.generation.stamp(row.encode_to_vec()))
     }
 
     fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
         let saved = ActivityResponse::decode(value).ok()?;
-        self.change(&key.parse().ok()?, |activity| activity.restore(saved));
+        let generation = Generation::decode(value).ok()?;
+        self.change(&key.parse().ok()?, |activity| activity.restore(saved, generation));
         Some(())
     }
 
     fn prune(&self, key: &str, directory: &Directory) -> bool {
-        key.parse().is_ok_and(|name| match directory.project(&name) {
-            Some(_) => self.drop_inherited(&name, directory),
-            None => self.0.projects.remove(&name).is_some(),
-        })
+        let Ok(project) = key.parse::<Name>() else { return false };
+        if let Some(entry) = self.0.projects.peek(&project) {
+            entry.activity.lock().advance(Generation::of(&project, directory));
+        }
+        directory.project(&project).is_none() && self.0.projects.remove(&project).is_some()
     }
 }
 

@@ -5,7 +5,8 @@ use std::fs;
 use serde_json::json;
 
 use super::support::{
-    CommandOutput, Fixture, ManualCluster, Process, Team, http_post_with, meridian, meridian_with, until,
+    CommandOutput, Fixture, ManualCluster, Process, Team, file, http_post_with, meridian, meridian_with,
+    until,
 };
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
@@ -116,21 +117,31 @@ fn successor_of_a_purged_project_sees_only_its_own_events() {
         run(&cluster, "env create shop/web").ok();
         let token = run(&cluster, "operator create ann --role reader --project shop").ok();
         let shown = |view: &str| run(&cluster, &format!("events {view} shop --token {}", token.trim())).ok();
-        let at_first = shown("tail") + &shown("count");
-        assert!(at_first.contains("create-project"), "{at_first}");
-        assert!(!at_first.contains("purge") && !at_first.contains("bought"), "{at_first}");
-
         let path = format!("/v1/rgstr?k={}", run(&cluster, "key create shop/web --public").ok().trim());
         let batch = json!({"events": [{"eventName": event}]}).to_string();
         let address = cluster.nodes[0].listen.http.to_string();
         assert_eq!(http_post_with(&address, &path, &[], &batch).unwrap().0, 202);
         until("the event is shown", || shown("tail").contains(event) && shown("count").contains(event));
+        shown("tail") + &shown("count")
     };
     create_with_event("bought");
+    let document = file("1");
+    run(&cluster, &format!("publish shop/web {} --format json", document.path().display())).ok();
+    let key = run(&cluster, "key create shop/web").ok();
+    let has_service_levels = || run(&cluster, "slo --projects").ok().contains("shop");
+    until("a read is counted", || {
+        run(&cluster, &format!("get shop/web --token {}", key.trim())).ok();
+        has_service_levels()
+    });
     for line in ["env delete shop/web --force --reason closed", "project delete shop", "project purge shop"] {
         run(&cluster, line).ok();
     }
-    create_with_event("rented");
+    let shown = create_with_event("rented");
+    assert!(
+        shown.contains("create-project") && !shown.contains("purge") && !shown.contains("bought"),
+        "{shown}"
+    );
+    until("the purged project's reads are gone", || !has_service_levels());
 
     let narrow = run(&cluster, "operator create bob --role reader --project shop/web").ok();
     run(&cluster, &format!("events count shop --token {}", narrow.trim())).fails(6, &["events tail shop"]);

@@ -8,6 +8,7 @@ use meridian_proto::raft::{ActivityRequest, ActivityResponse};
 
 use super::MAX_TEXT_BYTES;
 use super::counts::Counts;
+use crate::counters::Generation;
 
 /// The number of events that a node keeps of a project, and that a stream begins with.
 pub const MAX_EVENTS: usize = 50;
@@ -18,6 +19,7 @@ const EVENT_BYTES: u64 = 3 * MAX_TEXT_BYTES as u64 + 192;
 /// The last events, numbered from 0 on, and the counts of all.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
+    pub(super) generation: Generation,
     /// Identifies this numbering, which changes with a restart or an eviction.
     memory: u64,
     next: u64,
@@ -71,14 +73,19 @@ impl Activity {
         self.counts.get_or_insert_with(|| Box::new(Counts::since(now_ms)))
     }
 
-    /// Whether it keeps or has counted an event from before this time.
-    pub(super) fn began_before(&self, time_ms: u64) -> bool {
-        self.last.front().is_some_and(|event| event.time_ms < time_ms)
-            || self.counts.as_ref().is_some_and(|counts| counts.since_ms < time_ms)
+    /// Starts anew if a later project has taken the name.
+    pub(super) fn advance(&mut self, generation: Generation) {
+        if self.generation.advance(generation) {
+            *self = Self { generation, ..Self::new() };
+        }
     }
 
     /// Puts the events of the previous run before those of this run, and adds its counts.
-    pub(super) fn restore(&mut self, saved: ActivityResponse) {
+    pub(super) fn restore(&mut self, saved: ActivityResponse, generation: Generation) {
+        if generation.precedes(self.generation) {
+            return;
+        }
+        self.advance(generation);
         self.restored = Some((saved.memory, saved.next));
         self.next += saved.next;
         for event in saved.events.into_iter().rev().take(MAX_EVENTS - self.last.len()) {

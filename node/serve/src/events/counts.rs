@@ -14,7 +14,7 @@ const MAX_NAMES: usize = 200;
 /// The counts of one project on one node.
 #[derive(Debug)]
 pub(super) struct Counts {
-    pub(super) since_ms: u64,
+    since_ms: u64,
     names: HashMap<Box<str>, u64>,
     others: u64,
     pub(super) sdk_instances: Uniques,

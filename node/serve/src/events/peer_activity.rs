@@ -28,6 +28,7 @@ struct ActivityResponder {
 /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
 pub fn respond_to_peers(handle: &Handle, events: Events, admission: Admission, last_use: LastUse) {
     let runtime = runtime::Handle::current();
+    events.0.catalog.get_or_init(|| handle.catalog().clone());
     // Holding the handle would make a reference cycle.
     let responder = ActivityResponder { events, admission, last_use, catalog: handle.catalog().clone() };
     handle.on_activity(Box::new(move |request| {
@@ -40,12 +41,8 @@ pub fn respond_to_peers(handle: &Handle, events: Events, admission: Admission, l
 
 impl ActivityResponder {
     fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
-        let view = self.catalog.view();
-        let project = request.project.parse::<Name>().ok();
-        if let Some(project) = &project {
-            self.events.drop_inherited(project, &view.directory);
-        }
-        let served = project.filter(|_| request.with_served).map(|project| served(&view, &project));
+        let project = request.project.parse().ok().filter(|_| request.with_served);
+        let served = project.map(|project| served(&self.catalog.view(), &project));
         let refused =
             request.with_refused.then(|| refused_most(self.admission.traffic().report(MAX_KEYS_OF_MEMBER)));
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);

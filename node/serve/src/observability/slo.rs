@@ -144,6 +144,7 @@ impl Recorder {
                 ledger.add(Slo::Propagation, Counts::one(took <= promised));
             }
         }
+        ledger.projects.advance(&self.handle.catalog().view().directory);
         let (reads, window) = ledger.reads();
         self.handle.report_answers(reads.good, reads.bad, window);
         self.handle.report_service_levels(ledger.report());

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meridian_model::Name;
 use meridian_model::state::Directory;
 use meridian_proto::admin::Objective;
 use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
+use prost::Message as _;
 
 use super::series::{Counts, SLO_PERIOD, Series, WINDOWS};
 use super::tally::TallyCounts;
 use super::top_projects::TopProjects;
 use crate::config::{Objectives, Slo};
-use crate::counters::Table;
+use crate::counters::{Generation, Table};
 use crate::millis;
 
 /// The label of all projects without their own series. It is not a valid project name.
@@ -162,7 +164,10 @@ impl Table for super::ServiceLevels {
         if key == SAVED_AT {
             return Some(self.ledger().now().as_secs().to_be_bytes().into());
         }
-        self.ledger().rows().find(|(row, _)| row == key).map(|(_, series)| series.encode())
+        let ledger = self.ledger();
+        let (_, series) = ledger.rows().find(|(row, _)| row == key)?;
+        let generation = project_of(key).and_then(|project| ledger.projects.generation(&project));
+        Some(generation.unwrap_or_default().stamp(series.encode()))
     }
 
     fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
@@ -180,7 +185,8 @@ impl Table for super::ServiceLevels {
             (Slo::Reachability, _) => ledger.probed(region.to_owned())?,
             (_, "") => &mut ledger.own[slo as usize],
             _ => {
-                let top = ledger.projects.entry(&project.parse().ok()?)?;
+                let generation = Generation::decode(value).ok()?;
+                let top = ledger.projects.entry_for_row(&project.parse().ok()?, generation)?;
                 if slo == Slo::Reads { &mut top.reads } else { &mut top.latency }
             }
         };
@@ -194,10 +200,13 @@ impl Table for super::ServiceLevels {
     }
 
     fn prune(&self, key: &str, directory: &Directory) -> bool {
-        let project = key.rsplit('/').next().and_then(|project| project.parse().ok());
-        let gone = project.filter(|project| directory.project(project).is_none());
+        let gone = project_of(key).filter(|project| directory.project(project).is_none());
         gone.inspect(|project| self.ledger().projects.remove(project)).is_some()
     }
+}
+
+fn project_of(key: &str) -> Option<Name> {
+    key.rsplit('/').next()?.parse().ok()
 }
 
 fn report(slo: Slo, region: &str, project: &str, windows: [Counts; WINDOWS.len()]) -> ServiceCounts {

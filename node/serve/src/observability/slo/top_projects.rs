@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use foldhash::quality::RandomState;
 use meridian_model::Name;
+use meridian_model::state::Directory;
 
 use super::series::Series;
 use super::tally::Reads;
+use crate::counters::Generation;
 
 /// Each takes 16 KB and some lines in `/metrics`.
 pub(super) const MAX_TOP_PROJECTS: usize = 20;
@@ -31,6 +33,7 @@ pub(super) struct TopProjects {
 
 #[derive(Debug, Default)]
 pub(super) struct ProjectSeries {
+    generation: Generation,
     pub(super) reads: Series,
     pub(super) latency: Series,
 }
@@ -62,11 +65,33 @@ impl TopProjects {
     }
 
     /// The project's series, which are created if there is room.
-    pub(super) fn entry(&mut self, project: &Name) -> Option<&mut ProjectSeries> {
+    fn entry(&mut self, project: &Name) -> Option<&mut ProjectSeries> {
         if self.top.len() < MAX_TOP_PROJECTS {
             self.top.entry(project.clone()).or_default();
         }
         self.top.get_mut(project)
+    }
+
+    /// The series to which a saved row adds, unless a later project has taken its name.
+    pub(super) fn entry_for_row(
+        &mut self,
+        project: &Name,
+        generation: Generation,
+    ) -> Option<&mut ProjectSeries> {
+        let top = self.entry(project).filter(|top| !generation.precedes(top.generation))?;
+        if top.generation.advance(generation) {
+            *top = ProjectSeries { generation, ..ProjectSeries::default() };
+        }
+        Some(top)
+    }
+
+    pub(super) fn generation(&self, project: &Name) -> Option<Generation> {
+        self.top.get(project).map(|top| top.generation)
+    }
+
+    /// Drops the series of each project whose name a later one has taken.
+    pub(super) fn advance(&mut self, directory: &Directory) {
+        self.top.retain(|project, top| !top.generation.advance(Generation::of(project, directory)));
     }
 
     pub(super) fn remove(&mut self, project: &Name) {

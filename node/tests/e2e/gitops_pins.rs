@@ -214,3 +214,41 @@ fn advice_of_staged_write_puts_the_pinned_change_back() {
         assert_eq!(at.served()["shop"]["price"], 5);
     }
 }
+
+#[test]
+fn saved_plan_is_outdated_by_a_change_of_what_matched_but_not_by_a_stop() {
+    let at = applied("matched");
+    at.write("matched/project.toml", r#"rollout = { live = "now" }"#);
+    fs::create_dir(at.path("ENV.lists")).unwrap();
+    at.write("ENV.lists/b.txt", "1");
+    at.run("apply DIR").ok();
+    let apply = "apply --plan DIR/plan.json --wait";
+    for change in ["flag stop ENV cart --now --reason INC-1", "flag resume ENV cart"] {
+        at.write("plan.json", at.run("plan DIR --output json").ok());
+        at.run(change).ok();
+        at.run(apply).ok();
+    }
+
+    at.write("plan.json", at.run("plan DIR --output json").ok());
+    at.write("ENV.lists/b.txt", "1\n2");
+    at.write("matched/project.toml", r#"rollout = { live = "slow" }"#);
+    commit(&at, shop(0, 1)).run("apply DIR").ok();
+    at.run(apply).fails(4, &["no longer at 3", "list b of matched/live has changed", "another policy"]);
+    at.finish_rollout();
+    at.run(apply).fails(4, &["no longer at 3"]);
+}
+
+#[test]
+fn rolled_back_order_of_the_top_level_stays_until_git_has_it() {
+    let good = r#"{"/admin":"deny","/":"allow"}"#;
+    let at = Fixture::staged("top-order", "json", good);
+    at.run("rollout use ENV now").ok();
+    at.write("ENV.json", r#"{"/":"allow","/admin":"deny"}"#);
+    at.run("apply DIR").ok();
+    at.run("rollback ENV").ok();
+    at.run("apply DIR").fails(5, &["--again"]);
+    assert_eq!(at.run("get ENV").ok(), good);
+    at.write("ENV.json", good);
+    at.run("apply DIR").ok();
+    assert!(pins(&at).is_empty());
+}

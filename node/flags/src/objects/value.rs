@@ -4,10 +4,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use meridian_model::Shown;
 use meridian_model::facts::{ChangedId, ObjectEdit};
 use meridian_model::ids::Digest;
 use meridian_model::pin::{Field, ValueHash};
+use meridian_model::{Format, Shown};
 
 use super::text::{Layout, canonical, canonical_at, in_order, rewrite};
 use super::{Id, Index, Type, switch};
@@ -71,13 +71,9 @@ impl ObjectValue {
 
     /// Whether the value at this path, or its place among its siblings, has this hash.
     pub fn has(&self, path: &[String], was: ValueHash) -> bool {
-        let stands_before = |(key, parent): (&String, &[String])| {
-            let members = self.at(parent).into_iter().flat_map(Node::members);
-            members.skip_while(|(name, _)| name != key).any(|(later, _)| hash_of_place(&later) == was)
-        };
         self.hash_at(path) == was
             || self.at(path).is_some_and(|value| hash_in_order(value) == was)
-            || path.split_last().is_some_and(stands_before)
+            || path.split_last().is_some_and(|(key, parent)| has_place(self.at(parent), key, was))
     }
 
     /// The fields that have another value or place in `new`, as this object has them.
@@ -108,6 +104,23 @@ impl ObjectValue {
 
     fn root(&self) -> Option<Node<'_>> {
         self.0.as_deref().map(Node::of)
+    }
+}
+
+/// The order of the entries of plain JSON, which is in the value of no object.
+impl Index {
+    /// The place of an entry that has another one in `new`.
+    pub(crate) fn place_changed_in(&self, new: &Self) -> Option<Field> {
+        let [key, later] = first_swap(self.plain_root(), new.plain_root())?;
+        Some(Field { path: vec![key], was: hash_of_place(&later) })
+    }
+
+    pub(crate) fn has_place(&self, field: &Field) -> bool {
+        matches!(&field.path[..], [key] if has_place(self.plain_root(), key, field.was))
+    }
+
+    fn plain_root(&self) -> Option<Node<'_>> {
+        (self.format() == Format::Json).then(|| self.root().node)
     }
 }
 
@@ -259,6 +272,11 @@ fn first_swap(old: Option<Node<'_>>, new: Option<Node<'_>>) -> Option<[String; 2
     Some([swapped[0].0.to_string(), swapped[1].0.to_string()])
 }
 
+fn has_place(map: Option<Node<'_>>, key: &str, was: ValueHash) -> bool {
+    let members = map.into_iter().flat_map(Node::members);
+    members.skip_while(|(name, _)| name != key).any(|(later, _)| hash_of_place(&later) == was)
+}
+
 fn hash_against(old: Option<Node<'_>>, new: Option<Node<'_>>, depth: usize) -> ValueHash {
     let sorted = canonical_at(old?, depth, true);
     if new.is_some_and(|new| canonical_at(new, depth, true) == sorted) {
@@ -285,7 +303,6 @@ fn hash(text: &str) -> ValueHash {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use meridian_model::document::Format;
 
     fn index(format: Format, document: &str) -> Index {
         Index::new(format, document.to_owned().into()).unwrap()

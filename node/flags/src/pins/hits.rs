@@ -12,7 +12,7 @@ use meridian_model::project::Release;
 use super::below::Below;
 use super::{Maker, Step, planted};
 use crate::objects::stop::stopping;
-use crate::objects::{Id, Index, Object, ObjectValue, STOP_RECORD, is_inverted};
+use crate::objects::{Id, Index, Object, ObjectValue, REST, STOP_RECORD, is_inverted};
 
 /// The objects whose switch a change of objects sets.
 #[derive(Clone, Debug, Default)]
@@ -346,7 +346,8 @@ fn return_in(document: &Index, pin: &Pin) -> Return {
         return Return::Nothing;
     }
     let value = ObjectValue::of(document, &pin.id);
-    if was.iter().any(|was| value.has(&[], *was)) {
+    let has_order = &*pin.id == REST && fields.iter().any(|field| document.has_place(field));
+    if has_order || was.iter().any(|was| value.has(&[], *was)) {
         Return::WholeObject
     } else if pin.cause == Cause::Off || fields.iter().any(|field| value.has(&field.path, field.was)) {
         Return::Field

@@ -165,6 +165,14 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
                 None => {}
             }
         }
+        // Beside changed values, another order is mostly the work of a formatter. A mirror cannot keep an order.
+        if let Some(cause) = write.makes
+            && ids.is_empty()
+            && writer.pinning.mirror.is_none()
+            && !planted("order-is-not-pinned")
+        {
+            ruling.new.add_order(write.maker, cause, &steps);
+        }
         ruling.changed = Some(changed);
     }
     if writer.has_stops && writer.origin != Origin::Mirror {

@@ -13,7 +13,7 @@ use meridian_model::pin::{Cause, Field, Pin, Pinned, StopValue};
 use meridian_model::published::Timeline;
 
 use crate::objects::stop::stopping;
-use crate::objects::{Id, Index, ObjectValue, SafeValue, Type};
+use crate::objects::{Id, Index, ObjectValue, REST, SafeValue, Type};
 
 /// Keeps the row of a pin small. Longer paths count as the whole object.
 const MAX_PATHS_BYTES: usize = 2 << 10;
@@ -127,6 +127,22 @@ impl NewPins {
         }
         if !fields.is_empty() {
             self.push(maker.pin(id.clone(), cause, Pinned::Object { was, fields }));
+        }
+    }
+
+    /// Pins the order that these steps take from the entries of plain JSON.
+    pub(super) fn add_order(&mut self, maker: &Maker, cause: Cause, steps: &[Step<'_>]) {
+        let Some(field) = steps.iter().rev().find_map(|step| step.old.place_changed_in(step.new)) else {
+            return;
+        };
+        if field.path_bytes() > MAX_PATHS_BYTES {
+            self.left_out.push(REST.into());
+        } else {
+            self.push(maker.pin(
+                REST.into(),
+                cause,
+                Pinned::Object { was: vec![field.was], fields: vec![field] },
+            ));
         }
     }
 

@@ -1,14 +1,14 @@
 //! Words the warnings about pins.
 
 use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::Id;
+use meridian_flags::objects::{Id, REST};
 use meridian_flags::pins::{Effect, OtherItem, PinHit};
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin, names};
 use meridian_model::rollout::duration_text;
 use meridian_model::state::Directory;
-use meridian_model::{Digest, EnvironmentRef, Shown};
+use meridian_model::{Digest, EnvironmentRef, Format, Shown};
 
 use super::MAX_RECORDED_WARNINGS;
 use crate::writes::Receipt;
@@ -78,9 +78,11 @@ fn way_back(directory: &Directory, at: &EnvironmentRef, pin: &Pin, may_be_staged
         return format!("; {} puts it back", stop_command(at, &pin.id, value));
     }
     let id = as_argument(&pin.id);
+    // `flag rollback` restores neither a document that is no map, nor the order of entries.
+    let is_whole = |format: Format| format.is_opaque() || format == Format::Json && &*pin.id == REST;
     let command = match pin.cause {
         _ if pin.is_of_list() => return String::new(),
-        _ if directory.release(at, pin.version).is_some_and(|release| release.format.is_opaque()) => {
+        _ if directory.release(at, pin.version).is_some_and(|release| is_whole(release.format)) => {
             return format!("; `meridian rollback {at} --to {}` puts it back", pin.version);
         }
         _ if pin.is_of_stop() || pin.is_reminder => format!("stop {at} {id}"),

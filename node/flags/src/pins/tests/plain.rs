@@ -221,3 +221,27 @@ fn take_back_pins_the_order_of_members() {
         assert_eq!(effects(&apply, &pins, &routes(good), &routes(next)), [expected], "{next}");
     }
 }
+
+#[test]
+fn rollback_pins_each_order_of_the_top_level() {
+    let mut random = Rng::with_seed(1);
+    for bug in ["order-is-not-pinned", ""] {
+        BUG.set(bug);
+        for _ in 0..100 {
+            let mut entries = Vec::from_iter((0..random.usize(2..6)).map(|key| format!(r#""k{key}":1"#)));
+            let [good, bad] = [(); 2].map(|()| {
+                random.shuffle(&mut entries);
+                entries.join(",")
+            });
+            let map = |entries: &str| Arc::new(index(&format!("{{{entries}}}")));
+            let mut environment = Environment { has_source: true, ..Environment::new(&map(&good)) };
+            environment.publish(&map(&bad)).unwrap();
+            environment.roll_back(1).unwrap();
+            let passes = |entries: &str| {
+                environment.clone().replace(Origin::Apply, map(&format!(r#""new":1,{entries}"#)), 0).is_some()
+            };
+            assert!(passes(&good), "{good} after {bad}");
+            assert_eq!(passes(&bad), good == bad || !bug.is_empty(), "{bad} after {good}");
+        }
+    }
+}

@@ -306,7 +306,8 @@ impl Uptake {
                 Some(_) => self.clients.roster(&at, *version),
                 None => self.clients.progress(&at, *version),
             };
-            Some(VersionUptake { question: Some(question), serves, trial, ..counts })
+            let counts = VersionUptake { question: Some(question), serves, trial, ..counts };
+            Some(self.clients.discounted(counts))
         });
         let mut versions = Vec::from_iter(versions);
         if let Some(mut bytes_left) = roster_bytes {

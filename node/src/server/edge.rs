@@ -126,7 +126,7 @@ pub(super) async fn run_with(
         let loading = connection.keep_loaded(client, move |reloaded| note_reloaded(&reloaded, &new_token));
         tasks.spawn("credentials", Policy::Dispensable, unless_stopping(stopping.clone(), loading.map(Err)));
     }
-    tasks.spawn("follower", Policy::Essential, sync.run(stopping.clone()));
+    tasks.spawn("follower", Policy::Essential, sync.run(access.uptake.clients.clone(), stopping.clone()));
     let awaited = replica.clone();
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));

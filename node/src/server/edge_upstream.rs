@@ -9,6 +9,7 @@ use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
+use meridian_serve::uptake::Clients;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -125,13 +126,17 @@ fn ask(witness: Witness) -> ProofSource {
 }
 
 impl UpstreamSync {
-    pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
+    pub(crate) async fn run(
+        mut self,
+        clients: Arc<Clients>,
+        stopping: CancellationToken,
+    ) -> Result<(), Infallible> {
         self.note_version();
-        while stopping.run_until_cancelled(self.step()).await.is_some() {}
+        while stopping.run_until_cancelled(self.step(&clients)).await.is_some() {}
         Ok(())
     }
 
-    async fn step(&mut self) {
+    async fn step(&mut self, clients: &Clients) {
         self.upstream.holds(self.replica.catalog().view().revision);
         let news = tokio::select! {
             news = self.upstream.next(|| self.receiver.begin()) => news,
@@ -151,10 +156,14 @@ impl UpstreamSync {
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
                     Ok(Taken::Shown(_)) => {
+                        clients.set_ignores_upstream(false);
                         self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
                         self.note_version();
                     }
-                    Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
+                    Ok(Taken::Behind { told, shown }) => {
+                        clients.set_ignores_upstream(true);
+                        self.note_behind(told, shown);
+                    }
                     Err(error) => {
                         self.leave(&error.to_string());
                         sleep(self.invalid_state_backoff).await;

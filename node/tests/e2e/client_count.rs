@@ -201,3 +201,63 @@ fn agent_and_edge_whose_credentials_a_restore_has_lost_are_named_and_hold_the_wa
     assert!(said.contains("1 of 1") && !said.contains(&id_of(&key)), "{said}");
     assert!(fetch(&agent, CONFIG, &key).1.contains("false"));
 }
+
+#[test]
+fn agent_counts_in_the_environment_into_which_its_key_has_moved() {
+    let cluster = ManualCluster::seeded(1, ON);
+    run(&cluster, "env create shop/old").ok();
+    run(&cluster, "flag create shop/old banner --format flagd").ok();
+    let key = run(&cluster, "key create shop/old").ok();
+    let mut agent = cluster.agent(0, &cluster.endpoints(), key.trim());
+    agent.start_ready();
+    run(&cluster, &format!("key revoke {}", id_of(&key))).ok();
+    run(&cluster, &format!("key create shop/live --import {}", key.trim())).ok();
+    until("the agent has moved", || fetch(&agent, CONFIG, &key).1.contains("cart"));
+
+    signal(agent.pid(), Signal::STOP);
+    assert_eq!(stop_for_all(&cluster).code, 11);
+    run(&cluster, "flag stop shop/old banner --now --reason INC-7").says(&["know of no client"]);
+    signal(agent.pid(), Signal::CONT);
+    until("the wait ends", || stop_for_all(&cluster).code == 0);
+    assert!(fetch(&agent, CONFIG, &key).1.contains("false"));
+}
+
+#[test]
+fn copy_of_another_founding_lacks_a_stop_that_has_the_number_of_its_version() {
+    let mut cluster = ManualCluster::seeded(1, ON);
+    cluster.publish(&ON.replace('8', "9")).ok();
+    let key = run(&cluster, "key create shop/live").ok();
+    let create_token = "operator create edges --role edge";
+    let token = run(&cluster, create_token).ok();
+    // A restore raises the revision, so that the new cluster cannot catch up during the test.
+    let files = tempfile::tempdir().unwrap();
+    let backup = files.path().join("backup").display().to_string();
+    cluster.meridian(&["backup", &backup]).ok();
+    let wipe = |node: &mut Node| {
+        node.kill();
+        std::fs::remove_dir_all(&node.data_dir).unwrap();
+    };
+    wipe(&mut cluster.nodes[0]);
+    meridian(&["restore", &backup, "--config", cluster.nodes[0].config.to_str().unwrap()]).ok();
+    cluster.nodes[0].start_ready();
+    let mut agent = cluster.agent(0, &cluster.endpoints(), key.trim());
+    let mut edge = cluster.edge(1, &cluster.endpoints(), token.trim());
+    agent.start_ready();
+    edge.start_ready();
+
+    wipe(&mut cluster.nodes[0]);
+    cluster.nodes[0].start_ready();
+    run(&cluster, "project create shop").ok();
+    run(&cluster, "env create shop/live").ok();
+    cluster.publish(ON).ok();
+    run(&cluster, &format!("key create shop/live --import {}", key.trim())).ok();
+    edge.kill();
+    edge = cluster.edge(1, &cluster.endpoints(), run(&cluster, create_token).ok().trim());
+    edge.start_ready();
+    agent.wait_says("has an earlier state");
+    edge.wait_says("has an earlier state");
+    until("the edge lags", || stop_for_all(&cluster).stdout.contains("has not received version 2"));
+    let late = stop_for_all(&cluster);
+    assert!(late.code == 11 && late.stdout.contains("0 of 1"), "{late:?}");
+    assert!([&agent, &edge].iter().all(|copy| fetch(copy, CONFIG, &key).1.contains("true")));
+}

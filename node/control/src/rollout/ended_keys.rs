@@ -68,6 +68,12 @@ impl<'a> KeyStates<'a> {
         }
     }
 
+    /// Whether an operator has imported the key into another environment.
+    fn has_left(&self, key: u64, environment: &str) -> bool {
+        let known = self.directory.known_key(KeyId(key.to_be_bytes()));
+        known.is_some_and(|key| key.environment.to_string() != environment)
+    }
+
     fn has_ended(&self, id: KeyId) -> bool {
         let is_ending = |record: &Record| ENDINGS.contains(&record.action.as_str()) && record.outcome == DONE;
         let subjects = || newest_records(self.directory).filter(is_ending).map(|it| it.subject).collect();
@@ -79,12 +85,18 @@ fn newest_records(directory: &Directory) -> impl Iterator<Item = Record> {
     directory.audit(0).rev().filter_map(|(_, link)| link.record().ok())
 }
 
-/// Drops the clients of revoked keys from the rosters, and those that have come back with another key.
+/// Drops the clients of revoked and moved keys from the rosters, and those that have come back with another key.
 /// Each answer comes with its own age.
-pub(super) fn forget_departed(answers: &mut [(u64, &mut VersionUptake)], keys: &KeyStates<'_>) {
+pub(super) fn forget_departed(
+    answers: &mut [(u64, &mut VersionUptake)],
+    environment: &str,
+    keys: &KeyStates<'_>,
+) {
     let last_keys = last_keys(answers);
     for roster in answers.iter_mut().filter_map(|(_, counts)| counts.roster.as_mut()) {
-        roster.keys.retain(|listed| keys.of(listed.key) != KeyState::Revoked);
+        roster.keys.retain(|listed| {
+            keys.of(listed.key) != KeyState::Revoked && !keys.has_left(listed.key, environment)
+        });
         let mut moved = Vec::new();
         for listed in &mut roster.keys {
             let key = listed.key;

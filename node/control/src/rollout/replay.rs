@@ -134,19 +134,16 @@ impl World {
         };
         if route == Route::Agent {
             let agent = self.agents.get(&host).cloned().unwrap_or_else(|| self.start_node());
+            let counted = self.counted(connection.key);
             agent.sweep(|_| None);
-            agent.poll(connection.key, || Some(self.counted(connection.key)), poll, || delivery);
+            agent.poll(counted.at, counted.id, || Some(counted), poll, || delivery);
             let report = agent.local(agent.uptime_ms().saturating_sub(1), host << 48);
             self.agents.insert(host, agent);
             let Some(local) = report.polls.last() else { return };
             poll = Poll::of_agent(local, None);
         }
-        self.nodes[connection.node].0.poll(
-            connection.key,
-            || Some(self.counted(connection.key)),
-            poll,
-            || delivery,
-        );
+        let counted = self.counted(connection.key);
+        self.nodes[connection.node].0.poll(counted.at, counted.id, || Some(counted), poll, || delivery);
     }
 
     fn apply(&mut self, event: Event, connections: &[Connection]) {

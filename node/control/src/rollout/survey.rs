@@ -263,7 +263,7 @@ impl Survey {
         }
         for (question, (indexes, mut answers)) in questions {
             let denied = still_denied(&self.denied, &question.0, &answers);
-            forget_departed(&mut answers, &keys);
+            forget_departed(&mut answers, &question.0, &keys);
             let mut missing = roll_call(&mut answers, question.1);
             missing.iter_mut().for_each(|client| client.answer = indexes[client.answer]);
             for client in further_missing(&denied, &missing) {

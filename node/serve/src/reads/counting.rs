@@ -59,6 +59,7 @@ impl Access {
         let version = counted_version(visible, &served.release, held);
         let poll = Poll { session, has_session_id: id.is_some(), holds, address, version };
         self.uptake.clients.poll(
+            &reader.environment,
             key,
             || reader.counted(visible.directory()),
             poll,

@@ -155,7 +155,7 @@ impl TrackedAgent {
         for local in report.polls.iter().take(MAX_LOCAL_CLIENTS) {
             let version = if local.version > head { UNKNOWN_VERSION } else { local.version };
             let poll = Poll { version, ..Poll::of_agent(local, address) };
-            all.poll(counted.id, || Some(counted), poll, || delivery(version));
+            all.poll(counted.at, counted.id, || Some(counted), poll, || delivery(version));
             self.record.polled_at = Some(now);
         }
         self.record.heard_at = Some(now);

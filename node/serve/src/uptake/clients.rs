@@ -20,7 +20,7 @@ use super::denied::Denied;
 use super::history::WINDOW_MS;
 use super::ledger::Ledger;
 use super::poller::Poll;
-use super::record::{ClientRecord, Delivery, Origin, Report, Reporting, SUDDEN_MS, Stream};
+use super::record::{ClientRecord, Delivery, Origin, Report, Reporting, SUDDEN_MS, Stream, UNKNOWN_VERSION};
 use super::roll_call::roll_call;
 use super::roster::{REFUSED_MS, Refused, Room, Roster};
 use super::{local, progress};
@@ -75,17 +75,23 @@ pub struct Clients {
     denied: RwLock<Denied>,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
+    ignores_upstream: AtomicBool,
 }
 
 #[derive(Default)]
 struct Index {
-    /// Bounded by the keys of the cluster. A hash map, because every poll looks here.
+    /// Bounded by the keys of the cluster. A hash map, because every poll looks here. A key that was imported into
+    /// another environment has a ledger in each, and this is the one of its last request.
     keys: foldhash::HashMap<u64, Arc<Key>>,
     environments: BTreeMap<EnvironmentRef, Environment>,
     rooms: BTreeMap<Name, Arc<Room>>,
 }
 
 impl Index {
+    fn key(&self, at: &EnvironmentRef, id: u64) -> Option<&Arc<Key>> {
+        self.keys.get(&id).filter(|key| key.at == *at)
+    }
+
     fn calm_keys(&self, has_rollout: impl Fn(&EnvironmentRef) -> bool) -> impl Iterator<Item = &Arc<Key>> {
         let calm = self.environments.iter().filter(move |(at, _)| !has_rollout(at));
         calm.flat_map(|(_, environment)| environment.keys.values())
@@ -122,7 +128,7 @@ struct Environment {
 
 pub(super) struct Key {
     pub(super) ledger: Mutex<Ledger>,
-    project: Name,
+    at: EnvironmentRef,
     /// Those of the environment.
     reporters: Arc<AtomicU32>,
     /// Spares the search for rejections the streams of most keys.
@@ -178,7 +184,24 @@ impl Clients {
             refused_until,
             denied: RwLock::default(),
             ended,
+            ignores_upstream: AtomicBool::new(false),
         }
+    }
+
+    /// An edge or an agent ignores an upstream with an earlier state. Its clients then count as having no version,
+    /// because a cluster that was founded anew gives the same numbers to other releases.
+    pub fn set_ignores_upstream(&self, ignores: bool) {
+        self.ignores_upstream.store(ignores, Relaxed);
+    }
+
+    /// Applies [`Self::set_ignores_upstream`] to the counts of an edge.
+    pub(super) fn discounted(&self, mut counts: VersionUptake) -> VersionUptake {
+        if self.ignores_upstream.load(Relaxed) {
+            counts.serves = UNKNOWN_VERSION;
+            counts.updated = 0;
+            counts.roster.iter_mut().for_each(|roster| roster.reported = 0);
+        }
+        counts
     }
 
     pub fn uptime_ms(&self) -> u64 {
@@ -254,6 +277,7 @@ impl Clients {
     /// Records a poll. `counted` runs only for a key that is new to this node, and says if its clients count.
     pub fn poll<'a>(
         &self,
+        at: &EnvironmentRef,
         key: u64,
         counted: impl FnOnce() -> Option<Counted<'a>>,
         poll: Poll,
@@ -261,7 +285,7 @@ impl Clients {
     ) {
         let index = self.index.read();
         let created;
-        let key = match index.keys.get(&key) {
+        let key = match index.key(at, key) {
             Some(key) => key,
             None => {
                 drop(index);
@@ -302,23 +326,23 @@ impl Clients {
     }
 
     pub(super) fn key(&self, counted: Counted<'_>) -> Arc<Key> {
-        if let Some(key) = self.index.read().keys.get(&counted.id) {
+        if let Some(key) = self.index.read().key(counted.at, counted.id) {
             return key.clone();
         }
         let index = &mut *self.index.write();
         let environment = index.environments.entry(counted.at.clone()).or_default();
-        let key = index.keys.entry(counted.id).or_insert_with(|| {
+        let key = environment.keys.entry(counted.id).or_insert_with(|| {
             let room = index.rooms.entry(counted.at.project.clone());
             let room = room.or_insert_with(|| Arc::new(Room::within(self.entries.clone())));
             let ledger = Ledger::new(counted.is_canary, Roster::new(room.clone()), self.uptime_ms());
             Arc::new(Key {
                 ledger: Mutex::new(ledger),
-                project: counted.at.project.clone(),
+                at: counted.at.clone(),
                 reporters: environment.reporters.clone(),
                 may_have_rejections: AtomicBool::new(false),
             })
         });
-        environment.keys.insert(counted.id, key.clone());
+        index.keys.insert(counted.id, key.clone());
         key.clone()
     }
 
@@ -339,7 +363,7 @@ impl Clients {
                 self.pollers.fetch_sub(ledger.expire(now), Relaxed);
                 ledger.forget(running(at), now);
                 if ledger.is_idle(now)
-                    && (!ledger.has_history(now) || index.keys.len() - unused.len() > MAX_KEYS)
+                    && (!ledger.has_history(now) || index.keys.len() > MAX_KEYS + unused.len())
                 {
                     unused.push((at.clone(), *id));
                 }
@@ -348,12 +372,17 @@ impl Clients {
         drop(index);
         for (at, id) in unused {
             let index = &mut *self.index.write();
-            // A request may have taken the key meanwhile. The index itself has two references.
-            let is_unused = |key: &Arc<Key>| Arc::strong_count(key) == 2 && key.ledger.lock().is_idle(now);
+            let is_current = index.key(&at, id).is_some();
+            // A request may have taken the key meanwhile.
+            let own_references = 1 + usize::from(is_current);
+            let is_unused =
+                |key: &Arc<Key>| Arc::strong_count(key) == own_references && key.ledger.lock().is_idle(now);
             let Some(environment) = index.environments.get_mut(&at) else { continue };
-            if index.keys.get(&id).is_some_and(is_unused) {
-                index.keys.remove(&id);
+            if environment.keys.get(&id).is_some_and(is_unused) {
                 environment.keys.remove(&id);
+                if is_current {
+                    index.keys.remove(&id);
+                }
             }
             if environment.keys.is_empty() {
                 index.environments.remove(&at);
@@ -400,6 +429,13 @@ impl Clients {
         report.has_unlisted_laggard |= missing.iter().any(|client| client.client_count() > 0)
             || counts.roster.is_some_and(|roster| roster.has_overflowed);
         report.has_unlisted |= report.has_unlisted_laggard;
+        if self.ignores_upstream.load(Relaxed) {
+            report.serves = Some(UNKNOWN_VERSION);
+            report.open.iter_mut().for_each(|stream| stream.version = UNKNOWN_VERSION);
+            report.polls.iter_mut().for_each(|poll| poll.version = UNKNOWN_VERSION);
+            // The agent itself must count, because the upstream never lowers the version of a stream.
+            report.has_unlisted = true;
+        }
         report
     }
 

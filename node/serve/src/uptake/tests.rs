@@ -37,7 +37,7 @@ impl Node {
         let at = &parse(SHOP).unwrap();
         let poll =
             Poll { session, has_session_id, holds: Holds::Current, address: None, version: delivery.version };
-        self.0.poll(key, || Some(Counted { at, id: key, is_canary: false }), poll, || delivery);
+        self.0.poll(at, key, || Some(Counted { at, id: key, is_canary: false }), poll, || delivery);
     }
 
     fn reject(&self, id: u64, version: Version, reason: &str, old_too: bool) {

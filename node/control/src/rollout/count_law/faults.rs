@@ -100,6 +100,7 @@ impl World {
             (_, None) => absence,
             (0, _) => Fault::Hangs,
             (1, _) if matches!(kind, Kind::Reporter | Kind::Released) => Fault::Rejects,
+            (1, _) if matches!(kind, Kind::Agent(_)) => Fault::OtherFounding,
             (2, Some(index)) if kind != Kind::BehindNat => {
                 self.connections[index].dead_since_s = Some(now_s);
                 absence

@@ -51,6 +51,8 @@ pub(super) enum Fault {
     Refused,
     /// Its key has expired or is lost, and it goes on asking.
     Denied,
+    /// An agent ignores its upstream, and holds another release with the same number.
+    OtherFounding,
 }
 
 /// A node or an agent.
@@ -117,6 +119,8 @@ pub(super) struct World {
     notice_s: u64,
     pub(super) now_s: Arc<AtomicU64>,
     pub(super) at: EnvironmentRef,
+    /// The environment from which an operator has moved some keys.
+    former: EnvironmentRef,
     pub(super) version: Version,
     pub(super) keys: Keys,
     /// The revoked and invented keys with which hosts go on asking.
@@ -141,6 +145,7 @@ impl World {
             keys: Keys::new(&at, bug),
             unwanted: Vec::new(),
             at,
+            former: uptake::parse("shop/old").unwrap(),
             version: 1,
             cut_off: None,
             servers,
@@ -184,6 +189,12 @@ impl World {
         let id = self.random.u64(1..);
         let has_own_key = agent.is_none() && kind != Kind::BehindNat && self.random.bool();
         let key = if has_own_key { self.keys.create(id) } else { SHARED_KEY };
+        if has_moved(key) {
+            let counted = Counted { at: &self.former, id: key, is_canary: false };
+            for node in &self.servers[..NODES] {
+                drop(node.clients.open(counted, None, ClientId::default(), 1));
+            }
+        }
         self.clients.push(Client {
             key,
             refused_until_s: 0,
@@ -268,7 +279,9 @@ impl World {
         let Client { id, name, key, .. } = *client;
         let server = client.agent.unwrap_or_else(|| self.random.usize(..NODES));
         let Server { clients, serves: version } = &self.servers[server];
-        let counted = Counted { at: &self.at, id: key, is_canary: false };
+        let is_misfiled = has_moved(key) && self.bug == Some(Bug::KeyKeepsEnvironment);
+        let at = if is_misfiled { &self.former } else { &self.at };
+        let counted = Counted { at, id: key, is_canary: false };
         let address = IpAddr::from(Ipv4Addr::from_bits(if client.kind == Kind::BehindNat {
             0
         } else {
@@ -304,7 +317,7 @@ impl World {
                     version: counted_version(*version, client.holds, self.bug),
                 };
                 client.holds = client.holds.max(*version);
-                return clients.poll(key, || Some(counted), poll, || delivery(poll.version));
+                return clients.poll(at, key, || Some(counted), poll, || delivery(poll.version));
             }
             Kind::Agent(_) => Tracked::Agent(Box::new(TrackedAgent::new(clients, counted, name, address))),
             Kind::Reporter => open(ClientId { id, promises_reports: true, ..named }),
@@ -356,6 +369,8 @@ impl World {
         if let (Kind::Agent(own), Tracked::Agent(agent)) = (client.kind, &mut connection.tracked) {
             self.servers[own].serves = client.holds;
             let local = &self.servers[own].clients;
+            let ignores = client.fault == Some(Fault::OtherFounding);
+            local.set_ignores_upstream(ignores && self.bug != Some(Bug::AgentOfOtherFoundingHas));
             let report = local.local_with(&self.at, client.holds, local.uptime_ms(), own as u64);
             let counted = Counted { at: &self.at, id: key, is_canary: false };
             let head = if self.bug == Some(Bug::AgentAheadHas) { Version::MAX } else { version };
@@ -370,6 +385,10 @@ impl World {
 /// What the handler of a stream or a poll tells the counters.
 fn counted_version(served: Version, held: Version, bug: Option<Bug>) -> Version {
     if held > served && bug != Some(Bug::ClientAheadHas) { UNKNOWN_VERSION } else { served }
+}
+
+fn has_moved(key: u64) -> bool {
+    key != SHARED_KEY && key.is_multiple_of(2)
 }
 
 fn delivery(version: Version) -> Delivery {

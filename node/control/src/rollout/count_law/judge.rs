@@ -5,7 +5,7 @@ use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
 use meridian_serve::uptake::MISSING_MS;
 
 use super::bugs::Bug;
-use super::fleet::{Client, EDGE, Kind, NODES, World};
+use super::fleet::{Client, EDGE, Fault, Kind, NODES, World};
 use crate::rollout::survey::{Node, Survey};
 
 #[derive(Debug, PartialEq)]
@@ -63,6 +63,7 @@ impl World {
         let (count, is_complete) = self.count();
         let says_all_have = count.is_certain() && count.reported_clients == Some(count.clients);
         let is_overlooked = |client: &&Client| match client.kind {
+            _ if client.fault == Some(Fault::OtherFounding) => true,
             _ if client.has_ended || client.holds == self.version => false,
             Kind::Poller => count.is_certain(),
             // Its applications count instead.

@@ -13,7 +13,7 @@ impl Clients {
     /// `project` is that of the key, if the directory knows it.
     pub fn denied(&self, client: DeniedClient, project: Option<Name>) {
         // An edge keeps no expired keys, but knows those that it has served.
-        let project = project.or_else(|| Some(self.index.read().keys.get(&client.key)?.project.clone()));
+        let project = project.or_else(|| Some(self.index.read().keys.get(&client.key)?.at.project.clone()));
         let mut denied = self.denied.write();
         if denied.add(client, project, self.uptime_ms()) {
             self.note_change();

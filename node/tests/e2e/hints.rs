@@ -1,6 +1,6 @@
 //! The commands that a message names work as they are printed.
 
-use super::support::Team;
+use super::support::{Fixture, Team};
 
 /// The first command in the message that begins with these words, without `meridian`.
 pub(super) fn advised<'a>(message: &'a str, words: &str) -> &'a str {
@@ -39,4 +39,13 @@ fn writes_say_what_is_paused() {
 
     team.ann.run("rollout pause ENV --reason lunch").ok();
     team.bob.run("flag disable ENV cart --now --reason broken").says(&["stays paused"]);
+}
+
+#[test]
+fn refused_ramp_to_zero_names_a_stop() {
+    let flags = r#"{"flags": {"cart": {"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"}}}"#;
+    let at = Fixture::staged("hints-ramp", "flagd", flags);
+    at.run("flag ramp ENV cart 50").ok();
+    let refused = at.run("flag ramp ENV cart 0 --now --reason broken").fails(4, &[]);
+    at.run(&advised(&refused, "flag stop").replace("FLAG", "cart")).says(&["stopped in all regions"]);
 }

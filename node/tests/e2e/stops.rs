@@ -1,8 +1,16 @@
 //! A stopped flag gives every user its safe value, until an operator ends the stop by name.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use meridian_proto::flagd::SyncFlagsRequest;
+use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
+use meridian_proto::statsig::ConfigSpecRequest;
 use serde_json::{Value, json};
 
-use super::support::{Fixture, ManualCluster, Team, http_post_with, until};
+use super::support::{
+    Fixture, ManualCluster, SOON, Team, file, http_exchange, http_post_with, statsig, until,
+};
 
 const STOP: &str = "flag stop ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -331,6 +339,73 @@ fn kill_switch_and_safe_value_follow_a_flag_into_another_format() {
     at.run("rollout abort ENV --reason test").ok();
     publish(&at, old.format, &at.served());
     at.run("flag resume ENV cart --now --reason test").says(&["all users still get true"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sdks_of_another_format_lack_the_stop_until_their_format_returns() {
+    let cluster = ManualCluster::seeded(1, "{}");
+    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let publish = |side: &Side| {
+        let document = file(side.document.to_string());
+        let path = document.path().display();
+        run(&format!("publish shop/live {path} --format {} --accept format", side.format)).ok();
+    };
+    let key = run("key create shop/live").ok().trim().to_owned();
+    let authorization = format!("authorization: Bearer {key}");
+    let grpc = cluster.nodes[0].listen.grpc.to_string();
+    let http = cluster.nodes[0].listen.http.to_string();
+    let get = |path: &str, headers: &[&str]| {
+        http_exchange(&http, &format!("GET {path}"), &[headers, &[&authorization]].concat(), "").unwrap()
+    };
+    let [set, project, features, plain] = Side::of_each_format();
+
+    publish(&set);
+    let mut provider = FlagSyncServiceClient::connect(format!("http://{grpc}")).await.unwrap();
+    let request = SyncFlagsRequest { selector: key.clone(), ..Default::default() };
+    let mut flagd_stream = provider.sync_flags(request).await.unwrap().into_inner();
+    flagd_stream.message().await.unwrap();
+
+    publish(&project);
+    let request = ConfigSpecRequest { sdk_key: key.clone(), version: Some(2), ..Default::default() };
+    let mut statsig_stream = statsig(&grpc).await.stream_config_spec(request).await.unwrap().into_inner();
+    let time_ms = statsig_stream.message().await.unwrap().unwrap().last_updated;
+    let specs = format!("/v2/download_config_specs/{key}.json?sinceTime={time_ms}");
+
+    publish(&features);
+    let mut unleash_stream = TcpStream::connect(&http).unwrap();
+    unleash_stream.set_read_timeout(Some(SOON)).unwrap();
+    write!(unleash_stream, "GET /api/client/streaming HTTP/1.1\r\nhost: node\r\n{authorization}\r\n\r\n")
+        .unwrap();
+    unleash_stream.read_exact(&mut [0]).unwrap();
+    let response = get("/api/client/features", &[]);
+    let tag = response.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+
+    let stop = "flag stop shop/live cart --now --reason test --wait clients:100% --wait-for 1s";
+    for (side, count) in [(plain, "0 of 5 "), (set, "1 of 5 "), (project, "2 of 5 "), (features, "2 of 5 ")] {
+        publish(&side);
+        run("flag stop shop/live cart --now --reason test").ok();
+        get(&specs, &["statsig-server-session-id: one"]);
+        get("/api/client/features", &["unleash-connection-id: two", &format!("if-none-match: {tag}")]);
+        until("only the SDKs of this format have the stop", || {
+            let late = run(stop);
+            assert_eq!(late.code, 11, "{late:?}");
+            late.stderr.contains(count)
+        });
+        run("flag resume shop/live cart").ok();
+    }
+}
+
+#[test]
+fn publish_names_the_target_that_a_stopped_flag_does_not_reach() {
+    for old in Side::of_each_format().iter().filter(|side| side.target.is_some()) {
+        let at = Fixture::staged(&format!("stop-held-{}", old.format), old.format, &old.document.to_string());
+        at.run(STOP).ok();
+        let new = old.moved();
+        let line = format!("publish ENV FILE --format {} --now --accept removed --reason test", new.format);
+        let said = at.admin.with_file(&line, &new.document).ok();
+        let is_reached = new.is_off(&at, at.cluster.version(&at.environment));
+        assert_eq!(said.contains("its move to the target api waits"), !is_reached, "{said}");
+    }
 }
 
 #[test]

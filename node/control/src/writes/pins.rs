@@ -6,6 +6,7 @@ pub(super) mod warnings;
 
 use std::collections::BTreeMap;
 
+use meridian_flags::formats::Finding;
 use meridian_flags::objects::Id;
 use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
@@ -34,6 +35,8 @@ pub(super) struct PinCheck {
     pub(super) settled: Option<Document>,
     /// The documents could not be compared.
     pub(super) is_unchecked: bool,
+    /// Warnings about the moves to other targets that stops hold back.
+    pub(super) held_moves: Vec<Finding>,
 }
 
 impl PinCheck {
@@ -128,15 +131,23 @@ impl Pins<'_> {
         let judged = self.documents.run(move || {
             // Only the settled document may go to all regions.
             let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
-            let write =
-                WholeWrite { served: &served, sent, restores, makes, maker: &maker, keeps_from, replaces };
+            let write = WholeWrite {
+                served: &served,
+                sent: sent.clone(),
+                restores,
+                makes,
+                maker: &maker,
+                keeps_from,
+                replaces,
+            };
             let ruling = judge(&writer, &pins, pins::Write::Document(write));
             let documents = [ruling.kept.as_deref(), ruling.settled.as_ref()];
             let sealed =
                 documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));
-            Ok((ruling, sealed))
+            let held_moves = sent.map(|sent| warnings::held_moves(&ruling, &sent)).unwrap_or_default();
+            Ok((ruling, sealed, held_moves))
         });
-        (pin_check.ruling, [pin_check.kept, pin_check.settled]) = judged.await?;
+        (pin_check.ruling, [pin_check.kept, pin_check.settled], pin_check.held_moves) = judged.await?;
         if let Some((facts, changed)) = pin_check.facts.as_mut().zip(pin_check.ruling.changed.as_ref()) {
             facts.changed = Some(ChangedIds::new(head, changed));
         }
@@ -173,7 +184,7 @@ impl Pins<'_> {
     pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
-        let PinCheck { facts, ruling, is_unchecked, .. } = pin_check;
+        let PinCheck { facts, ruling, is_unchecked, held_moves, .. } = pin_check;
         let mut facts = Facts { kept_stops, publications: self.publications(&ruling.published), ..facts? };
         let off = ruling.published.into_iter().filter(|(_, published)| *published == Published::Off);
         receipt.off_in_document = off.map(|(id, _)| id).collect();
@@ -193,6 +204,7 @@ impl Pins<'_> {
         facts.ended_pins =
             ruling.hits.iter().filter(|hit| hit.effect.ends_pin()).map(|hit| hit.number).collect();
         receipt.warnings.extend(about_pins);
+        receipt.warnings.extend(held_moves);
         receipt
             .warnings
             .extend(ruling.without_flag.iter().take(warnings::MAX).map(|pin| warnings::no_flag(at, pin)));

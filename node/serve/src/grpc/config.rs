@@ -90,7 +90,7 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     access.count_poll(
         &reader,
         &visible,
-        Poller { headers: caller.headers, from: Some(caller.from), holds, held },
+        Poller { headers: caller.headers, from: Some(caller.from), holds, held, format: None },
     );
     let message = GetConfigResponse {
         freshness: Some(stamp.freshness()),

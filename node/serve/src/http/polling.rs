@@ -6,6 +6,7 @@
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use meridian_model::Format;
 use meridian_replication::reads::catalog::Served;
 
 use super::heads::Head;
@@ -20,6 +21,9 @@ use crate::render::coding::Coding;
 use crate::uptake::Holds;
 
 pub(crate) trait PollRequest: Sync {
+    /// The only format that the protocol carries. `None` if it carries any.
+    const FORMAT: Option<Format> = None;
+
     /// The release below which the client takes none.
     fn held(&self) -> Option<Held>;
 
@@ -66,9 +70,22 @@ pub(crate) async fn respond<P: PollRequest>(
     request: &P,
 ) -> Result<Response, Refusal> {
     let access = &*call.context.access;
+    let poller = |holds| Poller {
+        headers: &call.head.headers,
+        from: call.from,
+        holds,
+        held: request.held(),
+        format: P::FORMAT,
+    };
     let decide = || async {
         let (visible, stamp) = look(access, reader, consistency, request).await.map_err(P::refuse)?;
-        let answer = request.answer(&visible)?;
+        let answer = request.answer(&visible).inspect_err(|_| {
+            // An SDK of another format runs on with its old flags, so it must stay in the count.
+            if request.names_version() && P::FORMAT.is_some_and(|format| visible.served_as(format).is_none())
+            {
+                access.count_poll(reader, &visible, poller(Holds::Current));
+            }
+        })?;
         Ok::<_, Refusal>((visible, stamp, answer))
     };
     let weigh = |(_, _, answer): &(_, _, PollResponse)| match answer.content {
@@ -78,8 +95,7 @@ pub(crate) async fn respond<P: PollRequest>(
     let ((visible, stamp, PollResponse { head, content }), permit) =
         access.admission.deliver_newest(&reader.environment.project, decide, weigh).await?;
     let holds = Holds::of(request.names_version(), matches!(content, Content::Document { .. }));
-    let poller = Poller { headers: &call.head.headers, from: call.from, holds, held: request.held() };
-    access.count_poll(reader, &visible, poller);
+    access.count_poll(reader, &visible, poller(holds));
 
     let mut response = match content {
         Content::Short(text) if text.is_empty() => Response::default(),

@@ -166,6 +166,8 @@ impl Feed for FlagdFeed {
     type Document = SharedFields;
     type Error = Status;
 
+    const FORMAT: Option<Format> = Some(Format::Flagd);
+
     fn coding(&self) -> Coding {
         self.coding
     }

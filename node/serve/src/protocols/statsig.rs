@@ -144,6 +144,8 @@ impl Feed for StatsigFeed {
     type Document = SharedFields;
     type Error = Status;
 
+    const FORMAT: Option<Format> = Some(Format::Statsig);
+
     fn coding(&self) -> Coding {
         self.coding
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use axum::http::HeaderMap;
 use foldhash::quality::FixedState;
 use meridian_model::state::Directory;
-use meridian_model::{KeyKind, Release, Version};
+use meridian_model::{Format, KeyKind, Release, Version};
 use meridian_proto::config::ReportConfigRequest;
 use meridian_proto::formats::{OLD_TOO_METADATA, RECOVERED_METADATA};
 use meridian_proto::raft::ClientReport;
@@ -42,12 +42,14 @@ pub(crate) struct Poller<'a> {
     pub(crate) from: Option<SocketAddr>,
     pub(crate) holds: Holds,
     pub(crate) held: Option<Held>,
+    /// The only format that it can read. `None` if it takes any.
+    pub(crate) format: Option<Format>,
 }
 
 impl Access {
     /// Counts a request as a sign of life, or of a restart.
     pub(crate) fn count_poll(&self, reader: &Reader, visible: &Visible<'_>, poller: Poller<'_>) {
-        let Poller { headers, from, holds, held } = poller;
+        let Poller { headers, from, holds, held, format } = poller;
         let id = SESSION_IDS.iter().find_map(|name| rare_header(headers, name));
         let address = from.map(|from| from.ip());
         let session = match (id, address) {
@@ -56,7 +58,7 @@ impl Access {
             (None, None) => return,
         };
         let (Some(key), Some(served)) = (reader.key_id(), visible.served()) else { return };
-        let version = counted_version(visible, &served.release, held);
+        let version = counted_version(visible, &served.release, held, format);
         let poll = Poll { session, has_session_id: id.is_some(), holds, address, version };
         self.uptake.clients.poll(
             &reader.environment,
@@ -88,8 +90,13 @@ impl Access {
     }
 }
 
-/// The served version, unless the client holds a release above the newest one of any region.
-pub(super) fn counted_version(visible: &Visible<'_>, served: &Release, held: Option<Held>) -> Version {
+/// The served version, unless the client reads only another format, or holds a release above the newest one of any region.
+pub(super) fn counted_version(
+    visible: &Visible<'_>,
+    served: &Release,
+    held: Option<Held>,
+    format: Option<Format>,
+) -> Version {
     let is_after_head = |held: Held| {
         visible.directory().environment(visible.environment()).is_none_or(|environment| {
             // A restore moves `last_time_ms` past the lost releases.
@@ -98,7 +105,8 @@ pub(super) fn counted_version(visible: &Visible<'_>, served: &Release, held: Opt
     };
     let is_ahead =
         held.is_some_and(|held| held.is_after(served.version, served.time_ms) && is_after_head(held));
-    if is_ahead { UNKNOWN_VERSION } else { served.version }
+    let is_unreadable = format.is_some_and(|format| format != served.format);
+    if is_ahead || is_unreadable { UNKNOWN_VERSION } else { served.version }
 }
 
 /// Whether a rollout brings the version that a reader is served.

@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Fuse};
-use meridian_model::Version;
+use meridian_model::{Format, Version};
 use meridian_replication::Cause;
 use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -62,6 +62,9 @@ pub(crate) trait Feed: Send + 'static {
     type Document: Attachment;
 
     type Error: From<AccessError> + Send + 'static;
+
+    /// The only format that the protocol carries. `None` if it carries any.
+    const FORMAT: Option<Format> = None;
 
     /// The coding that the client has offered, and in which documents may come.
     fn coding(&self) -> Coding {
@@ -330,7 +333,7 @@ impl<F: Feed> Watch<F> {
 
     fn record_version(&self, visible: &Visible<'_>, next: Option<&mut (F::Message, F::Document)>) {
         let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
-        let version = counted_version(visible, &served.release, self.feed.held());
+        let version = counted_version(visible, &served.release, self.feed.held(), F::FORMAT);
         let Some((message, document)) = next else { return tracked.unchanged(version) };
         let has_document = !document.is_empty() || served.release.size_bytes == 0;
         F::ask_for_report(message, tracked.sent(delivery(visible, version), has_document));

@@ -10,7 +10,7 @@ use prost::Message as _;
 use super::ledger::{Departed, Ledger};
 use super::legacy::Legacy;
 use super::poller::Polling;
-use super::record::{AHEAD, Origin, Standing, Stream};
+use super::record::{IGNORES_SERVED, Origin, Standing, Stream};
 use super::roster::{Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
@@ -62,7 +62,7 @@ impl Count<'_> {
         };
         let standing = stream.standing(version, now);
         let lags = standing == Standing::Lacks;
-        let obstacle = stream.obstacle.as_deref().or(stream.is_ahead().then_some(AHEAD));
+        let obstacle = stream.obstacle.as_deref().or(stream.ignores_served().then_some(IGNORES_SERVED));
         let unread = stream.is_unread.then_some("it does not read its stream");
         Legacy::add_stream(self.sum, id, stream, version);
         self.add_client(visit, standing, || LaggingClient {

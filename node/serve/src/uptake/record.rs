@@ -26,7 +26,11 @@ pub(super) const MAX_REASON_BYTES: usize = 128;
 
 /// Stands for the version of a client that is *ahead*: it holds a release above all that this node knows, so it ignores
 /// the served one. That release may be of another history, so the client lacks every version until the node has caught up.
+/// It also stands for the version of an SDK that cannot read the served format.
 pub const UNKNOWN_VERSION: Version = 0;
+
+pub(super) const IGNORES_SERVED: &str =
+    "it reads another format, or holds a higher version that its node does not know";
 
 pub(super) const AHEAD: &str =
     "it holds a higher version that its node does not know, as after a recovery or a restore";
@@ -180,7 +184,7 @@ impl Stream {
     }
 
     /// See [`UNKNOWN_VERSION`]. A stream before its first message has that version too.
-    pub(super) fn is_ahead(&self) -> bool {
+    pub(super) fn ignores_served(&self) -> bool {
         self.record.sent == UNKNOWN_VERSION && self.sent_at > 0
     }
 

@@ -1,8 +1,8 @@
 //! Words the warnings about pins.
 
 use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Id, REST};
-use meridian_flags::pins::{Effect, OtherItem, PinHit};
+use meridian_flags::objects::{Id, Index, REST};
+use meridian_flags::pins::{Effect, OtherItem, PinHit, Ruling};
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin, names};
@@ -98,6 +98,21 @@ fn way_back(directory: &Directory, at: &EnvironmentRef, pin: &Pin, may_be_staged
         Cause::TakenBack | Cause::ByHand => format!("rollback {at} {id} --to {}", pin.version),
     };
     format!("; `meridian flag {command} --now --reason TEXT` puts it back")
+}
+
+/// A stopped flag of flagd or Unleash keeps its one target, so its new target gets no safe value.
+pub(super) fn held_moves(ruling: &Ruling, sent: &Index) -> Vec<Finding> {
+    let Some(kept) = &ruling.kept else { return Vec::new() };
+    let all = ruling.kept_stops().filter_map(|PinHit { pin, .. }| {
+        let target = sent.targets(&pin.id).find(|target| kept.targets(&pin.id).all(|it| it != *target))?;
+        let text = format!(
+            "its move to the target {} waits for the resume: until then, that application lacks the flag \
+             and its stop, and uses the default in its code",
+            Shown(target)
+        );
+        Some(Finding::warning(rule::PIN_KEPT, text).at(Shown(&pin.id)))
+    });
+    all.take(MAX).collect()
 }
 
 pub(super) fn no_flag(at: &EnvironmentRef, pin: &Pin) -> Finding {

@@ -151,7 +151,7 @@ pub(super) fn with_hint(
     }
     let hint: &str = match reason.as_str() {
         reason::ROLLOUT_RUNNING if is_now => &format!(
-            "use `meridian flag disable {at} FLAG --now --reason TEXT` or \
+            "use `meridian flag stop {at} FLAG --now --reason TEXT` or \
              `meridian object set {at} FILE --merge --now --reason TEXT`"
         ),
         reason::ROLLOUT_RUNNING => {

@@ -152,6 +152,8 @@ struct SpecsRequest<'a> {
 }
 
 impl PollRequest for SpecsRequest<'_> {
+    const FORMAT: Option<Format> = Some(Format::Statsig);
+
     fn held(&self) -> Option<Held> {
         Some(Held::TimeMs(self.since_ms))
     }

@@ -4,6 +4,7 @@ use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use meridian_model::Format;
 use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
 
@@ -69,6 +70,8 @@ struct FeaturesRequest<'a> {
 }
 
 impl PollRequest for FeaturesRequest<'_> {
+    const FORMAT: Option<Format> = Some(Format::Unleash);
+
     fn held(&self) -> Option<Held> {
         self.held.map(Position::time)
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use meridian_model::Format;
 use meridian_ratelimit::request::Purpose;
 use tokio::time::Instant;
 
@@ -115,6 +116,8 @@ impl Feed for Events {
     type Message = Bytes;
     type Document = Streamed;
     type Error = Refusal;
+
+    const FORMAT: Option<Format> = Some(Format::Unleash);
 
     async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Refusal> {
         self.next = self.choose(visible, access).await?;

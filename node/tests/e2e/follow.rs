@@ -192,12 +192,15 @@ fn follow_restores_deleted_or_edited_file_and_reloads() {
 
 #[test]
 fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
-    let (at, mut follow) = following("edited", &["--keep-edits"]);
+    let options = ["--keep-edits", "--reload", r#"cp {} "$(dirname {})/loaded""#];
+    let (at, mut follow) = following("edited", &options);
+    at.write("loaded", "[1]");
     let mut version = 1;
     let mut expected = "[1]".to_owned();
     let mut is_running = true;
     // An edit (e), a publish (p) and both come before and during each time without the command, from ( to ).
-    let events = ["", "e", "p", "ep"];
+    // An edit may also be the next document (n).
+    let events = ["", "e", "p", "ep", "np"];
     let lives = events.iter().flat_map(|before| events.map(|during| format!("{before}({during})")));
     let steps: String = lives.collect();
     for (index, step) in steps.char_indices() {
@@ -205,6 +208,9 @@ fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
             'e' => {
                 expected = format!("edit {index}");
                 at.write(FILE, &expected);
+            }
+            'n' => {
+                at.write(FILE, format!("[{}]", version + 1));
             }
             'p' => {
                 version += 1;
@@ -216,15 +222,25 @@ fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
                 is_running = false;
             }
             _ => {
-                follow = start(&at, &["--keep-edits"]);
+                follow = start(&at, &options);
                 is_running = true;
             }
         }
-        if is_running && step != 'e' {
+        if is_running && matches!(step, 'p' | ')') {
             assert_eq!(follow.json_line()["version"], version);
             assert_eq!(read(&at, FILE), expected, "after {}", &steps[..=index]);
+            assert_eq!(read(&at, "loaded"), format!("[{version}]"), "after {}", &steps[..=index]);
         }
     }
+    follow.kill();
+}
+
+#[test]
+fn follow_checks_a_kept_edit_when_it_is_published() {
+    let (at, mut follow) = following("published-edit", &["--keep-edits", "--check", HELD]);
+    at.write(FILE, "[9]");
+    publish_now(&at, "[9]");
+    assert_eq!(follow.json_line()["result"], "rejected");
     follow.kill();
 }
 

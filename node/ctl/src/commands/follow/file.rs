@@ -128,6 +128,12 @@ impl FollowedFile {
         Ok(absent_as_none(fs::read(self.record()))? == Some(record_of(release).into_bytes()))
     }
 
+    /// Whether the last recorded release has another document than this one.
+    pub(super) fn has_installed_other(&self, release: &Release) -> io::Result<bool> {
+        let record = absent_as_none(fs::read(self.record()))?;
+        Ok(record.is_some_and(|record| !record.trim_ascii_end().ends_with(release.digest.as_bytes())))
+    }
+
     fn move_in(&mut self, from: &Path) -> io::Result<()> {
         match fs::rename(from, &self.path) {
             Err(error) if error.kind() == ErrorKind::ResourceBusy => {

@@ -77,7 +77,18 @@ impl<'a> Installer<'a> {
         let fallback = self.file.fallback()?;
         if current.as_deref() == Some(document) {
             let reload = Plan::Reload { has_fallback: fallback.is_some() };
-            return Ok(if self.file.awaits_reload() { reload } else { Plan::Nothing });
+            if self.file.awaits_reload() {
+                return Ok(reload);
+            }
+            // A kept edit that is now published has had neither its check nor its reload.
+            if self.args.keep_edits && self.file.has_installed_other(&config.release)? {
+                let copy = self.file.stage(document)?;
+                return Ok(match self.check(&copy).await {
+                    Ok(()) => reload,
+                    Err(reason) => Plan::Reject(InstallOutcome::RejectedFirst(reason)),
+                });
+            }
+            return Ok(Plan::Nothing);
         }
         if self.args.keep_edits
             && current.is_some()

@@ -239,6 +239,29 @@ fn saved_plan_is_outdated_by_a_change_of_what_matched_but_not_by_a_stop() {
 }
 
 #[test]
+fn saved_plan_is_outdated_by_a_change_of_a_limit_or_policy_that_matched() {
+    let at = applied("settings");
+    let set = |rate: u32, bake: &str| {
+        at.write(
+            "settings/project.toml",
+            format!("limit = {{ requests_per_second = {rate}.1, burst = 900 }}"),
+        );
+        at.write("rollouts.toml", format!("[settings]\nstages = ['solo']\nbake = '{bake}'"));
+        at.run("apply DIR").ok();
+    };
+    set(900, "20m");
+    at.write("plan.json", at.run("plan DIR --output json").ok());
+    let apply = "apply --plan DIR/plan.json";
+    at.run(apply).ok();
+    set(800, "20m");
+    at.run(apply).fails(4, &["the limit of settings was changed"]);
+    set(900, "10m");
+    at.run(apply).fails(4, &["policy settings was changed"]);
+    let publisher = at.run("operator create settings-ci --role publisher --project settings").ok();
+    at.run(&format!("{apply} --token {}", publisher.trim())).ok();
+}
+
+#[test]
 fn rolled_back_order_of_the_top_level_stays_until_git_has_it() {
     let good = r#"{"/admin":"deny","/":"allow"}"#;
     let at = Fixture::staged("top-order", "json", good);

@@ -119,7 +119,7 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
     if applier.apply(&mut rest).await.is_err() {
         rest.list_in(&mut applier.ledger);
     } else if !applier.ledger.has_changed && applier.ledger.is_empty() {
-        // A saved plan knows neither of later stops, nor of later changes of the limits and policies that matched.
+        // A saved plan does not know of later stops.
         let why = if !applier.run.is_saved && applier.rollouts.is_empty() && plan.kept_stops.is_empty() {
             ": the cluster is as it should be"
         } else {

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::agreement::Subject;
 use super::apply::Applier;
 use super::plan::Plan;
+use super::policies::SavedPolicy;
 use super::release::{self, Candidate};
+use super::token::Right;
 use super::undone::Item;
 use super::{check, id_lists, work, writes};
 use crate::commands::history;
@@ -59,6 +61,21 @@ pub(super) async fn check(applier: &mut Applier<'_>, plan: &Plan) -> Result<(), 
         };
         if let Some(message) = outdated {
             applier.ledger.add(Item::of(project, environment, change), vec![check::outdated(message)]);
+        }
+    }
+    for (project, quota) in &plan.matched_limits {
+        if applier.state.limits.get(project) != Some(quota) {
+            let problem = check::outdated(format!("the limit of {project} was changed"));
+            applier.ledger.add(Item::limit(project), vec![problem]);
+        }
+    }
+    // Other tokens skip the policies, so a new plan would do the same as this one.
+    if applier.run.token.has(Right::ClusterAdmin) {
+        for (name, policy) in &plan.matched_policies {
+            if SavedPolicy::in_cluster(&applier.state, name).as_ref() != Some(policy) {
+                let problem = check::outdated(format!("policy {name} was changed"));
+                applier.ledger.add(Item::policy(name), vec![problem]);
+            }
         }
     }
     Ok(())

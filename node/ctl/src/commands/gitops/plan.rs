@@ -14,7 +14,7 @@ use super::id_lists::{self, Compared, PlannedList};
 use super::matched::{Matched, Part};
 use super::overrides::Overrides;
 use super::pins::{self, OtherPin};
-use super::policies::PolicyChanges;
+use super::policies::{PolicyChanges, SavedPolicy};
 use super::prune::{self, WithoutFile};
 use super::release::{self, Candidate, Planned, PlannedRelease, digest};
 use super::token::{Right, Token};
@@ -44,6 +44,11 @@ pub(super) struct Plan {
     /// Plans from older versions lack this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) matched: Vec<Matched>,
+    /// By project.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) matched_limits: BTreeMap<String, Quota>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) matched_policies: BTreeMap<String, SavedPolicy>,
     /// A warning for each stop that alone keeps an environment from being as its file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) kept_stops: Vec<String>,
@@ -117,12 +122,7 @@ pub(super) async fn make_plan(
         }
         Err(error) => refuse(Item::default(), error)?,
     }
-    for (at, policy) in &directory.choices {
-        let name = at.to_string();
-        if state.choice(&name) == policy {
-            plan.add_matched(&name, Part::Choice { policy: policy.clone() });
-        }
-    }
+    plan.add_matched_settings(&state, &directory);
     let environments = directory.environments();
     let chosen = BTreeSet::from_iter(directory.choices.iter().map(|(at, _)| at.to_string()));
     let Directory { configs, lists, limits, left_out, projects, .. } = directory;
@@ -204,6 +204,7 @@ impl Plan {
         self.on_its_way.retain(|it| !others.contains(&it.project));
         self.agreements.retain(|it| !others.contains(&it.project));
         self.matched.retain(|it| !others.contains(&it.project));
+        self.matched_limits.retain(|project, _| !others.contains(project));
         self.without_file.retain(|it| !others.contains(&it.project));
         self.left_out.skipped_projects.extend(others);
         let skipped = &mut self.left_out.skipped_in_projects;
@@ -215,6 +216,7 @@ impl Plan {
         self.on_its_way.retain(|it| keeps(&it.project, &it.environment));
         self.agreements.retain(|it| keeps(&it.project, &it.environment));
         self.matched.retain(|it| keeps(&it.project, &it.environment));
+        self.matched_limits.retain(|project, _| keeps(project, super::directory::PROJECT_FILE));
         self.without_file.retain(|it| keeps(&it.project, &it.environment));
         Ok(())
     }
@@ -313,6 +315,27 @@ impl Plan {
         }
         self.changes.push(change);
         Ok(())
+    }
+
+    /// The changed policies must be in the plan already.
+    fn add_matched_settings(&mut self, state: &ClusterState, directory: &Directory) {
+        for (at, policy) in &directory.choices {
+            let name = at.to_string();
+            if state.choice(&name) == policy {
+                self.add_matched(&name, Part::Choice { policy: policy.clone() });
+            }
+        }
+        for (project, quota) in &directory.limits {
+            if state.limits.get(project) == Some(quota) {
+                self.matched_limits.insert(project.clone(), *quota);
+            }
+        }
+        for name in directory.policies.iter().map(|policy| &policy.base.name) {
+            let is_changed = self.rollouts.policies.iter().any(|policy| policy.name == *name);
+            if !is_changed && let Some(policy) = SavedPolicy::in_cluster(state, name) {
+                self.matched_policies.insert(name.clone(), policy);
+            }
+        }
     }
 
     fn add_matched(&mut self, name: &str, part: Part) {

@@ -49,7 +49,7 @@ pub(super) struct ChangedChoice {
 
 /// A policy with all defaults filled in.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct SavedPolicy {
+pub(super) struct SavedPolicy {
     stages: Vec<Vec<String>>,
     bake_ms: u64,
     confirm: bool,
@@ -201,6 +201,10 @@ impl ChangedChoice {
 }
 
 impl SavedPolicy {
+    pub(super) fn in_cluster(state: &ClusterState, name: &str) -> Option<Self> {
+        state.policies.get(name).map(Self::of)
+    }
+
     fn of(policy: &Definition) -> Self {
         let RolloutPolicy { name: _, stages, bake_ms, confirm, guards, switches_now, limits } =
             policy.base.clone();
@@ -236,7 +240,7 @@ impl ChangedPolicy {
     }
 
     fn in_cluster(&self, state: &ClusterState) -> Option<SavedPolicy> {
-        state.policies.get(&self.name).map(SavedPolicy::of)
+        SavedPolicy::in_cluster(state, &self.name)
     }
 
     fn wanted(&self) -> Definition {

@@ -119,6 +119,47 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
     until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
 }
 
+#[test]
+fn agent_of_a_dropped_authority_is_missing_until_it_is_trusted_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |file: &str| directory.path().join(file).display().to_string();
+    for authority in ["old", "new"] {
+        meridian(&["cert", "dev", "--dir", &path(authority), "--cluster-id=acme", "--node=1=127.0.0.1"]).ok();
+    }
+    let trust = |authority| std::fs::copy(path(authority), path("clients.pem")).unwrap();
+    trust("old/ca.pem");
+    let mut cluster = ManualCluster::seeded(1, ON);
+    let key = run(&cluster, "key create shop/live").ok();
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start_with(&[
+        ("MERIDIAN_TLS__CERTIFICATE_FILE", &path("new/node-1/public.pem")),
+        ("MERIDIAN_TLS__KEY_FILE", &path("new/node-1/public-key.pem")),
+        ("MERIDIAN_TLS__CLIENT_CA_FILE", &path("clients.pem")),
+        ("MERIDIAN_TLS__CLIENT_CERTIFICATES", "optional"),
+    ]);
+    cluster.nodes[0].wait_ready();
+    let endpoint = format!("https://{}", cluster.nodes[0].listen.grpc);
+    let ca = format!("--ca={}", path("new/ca.pem"));
+    let mut agent = cluster.agent(0, &endpoint, key.trim());
+    agent.arguments.extend([
+        ca.clone(),
+        format!("--client-certificate={}", path("old/client.pem")),
+        format!("--client-key={}", path("old/client-key.pem")),
+    ]);
+    agent.start_ready();
+
+    trust("new/ca.pem");
+    agent.wait_says("does not accept the client certificate");
+    let stop = format!("{STOP} --wait clients:100% --wait-for 1s --endpoints={endpoint} {ca}");
+    let late = run(&cluster, &stop);
+    assert!(late.code == 11 && late.stderr.contains("is an agent that was sent away"), "{late:?}");
+    assert!(fetch(&agent, CONFIG, &key).1.contains("true"));
+
+    trust("old/ca.pem");
+    until("the agent is back", || run(&cluster, &stop).code == 0);
+    assert!(fetch(&agent, CONFIG, &key).1.contains("false"));
+}
+
 const CONFIG: &str = "/v1/projects/shop/environments/live/config";
 
 fn fetch(node: &Node, path: &str, key: &str) -> (u16, String) {

@@ -103,12 +103,11 @@ impl<S: Handler> ConnectionContext<S> {
             }
         };
         if ticket.signals.evicted.run_until_cancelled(denied).await.is_none() {
+            ticket.mark_lost();
             // Unless the door has recorded a shortage, the cause is an answer that the client has not read.
             return Err(Reason::TooSlow);
         }
-        // Gives the streams a turn to end, because a rollout would otherwise count their clients as crashed.
-        ticket.signals.displaced.cancel();
-        yield_now().await;
+        send_away(ticket).await;
         Err(Reason::Denied)
     }
 
@@ -156,7 +155,7 @@ impl<S: Handler> ConnectionContext<S> {
         self.options.counts.handshake_completed();
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let origin = Origin { certified: !chain.is_empty(), ..origin };
-        let distrusted = pin!(tls.distrusts(chain, config));
+        let distrusted = pin!(tls.distrusts(chain, config).then(|()| send_away(ticket)));
         let served = pin!(self.serve_http(stream, meter, origin, guard, ticket));
         match select(WhenWoken::new(distrusted), served).await {
             Either::Left(_) => Err(Reason::HandshakeFailed),
@@ -250,6 +249,15 @@ impl<S: Handler> ConnectionContext<S> {
             }
         }
     }
+}
+
+/// Gives the streams a turn to end before the node closes their connection. Otherwise the count would take their
+/// clients as having left, and a rollout as crashed.
+async fn send_away(ticket: &Ticket) {
+    // Covers a stream that cannot end in that turn, because its client does not read.
+    ticket.mark_lost();
+    ticket.signals.displaced.cancel();
+    yield_now().await;
 }
 
 fn builder(protocol: &Protocol, streams: InlineExecutor) -> Builder<InlineExecutor> {

@@ -141,6 +141,9 @@ fn successor_of_a_purged_project_sees_only_its_own_events() {
         shown.contains("create-project") && !shown.contains("purge") && !shown.contains("bought"),
         "{shown}"
     );
+    let reader = run(&cluster, "operator create eve --role reader --project shop").ok();
+    let traffic = run(&cluster, &format!("limit show shop --token {}", reader.trim())).ok();
+    assert!(!traffic.contains(&meridian_model::KeyHash::of(key.trim()).id().to_string()), "{traffic}");
     until("the purged project's reads are gone", || !has_service_levels());
 
     let narrow = run(&cluster, "operator create bob --role reader --project shop/web").ok();

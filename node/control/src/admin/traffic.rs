@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use meridian_model::state::Directory;
-use meridian_model::{KeyId, Name};
+use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_proto::admin_v2::{Traffic, TrafficSource};
 use meridian_proto::relay::{KeyTraffic, RequestCounts};
+use meridian_serve::now_ms;
 use meridian_serve::uptake::parse;
 
 use super::caller::Caller;
@@ -18,12 +19,19 @@ const MAX_ADDRESSES_OF_KEY: usize = 5;
 const MAX_NODES_OF_SOURCE: usize = 10;
 const MAX_UNCOUNTED: usize = 20;
 
+/// A node reports its last 10 s, and an edge's report takes some more to arrive.
+const MAX_REPORTED_AGE_MS: u64 = 60_000;
+
 /// The survey must come from [`Survey::of_traffic`].
 pub(crate) fn visible_traffic(caller: &Caller, survey: &Survey) -> Traffic {
+    let view = caller.handle().catalog().view();
     let is_visible = |key: &&KeyTraffic| match key.environment.as_str() {
         // They belong to no project.
         "" => caller.operator.reads_whole_cluster(),
-        name => parse(name).is_some_and(|at| caller.sees_environment(&at)),
+        name => parse(name).is_some_and(|at| {
+            caller.sees_environment(&at)
+                && (caller.operator.reads_whole_cluster() || !may_be_inherited(&view.directory, &at, key))
+        }),
     };
     let mut traffic = Traffic::default();
     let mut environments = BTreeMap::<&str, Environment<'_>>::new();
@@ -43,11 +51,16 @@ pub(crate) fn visible_traffic(caller: &Caller, survey: &Survey) -> Traffic {
         traffic.uncounted.truncate(MAX_UNCOUNTED);
         traffic.uncounted.push(format!("{more} more nodes or edges do not report their traffic"));
     }
-    let view = caller.handle().catalog().view();
     for (name, environment) in foremost(environments, MAX_ENVIRONMENTS, |it| &it.sum) {
         environment.list(name, &view.directory, &mut traffic.sources);
     }
     traffic
+}
+
+/// Whether the traffic may be that of a purged project of this name, which may have belonged to another team.
+fn may_be_inherited(directory: &Directory, at: &EnvironmentRef, traffic: &KeyTraffic) -> bool {
+    let age_ms = directory.project(&at.project).map_or(0, |it| now_ms().saturating_sub(it.created_at_ms));
+    age_ms < MAX_REPORTED_AGE_MS && directory.known_key(KeyId(traffic.key.to_be_bytes())).is_none()
 }
 
 #[derive(Clone, Copy)]

@@ -115,8 +115,12 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
         late.code == 11 && late.stdout.contains("is missing: it is an agent")
     });
 
+    let is_named = || run(&cluster, "status").ok().contains("denied clients");
+    until("the status names it", is_named);
+
     std::fs::write(key_file.path(), new).unwrap();
     until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+    assert!(!is_named());
 }
 
 #[test]

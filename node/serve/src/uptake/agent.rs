@@ -50,6 +50,7 @@ struct Mirrored {
 
 impl TrackedAgent {
     pub fn new(clients: &Arc<Clients>, counted: Counted<'_>, name: u64, address: IpAddr) -> Self {
+        clients.end_denials_of(name, counted.at);
         let mut agent = Self {
             clients: clients.clone(),
             key: clients.key(counted),

@@ -224,6 +224,7 @@ impl Clients {
         client: ClientId,
         version: Version,
     ) -> TrackedStream {
+        self.end_denials_of(client.name, counted.at);
         self.open_from(Origin::Direct { name: client.name }, counted, address, client, version)
     }
 

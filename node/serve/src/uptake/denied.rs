@@ -31,6 +31,13 @@ pub struct DeniedClient {
     pub is_edge: bool,
 }
 
+impl DeniedClient {
+    /// The entry that it shares with the further clients of its key.
+    pub(super) fn among_others(self) -> Self {
+        Self { name: 0, address: None, ..self }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Denied(BTreeMap<DeniedClient, Entry>);
 
@@ -53,11 +60,11 @@ impl Denied {
     /// Returns whether it has added an entry.
     pub(super) fn add(&mut self, client: DeniedClient, project: Option<Name>, now: u64) -> bool {
         let until = now + MISSING_MS;
-        let others = DeniedClient { key: client.key, ..DeniedClient::default() };
-        let of_key = self.0.range(others..).take_while(|(it, _)| it.key == client.key);
+        let first = DeniedClient { key: client.key, ..DeniedClient::default() };
+        let of_key = self.0.range(first..).take_while(|(it, _)| it.key == client.key);
         let client = match self.0.contains_key(&client) || of_key.count() < MAX_PER_KEY {
             true => client,
-            false => DeniedClient { is_edge: client.is_edge, ..others },
+            false => client.among_others(),
         };
         if let Some(known) = self.0.get_mut(&client) {
             known.until = until;
@@ -75,6 +82,10 @@ impl Denied {
 
     pub(super) fn contains(&self, client: &DeniedClient) -> bool {
         self.0.contains_key(client)
+    }
+
+    pub(super) fn named(&self, name: u64) -> Vec<DeniedClient> {
+        self.0.keys().filter(|client| client.name == name).copied().collect()
     }
 
     pub(super) fn remove(&mut self, client: &DeniedClient) {

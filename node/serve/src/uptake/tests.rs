@@ -270,6 +270,22 @@ async fn roster_leaves_room_for_other_projects_and_tells_of_its_overflow() {
 }
 
 #[test]
+fn denied_client_without_room_overflows_the_roster_of_its_key() {
+    let clients = Arc::new(Clients::new(|| 0));
+    let shop = parse(SHOP).unwrap();
+    drop(clients.open(Counted { at: &shop, id: 7, is_canary: false }, None, ClientId::default(), 1));
+    let deny = |key| {
+        let client = DeniedClient { key, name: 1, ..DeniedClient::default() };
+        clients.denied(client, Some(shop.project.clone()));
+    };
+    let has_overflowed = || clients.roster(&shop, 2).roster.unwrap().has_overflowed;
+    (100..2_000).for_each(deny);
+    assert!(!has_overflowed());
+    deny(7);
+    assert!(has_overflowed());
+}
+
+#[test]
 fn counting_fits_into_32_mb() {
     // No time passes, so that no poller ends.
     let node = Node(Arc::new(Clients::new(|| 0)));

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use meridian_model::Name;
+use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::relay::Denial;
 
 use super::Clients;
@@ -13,13 +13,18 @@ impl Clients {
     /// `project` is that of the key, if the directory knows it.
     pub fn denied(&self, client: DeniedClient, project: Option<Name>) {
         // An edge keeps no expired keys, but knows those that it has served.
-        let project = project.or_else(|| Some(self.index.read().keys.get(&client.key)?.at.project.clone()));
+        let served = self.index.read().keys.get(&client.key).cloned();
+        let project = project.or_else(|| Some(served.as_ref()?.at.project.clone()));
+        let now = self.uptime_ms();
         let mut denied = self.denied.write();
-        if denied.add(client, project, self.uptime_ms()) {
+        if denied.add(client, project, now) {
             self.note_change();
         }
         if denied.contains(&client) {
             self.await_admission(client);
+        } else if let Some(key) = served.filter(|_| !denied.contains(&client.among_others())) {
+            drop(denied);
+            key.ledger.lock().roster.overflowed_until = now + MISSING_MS;
         }
     }
 
@@ -31,6 +36,16 @@ impl Clients {
     pub(super) fn await_admission(&self, client: DeniedClient) {
         if client.name == 0 {
             self.refusal_slot(client.key).fetch_max(self.uptime_ms() + MISSING_MS, Relaxed);
+        }
+    }
+
+    /// A client renews its key after one denial. The status would go on warning of it, because it calls no roll.
+    pub(in crate::uptake) fn end_denials_of(&self, name: u64, at: &EnvironmentRef) {
+        let named = self.denied.try_read().filter(|_| name != 0).map(|denied| denied.named(name));
+        for client in named.into_iter().flatten() {
+            if self.index.read().key(at, client.key).is_some() {
+                self.denied.write().remove(&client);
+            }
         }
     }
 

@@ -225,9 +225,14 @@ fn words(changed: &Changed) -> Vec<String> {
             || changed.description.ends_with(&format!(": added for {after}"));
     let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
     if let Some(elsewhere) = elsewhere {
-        lines.insert(0, "in the regions that the rollout has reached:".to_owned());
-        lines.push("in the other regions:".to_owned());
-        lines.extend(sides(&elsewhere.before, &elsewhere.after));
+        if !lines.is_empty() {
+            lines.insert(0, "in the regions that the rollout has reached:".to_owned());
+        }
+        let others = sides(&elsewhere.before, &elsewhere.after);
+        if !others.is_empty() {
+            lines.push("in the other regions:".to_owned());
+            lines.extend(others);
+        }
     }
     if let total @ 1.. = changed.dependents_total as usize {
         let named = dependents[..dependents.len().min(MAX_NAMED)].join(", ");

@@ -78,7 +78,11 @@ async fn large_document_passes_git_rollout_edge_agent_client_and_backup() {
         node.kill();
     }
     let (cached, _) = client.subscribe("", "").cache_file(&cache).init().await;
-    assert!(cached.current().config().is_some_and(|config| config.document == settled));
+    assert!(
+        cached.current().config().is_some_and(|config| config.document == settled),
+        "{:?}",
+        cached.status()
+    );
 
     let mut restored = ManualCluster::new(1);
     let node = &mut restored.nodes[0];

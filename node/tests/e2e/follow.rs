@@ -236,11 +236,25 @@ fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
 }
 
 #[test]
-fn follow_checks_a_kept_edit_when_it_is_published() {
-    let (at, mut follow) = following("published-edit", &["--keep-edits", "--check", HELD]);
-    at.write(FILE, "[9]");
-    publish_now(&at, "[9]");
-    assert_eq!(follow.json_line()["result"], "rejected");
+fn follow_judges_a_published_edit_against_the_last_version() {
+    for (command, left) in [("--check", "[9]"), ("--reload", "[1]")] {
+        let (at, mut follow) = following(&format!("edit{}", &command[1..]), &["--keep-edits", command, HELD]);
+        at.write(FILE, "[9]");
+        publish_now(&at, "[9]");
+        assert_eq!(follow.json_line()["result"], "rejected");
+        assert_eq!([read(&at, "seen"), read(&at, FILE)], ["[9][1]", left], "{command}");
+        follow.kill();
+    }
+}
+
+#[test]
+fn follow_names_the_copy_of_an_edit_from_before_its_first_start() {
+    let at = Fixture::staged("first-edit", "json", "[1]");
+    at.write(FILE, "by hand");
+    let mut follow = start(&at, &["--keep-edits"]);
+    let previous = format!("{FILE}.previous");
+    follow.wait_says(&previous);
+    assert_eq!([read(&at, FILE), read(&at, &previous)], ["[1]", "by hand"]);
     follow.kill();
 }
 

@@ -69,7 +69,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     let name = args.file.display();
     let cannot_write = |error| {
         CommandError::local(format!("cannot write {name}: {error}"))
-            .hint("its directory must exist, be writable and have room for three versions")
+            .hint("its directory must exist, be writable and have room for four versions")
     };
     let no_signals = |error| CommandError::local(format!("cannot handle signals: {error}"));
     let mut stop = Stop::new().map_err(no_signals)?;
@@ -166,7 +166,7 @@ impl Follower<'_> {
             if is_outdated && !std::mem::replace(&mut has_skipped, true) {
                 continue;
             }
-            let outcome = self.installer.carry_out(plan, &config.release).await?;
+            let outcome = self.installer.carry_out(plan, &config).await?;
             let is_news = self.attempts.record(&config.release, &outcome, Instant::now());
             return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
         }

@@ -9,7 +9,6 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use meridian_client::proto::config::Release;
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
@@ -29,6 +28,20 @@ pub(super) struct FollowedFile {
     /// Keeps a lasting condition from being told with each version.
     last_warning: String,
     output: Output,
+}
+
+/// What the file last got from the cluster. It tells an edit from an older version, also after a restart.
+pub(super) struct Installed {
+    pub(super) version: u64,
+    pub(super) document: Vec<u8>,
+}
+
+impl Installed {
+    fn parse(record: &[u8]) -> Option<Self> {
+        let mut parts = record.splitn(2, |byte| *byte == b'\n');
+        let version = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+        Some(Self { version, document: parts.next()?.to_vec() })
+    }
 }
 
 impl FollowedFile {
@@ -117,21 +130,16 @@ impl FollowedFile {
         absent_as_none(fs::remove_file(self.marker())).map(drop)
     }
 
-    /// Records that the file has got this release, so that a later start can tell an edit from an older version.
-    pub(super) fn record_installed(&mut self, release: &Release) -> io::Result<()> {
-        self.stage(record_of(release).as_bytes())?.persist(self.record())?;
+    /// The record is the version on one line, and then the document.
+    pub(super) fn record_installed(&mut self, version: u64, document: &[u8]) -> io::Result<()> {
+        let record = [format!("{version}\n").as_bytes(), document].concat();
+        self.stage(&record)?.persist(self.record())?;
         self.sync_directory();
         Ok(())
     }
 
-    pub(super) fn was_installed(&self, release: &Release) -> io::Result<bool> {
-        Ok(absent_as_none(fs::read(self.record()))? == Some(record_of(release).into_bytes()))
-    }
-
-    /// Whether the last recorded release has another document than this one.
-    pub(super) fn has_installed_other(&self, release: &Release) -> io::Result<bool> {
-        let record = absent_as_none(fs::read(self.record()))?;
-        Ok(record.is_some_and(|record| !record.trim_ascii_end().ends_with(release.digest.as_bytes())))
+    pub(super) fn installed(&self) -> io::Result<Option<Installed>> {
+        Ok(absent_as_none(fs::read(self.record()))?.and_then(|record| Installed::parse(&record)))
     }
 
     fn move_in(&mut self, from: &Path) -> io::Result<()> {
@@ -163,7 +171,7 @@ impl FollowedFile {
         }
     }
 
-    fn previous(&self) -> PathBuf {
+    pub(super) fn previous(&self) -> PathBuf {
         self.beside("", ".previous")
     }
 
@@ -185,10 +193,6 @@ impl FollowedFile {
     fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
     }
-}
-
-fn record_of(release: &Release) -> String {
-    format!("{} {}\n", release.version, release.digest)
 }
 
 /// Follows symbolic links, also to a file that is missing, because a rename would replace the link.

@@ -4,7 +4,6 @@ use std::io;
 use std::path::Path;
 
 use meridian_client::Config;
-use meridian_client::proto::config::Release;
 use serde::Serialize;
 
 use super::file::FollowedFile;
@@ -75,30 +74,26 @@ impl<'a> Installer<'a> {
         let document = &config.document[..];
         let current = self.file.read()?;
         let fallback = self.file.fallback()?;
-        if current.as_deref() == Some(document) {
-            let reload = Plan::Reload { has_fallback: fallback.is_some() };
-            if self.file.awaits_reload() {
-                return Ok(reload);
+        let has_document = current.as_deref() == Some(document);
+        let installed = if self.args.keep_edits { self.file.installed()? } else { None };
+        let old = match installed {
+            _ if self.file.awaits_reload() && has_document => {
+                return Ok(Plan::Reload { has_fallback: fallback.is_some() });
             }
+            // A file whose reload never ended is not one to go back to.
+            _ if self.file.awaits_reload() => fallback.or(current),
             // A kept edit that is now published has had neither its check nor its reload.
-            if self.args.keep_edits && self.file.has_installed_other(&config.release)? {
-                let copy = self.file.stage(document)?;
-                return Ok(match self.check(&copy).await {
-                    Ok(()) => reload,
-                    Err(reason) => Plan::Reject(InstallOutcome::RejectedFirst(reason)),
-                });
+            Some(last) if has_document && last.document != document => Some(last.document),
+            _ if has_document => return Ok(Plan::Nothing),
+            Some(last)
+                if current.is_some()
+                    && last.version == config.release.version
+                    && last.document == document =>
+            {
+                return Ok(Plan::KeepEdit);
             }
-            return Ok(Plan::Nothing);
-        }
-        if self.args.keep_edits
-            && current.is_some()
-            && !self.file.awaits_reload()
-            && self.file.was_installed(&config.release)?
-        {
-            return Ok(Plan::KeepEdit);
-        }
-        // A file whose reload never ended is not one to go back to.
-        let old = fallback.or(current);
+            Some(_) | None => current,
+        };
         let staged = self.file.stage(document)?;
         let Err(reason) = self.check(&staged).await else { return Ok(Plan::Replace { staged, old }) };
         // A copy, because a check may change its file.
@@ -117,7 +112,7 @@ impl<'a> Installer<'a> {
     }
 
     /// The caller must not drop the future, because that would kill a reload.
-    pub(super) async fn carry_out(&mut self, plan: Plan, release: &Release) -> io::Result<InstallOutcome> {
+    pub(super) async fn carry_out(&mut self, plan: Plan, config: &Config) -> io::Result<InstallOutcome> {
         let outcome = match plan {
             Plan::Nothing => InstallOutcome::Unchanged,
             Plan::KeepEdit => {
@@ -133,7 +128,11 @@ impl<'a> Installer<'a> {
             Plan::Replace { staged, old } => {
                 self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
                 self.left = None;
-                self.try_file(old.is_some()).await?
+                let outcome = self.try_file(old.is_some()).await?;
+                if let (InstallOutcome::Applied, Some(old)) = (&outcome, &old) {
+                    self.warn_of_replaced_edit(old)?;
+                }
+                outcome
             }
             Plan::Reject(outcome) => {
                 if self.file.awaits_reload() {
@@ -147,7 +146,7 @@ impl<'a> Installer<'a> {
         self.has_rejected = outcome.rejection().is_some();
         self.left = self.file.read()?;
         if self.args.keep_edits && !self.has_rejected {
-            self.file.record_installed(release)?;
+            self.file.record_installed(config.release.version, &config.document)?;
         }
         Ok(outcome)
     }
@@ -184,6 +183,17 @@ impl<'a> Installer<'a> {
     fn warn_of_edit(&self) {
         let name = self.args.file.display();
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
+    }
+
+    /// Without a record, the old content may also be an older version.
+    fn warn_of_replaced_edit(&self, old: &[u8]) -> io::Result<()> {
+        if self.args.keep_edits && self.file.installed()?.is_none_or(|last| last.document != old) {
+            let name = self.args.file.display();
+            let previous = self.file.previous();
+            self.output
+                .warn(&format!("{name} may have had an edit: its content is in {}", previous.display()));
+        }
+        Ok(())
     }
 
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use axum::http::HeaderMap;
 use meridian_model::credential::parse_secret;
-use meridian_model::{KeyKind, Name};
+use meridian_model::{EnvironmentRef, KeyKind};
 use meridian_proto::SIGN_IN_PREFIX;
 
 use super::access::Access;
-use crate::uptake::{ClientId, DeniedClient};
+use crate::uptake::{ClientId, Counted, DeniedClient};
 
 /// How the credentials of pages and operators begin. Their clients never count.
 const UNCOUNTED_PREFIXES: [&str; 5] = ["public-", "client-", "op-", "operator-", SIGN_IN_PREFIX];
@@ -23,7 +23,9 @@ pub(crate) enum Asker {
 #[derive(Debug)]
 pub(crate) struct EndedKey {
     id: u64,
-    project: Option<Name>,
+    /// `None` if the directory does not know the key.
+    at: Option<EnvironmentRef>,
+    is_canary: bool,
     asker: Asker,
 }
 
@@ -39,7 +41,8 @@ impl Access {
         };
         (counts && !is_valid && !self.auth.is_agent() && self.ready().is_ok()).then(|| EndedKey {
             id: u64::from_be_bytes(hash.id().0),
-            project: known.map(|key| key.environment.project.clone()),
+            at: known.map(|key| key.environment.clone()),
+            is_canary: known.is_some_and(|key| key.kind == KeyKind::Canary),
             asker,
         })
     }
@@ -53,6 +56,7 @@ impl Access {
             address: Some(from.ip()),
             is_edge: key.asker == Asker::Edge,
         };
-        self.uptake.clients.denied(client, key.project.clone());
+        let known = key.at.as_ref().map(|at| Counted { at, id: key.id, is_canary: key.is_canary });
+        self.uptake.clients.denied(client, known);
     }
 }

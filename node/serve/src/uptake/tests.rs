@@ -271,18 +271,23 @@ async fn roster_leaves_room_for_other_projects_and_tells_of_its_overflow() {
 
 #[test]
 fn denied_client_without_room_overflows_the_roster_of_its_key() {
-    let clients = Arc::new(Clients::new(|| 0));
     let shop = parse(SHOP).unwrap();
-    drop(clients.open(Counted { at: &shop, id: 7, is_canary: false }, None, ClientId::default(), 1));
-    let deny = |key| {
-        let client = DeniedClient { key, name: 1, ..DeniedClient::default() };
-        clients.denied(client, Some(shop.project.clone()));
-    };
-    let has_overflowed = || clients.roster(&shop, 2).roster.unwrap().has_overflowed;
-    (100..2_000).for_each(deny);
-    assert!(!has_overflowed());
-    deny(7);
-    assert!(has_overflowed());
+    let other = parse(&format!("{}/other", shop.project)).unwrap();
+    let key = Counted { at: &shop, id: 7, is_canary: false };
+    for (was_served, is_known) in [(true, true), (true, false), (false, true)] {
+        let clients = Arc::new(Clients::new(|| 0));
+        if was_served {
+            drop(clients.open(key, None, ClientId::default(), 1));
+        }
+        let deny =
+            |key, known| clients.denied(DeniedClient { key, name: 1, ..DeniedClient::default() }, known);
+        let has_overflowed = || clients.roster(&shop, 2).roster.unwrap().has_overflowed;
+        (100..2_000).for_each(|id| deny(id, Some(Counted { at: &other, id, ..key })));
+        assert!(!has_overflowed());
+        deny(key.id, is_known.then_some(key));
+        clients.sweep(|_| None);
+        assert!(has_overflowed(), "served {was_served}, known {is_known}");
+    }
 }
 
 #[test]

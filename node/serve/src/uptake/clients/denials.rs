@@ -3,28 +3,30 @@
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use meridian_model::{EnvironmentRef, Name};
+use meridian_model::EnvironmentRef;
 use meridian_proto::relay::Denial;
 
-use super::Clients;
+use super::{Clients, Counted};
 use crate::uptake::{DeniedClient, MISSING_MS};
 
 impl Clients {
-    /// `project` is that of the key, if the directory knows it.
-    pub fn denied(&self, client: DeniedClient, project: Option<Name>) {
+    /// `known` is its key, if the directory knows it.
+    pub fn denied(&self, client: DeniedClient, known: Option<Counted<'_>>) {
         // An edge keeps no expired keys, but knows those that it has served.
         let served = self.index.read().keys.get(&client.key).cloned();
-        let project = project.or_else(|| Some(served.as_ref()?.at.project.clone()));
+        let at = known.map(|key| key.at).or(served.as_ref().map(|key| &key.at));
         let now = self.uptime_ms();
         let mut denied = self.denied.write();
-        if denied.add(client, project, now) {
+        if denied.add(client, at.map(|at| at.project.clone()), now) {
             self.note_change();
         }
         if denied.contains(&client) {
             self.await_admission(client);
-        } else if let Some(key) = served.filter(|_| !denied.contains(&client.among_others())) {
+        } else if !denied.contains(&client.among_others()) {
             drop(denied);
-            key.ledger.lock().roster.overflowed_until = now + MISSING_MS;
+            if let Some(key) = known.map(|key| self.key(key)).or(served) {
+                key.ledger.lock().roster.overflowed_until = now + MISSING_MS;
+            }
         }
     }
 

@@ -38,6 +38,7 @@ mod losses;
 mod metrics;
 #[cfg(test)]
 mod replay;
+mod roll_calls;
 mod rule;
 mod survey;
 mod words;

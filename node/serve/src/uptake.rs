@@ -70,6 +70,7 @@ pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
 pub use poller::{Holds, Poll};
+pub use progress::discount;
 pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
 pub use roll_call::{Missing, SKEW_MS, roll_call};
 pub(crate) use roster::stable_hash;

@@ -197,9 +197,7 @@ impl Clients {
     /// Applies [`Self::set_ignores_upstream`] to the counts of an edge.
     pub(super) fn discounted(&self, mut counts: VersionUptake) -> VersionUptake {
         if self.ignores_upstream.load(Relaxed) {
-            counts.serves = UNKNOWN_VERSION;
-            counts.updated = 0;
-            counts.roster.iter_mut().for_each(|roster| roster.reported = 0);
+            progress::discount(&mut counts);
         }
         counts
     }

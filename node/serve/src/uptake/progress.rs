@@ -10,7 +10,7 @@ use prost::Message as _;
 use super::ledger::{Departed, Ledger};
 use super::legacy::Legacy;
 use super::poller::Polling;
-use super::record::{IGNORES_SERVED, Origin, Standing, Stream};
+use super::record::{IGNORES_SERVED, Origin, Standing, Stream, UNKNOWN_VERSION};
 use super::roster::{Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
@@ -42,6 +42,13 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
         roster.has_forgotten |= ledger.roster.has_forgotten(now);
         roster.keys.push(listed);
     }
+}
+
+/// Takes an edge and its clients for having no version, because its numbers belong to another history.
+pub fn discount(counts: &mut VersionUptake) {
+    counts.serves = UNKNOWN_VERSION;
+    counts.updated = 0;
+    counts.roster.iter_mut().for_each(|roster| roster.reported = 0);
 }
 
 struct Count<'a> {

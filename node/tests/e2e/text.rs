@@ -91,24 +91,31 @@ fn text_from_git_does_not_undo_a_rollback() {
 
 #[test]
 fn stop_holds_beside_a_text_and_again_when_its_flag_returns() {
-    let documents = [("json", PAY), ("text", "pay: true\n")];
-    for [(from, old), (to, new)] in [documents, [documents[1], documents[0]]] {
-        let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);
-        at.cluster.publish(&at.environment, to, new, &["--accept", "format"]).ok();
-        at.says("flag stop ENV pay --now --reason test --wait", 1, &["NOT STOPPED", "format text"]);
-        let versions = [3, 4].map(|version| at.run(&format!("get ENV --version {version}")).ok());
-        assert_eq!(versions, [old, new].map(|it| it.replace(":true", ":false")));
-        if to == "text" {
-            at.finish_rollout();
-        } else {
-            at.run("rollout abort ENV --reason test").ok();
+    let flagd =
+        r#"{"flags":{"pay":{"state":"ENABLED","defaultVariant":"on","variants":{"on":true,"off":false}}}}"#;
+    let text = ("text", "pay: true\n");
+    for (format, on, off) in [
+        ("json", PAY, PAY.replace("true", "false")),
+        ("flagd", flagd, flagd.replace(r#":"on""#, r#":"off""#)),
+    ] {
+        for [(from, old), (to, new)] in [[(format, on), text], [text, (format, on)]] {
+            let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);
+            at.cluster.publish(&at.environment, to, new, &["--accept", "format"]).ok();
+            at.says("flag stop ENV pay --now --reason test --wait", 1, &["NOT STOPPED", "format text"]);
+            let versions = [3, 4].map(|version| at.run(&format!("get ENV --version {version}")).ok());
+            assert_eq!(versions, [old, new].map(|it| it.replace(on, &off)));
+            if to == "text" {
+                at.finish_rollout();
+            } else {
+                at.run("rollout abort ENV --reason test").ok();
+            }
+            let options = ["--accept", "format", "--again", "--now", "--reason", "test"];
+            at.cluster.publish(&at.environment, "text", "pay: 1\n", &options).says(&["stop/no-flag"]);
+            at.cluster.publish(&at.environment, format, on, &options).ok();
+            assert_eq!(at.run("get ENV").ok(), off);
+            at.run("flag resume ENV pay --now --again --reason test").ok();
+            assert_eq!(at.run("get ENV").ok(), on);
         }
-        let options = ["--accept", "format", "--again", "--now", "--reason", "test"];
-        at.cluster.publish(&at.environment, "text", "pay: 1\n", &options).says(&["stop/no-flag"]);
-        at.cluster.publish(&at.environment, "json", PAY, &options).ok();
-        assert_eq!(at.served()["pay"], false);
-        at.run("flag resume ENV pay --now --again --reason test").ok();
-        assert_eq!(at.served()["pay"], true);
     }
 }
 

@@ -43,7 +43,25 @@ respect_other_cluster() {
     refuse "context $name is selected" "add \`--context $name\` to use it, or run \`$0 context use --none\`"
 }
 
+# Only this cluster's authority proves that another address, such as a balancer's, leads to this cluster.
+protect_token() {
+    local argument previous='' named='' has_own_authority=true
+    for argument; do
+        [ "$previous" != --endpoints ] || argument=--endpoints=$argument
+        case $argument in
+        --) break ;;
+        --token | --token=* | --token-file | --token-file=*) return 0 ;;
+        --ca | --ca=*) has_own_authority=false ;;
+        --endpoints=*) named+=${named:+,}${argument#*=} ;;
+        esac
+        previous=$argument
+    done
+    [[ $named != *http://* ]] || has_own_authority=false
+    $has_own_authority || are_own "$named" || refuse "--endpoints names $named" "set MERIDIAN_TOKEN to send a token there"
+}
+
 respect_other_cluster "$@"
+[ -n "${MERIDIAN_TOKEN:-}" ] || protect_token "$@"
 MERIDIAN_ENDPOINTS=$(<"$directory/endpoints")
 MERIDIAN_TOKEN=${MERIDIAN_TOKEN:-$(tr -d '[:space:]' <"$directory/operator-token")}
 export MERIDIAN_ENDPOINTS MERIDIAN_TOKEN

@@ -302,6 +302,10 @@ class Life:
             require(
                 subprocess.run(["env", *words], check=False).returncode, f"the command overrides the operator's choice: {words}"
             )
+        authority = self.world.directory / "ca.pem"
+        for options in [["--endpoints", f"http://{CLIENT}:7400"], [f"--endpoints={elsewhere}", f"--ca={authority}"]]:
+            said = subprocess.run([command, "whoami", *options], check=False, capture_output=True, text=True).stderr
+            require("--endpoints names" in said, f"the command offers its token to another cluster: {options}")
         own = f"https://{min(self.addresses.values())}:7400"
         run(command, "context", "set", "reader", f"--endpoints={own}", f"--token={reader}")
         for context in ["other", "reader"]:

@@ -7,7 +7,7 @@ import { compareView } from "./flags/compare.js";
 import { Environment } from "./flags/environment.js";
 import { flagView } from "./flags/flag.js";
 import { showFrame } from "./flags/frame.js";
-import { button, byKey, failure, h, redraw } from "./flags/html.js";
+import { button, byKey, failure, h, isTextField, redraw } from "./flags/html.js";
 import { listView } from "./flags/list.js";
 import { resumeInDoubt } from "./flags/review.js";
 import { Watch } from "./flags/watch.js";
@@ -67,6 +67,8 @@ function route(session) {
     const key = document.activeElement?.getAttribute("data-key");
     history.pushState(null, "", address);
     await show();
+    // The person has begun to type while the node answered.
+    if (isTextField(document.activeElement)) return;
     const kept = key && byKey(document, key);
     if (!kept) scrollTo(0, 0);
     (kept || find("main")).focus({ preventScroll: true });

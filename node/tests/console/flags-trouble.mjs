@@ -55,8 +55,16 @@ async function badInput({ page, meridian, tokenOf, step, open, control, press, s
   await inspect("flags-problems");
   await press("Review and publish");
   await sees(/^Rule 1: /);
+  // The page draws the form anew between the selection and the typing.
+  let answer;
+  const selected = new Promise((resolve) => (answer = resolve));
+  await page.route(/role=segment/, (route) => selected.then(() => route.fallback()), { times: 1 });
   await press("Open prices", "link");
-  await share.fill("12,5 %");
+  const oldField = await share.elementHandle();
+  await oldField.selectText();
+  answer();
+  await oldField.waitForElementState("hidden");
+  await page.keyboard.insertText("12,5 %");
   await sees(/12\.5 % in FR/);
 
   step("the draft outlives a sign-in");

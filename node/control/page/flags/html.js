@@ -29,7 +29,13 @@ export function h(tag, properties = {}, ...children) {
 export const byKey = (place, key) => place.querySelector(`[data-key="${CSS.escape(key)}"]`);
 
 /**
- * Replaces the children, and gives the focus back to the control with the same `data-key`.
+ * @param {Element | null} element
+ * @returns {element is HTMLInputElement | HTMLTextAreaElement}
+ */
+export const isTextField = (element) => element !== null && "selectionStart" in element && element.selectionStart !== null;
+
+/**
+ * Replaces the children, and gives the focus and the selection back to the control with the same `data-key`.
  * @param {Element} place
  * @param {...(Child | Child[])} children
  */
@@ -37,7 +43,10 @@ export function redraw(place, ...children) {
   const focused = document.activeElement;
   const key = place.contains(focused) && focused?.getAttribute("data-key");
   place.replaceChildren(...h("div", {}, ...children).childNodes);
-  if (key) byKey(place, key)?.focus({ preventScroll: true });
+  const successor = key ? byKey(place, key) : null;
+  successor?.focus({ preventScroll: true });
+  if (isTextField(focused) && isTextField(successor) && successor.value === focused.value)
+    successor.setSelectionRange(focused.selectionStart, focused.selectionEnd);
 }
 
 const ICONS = {

@@ -30,6 +30,8 @@ mod since_0_2_0;
 mod since_0_3_0;
 #[path = "released/since_0_4_0.rs"]
 mod since_0_4_0;
+#[path = "released/since_0_5_0.rs"]
+mod since_0_5_0;
 
 /// Every struct with public fields, made and taken apart by all of them.
 #[test]

@@ -10,6 +10,7 @@ mod scenario;
 mod since_0_2_0;
 mod since_0_3_0;
 mod since_0_4_0;
+mod since_0_5_0;
 mod workbench;
 
 use std::collections::BTreeSet;

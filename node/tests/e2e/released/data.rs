@@ -8,7 +8,7 @@ use super::record::{
     Answer, Ask, PROJECTS, Question, Record, Setup, key, remove_fields, start_edge, wait_for_edge,
 };
 use super::workbench::Workbench;
-use super::{since_0_2_0, since_0_3_0, since_0_4_0};
+use super::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0};
 use crate::support::Node;
 
 /// A restore begins a new file for each ID list, and pauses each queue.
@@ -48,6 +48,9 @@ fn data_directories_of_each_release_open_whole() {
         if record.is_since([0, 4, 0]) {
             since_0_4_0::go_on(&bench, &edge);
         }
+        if record.is_since([0, 5, 0]) {
+            since_0_5_0::go_on(&bench, &edge);
+        }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);
             finish_upgrade(&record, &bench, &edge);
@@ -84,6 +87,9 @@ fn backup_of_each_release_restores_whole() {
         }
         if record.is_since([0, 4, 0]) {
             since_0_4_0::go_on(&bench, &edge);
+        }
+        if record.is_since([0, 5, 0]) {
+            since_0_5_0::go_on(&bench, &edge);
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);

@@ -15,7 +15,8 @@ fn following(project: &str, options: &[&str]) -> (Fixture, Process) {
     let at = Fixture::staged(project, "json", "[1]");
     at.write(FILE, "[1]");
     let mut follow = start(&at, options);
-    assert_eq!(follow.json_line(), json!({"version": 1, "result": "unchanged"}));
+    let result = if options.contains(&"--keep-edits") { "applied" } else { "unchanged" };
+    assert_eq!(follow.json_line(), json!({"version": 1, "result": result}));
     (at, follow)
 }
 
@@ -194,7 +195,6 @@ fn follow_restores_deleted_or_edited_file_and_reloads() {
 fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
     let options = ["--keep-edits", "--reload", r#"cp {} "$(dirname {})/loaded""#];
     let (at, mut follow) = following("edited", &options);
-    at.write("loaded", "[1]");
     let mut version = 1;
     let mut expected = "[1]".to_owned();
     let mut is_running = true;
@@ -242,7 +242,7 @@ fn follow_judges_a_published_edit_against_the_last_version() {
         at.write(FILE, "[9]");
         publish_now(&at, "[9]");
         assert_eq!(follow.json_line()["result"], "rejected");
-        assert_eq!([read(&at, "seen"), read(&at, FILE)], ["[9][1]", left], "{command}");
+        assert_eq!([read(&at, "seen"), read(&at, FILE)], ["[1][9][1]", left], "{command}");
         follow.kill();
     }
 }
@@ -252,9 +252,25 @@ fn follow_names_the_copy_of_an_edit_from_before_its_first_start() {
     let at = Fixture::staged("first-edit", "json", "[1]");
     at.write(FILE, "by hand");
     let mut follow = start(&at, &["--keep-edits"]);
-    let previous = format!("{FILE}.previous");
-    follow.wait_says(&previous);
-    assert_eq!([read(&at, FILE), read(&at, &previous)], ["[1]", "by hand"]);
+    let edited = format!("{FILE}.edited");
+    follow.wait_says(&edited);
+    assert_eq!(follow.json_line()["version"], 1);
+    publish_now(&at, "[2]");
+    assert_eq!(follow.json_line()["version"], 2);
+    assert_eq!([read(&at, FILE), read(&at, &edited)], ["[2]", "by hand"]);
+    follow.kill();
+}
+
+#[test]
+fn follow_reloads_a_rollback_although_an_edit_has_restored_the_file() {
+    let (at, mut follow) = following("edited-back", &["--keep-edits", "--reload", HELD]);
+    at.write(FILE, "[5]");
+    publish_now(&at, "[9]");
+    assert_eq!(follow.json_line()["result"], "rejected");
+    at.write(FILE, "[1]");
+    at.run("rollback ENV --to 1").ok();
+    assert_eq!(follow.json_line(), json!({"version": 3, "result": "applied"}));
+    assert_eq!(read(&at, "seen"), "[1][9][5][1]");
     follow.kill();
 }
 

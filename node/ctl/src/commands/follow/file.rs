@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use meridian_client::Config;
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
@@ -32,11 +33,15 @@ pub(super) struct FollowedFile {
 
 /// What the file last got from the cluster. It tells an edit from an older version, also after a restart.
 pub(super) struct Installed {
-    pub(super) version: u64,
+    version: u64,
     pub(super) document: Vec<u8>,
 }
 
 impl Installed {
+    pub(super) fn is(&self, config: &Config) -> bool {
+        self.version == config.release.version && self.document == config.document
+    }
+
     fn parse(record: &[u8]) -> Option<Self> {
         let mut parts = record.splitn(2, |byte| *byte == b'\n');
         let version = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
@@ -131,9 +136,12 @@ impl FollowedFile {
     }
 
     /// The record is the version on one line, and then the document.
-    pub(super) fn record_installed(&mut self, version: u64, document: &[u8]) -> io::Result<()> {
-        let record = [format!("{version}\n").as_bytes(), document].concat();
-        self.stage(&record)?.persist(self.record())?;
+    pub(super) fn record_installed(&mut self, config: &Config) -> io::Result<()> {
+        let record = [format!("{}\n", config.release.version).as_bytes(), &config.document].concat();
+        let staged = self.stage(&record)?;
+        // An operator who restricts the file later overlooks this hidden copy.
+        fs::set_permissions(&staged, Permissions::from_mode(0o600))?;
+        staged.persist(self.record())?;
         self.sync_directory();
         Ok(())
     }
@@ -171,7 +179,7 @@ impl FollowedFile {
         }
     }
 
-    pub(super) fn previous(&self) -> PathBuf {
+    fn previous(&self) -> PathBuf {
         self.beside("", ".previous")
     }
 

@@ -75,24 +75,25 @@ impl<'a> Installer<'a> {
         let current = self.file.read()?;
         let fallback = self.file.fallback()?;
         let has_document = current.as_deref() == Some(document);
-        let installed = if self.args.keep_edits { self.file.installed()? } else { None };
-        let old = match installed {
-            _ if self.file.awaits_reload() && has_document => {
+        let old = if self.file.awaits_reload() {
+            if has_document {
                 return Ok(Plan::Reload { has_fallback: fallback.is_some() });
             }
             // A file whose reload never ended is not one to go back to.
-            _ if self.file.awaits_reload() => fallback.or(current),
-            // A kept edit that is now published has had neither its check nor its reload.
-            Some(last) if has_document && last.document != document => Some(last.document),
-            _ if has_document => return Ok(Plan::Nothing),
-            Some(last)
-                if current.is_some()
-                    && last.version == config.release.version
-                    && last.document == document =>
-            {
-                return Ok(Plan::KeepEdit);
+            fallback.or(current)
+        } else if self.args.keep_edits {
+            // With edits, the file does not show what the program has loaded. So each new version runs both commands.
+            match self.file.installed()? {
+                Some(last) if current.is_some() && last.is(config) => {
+                    return Ok(if has_document { Plan::Nothing } else { Plan::KeepEdit });
+                }
+                Some(last) if has_document => Some(last.document),
+                Some(_) | None => current,
             }
-            Some(_) | None => current,
+        } else if has_document {
+            return Ok(Plan::Nothing);
+        } else {
+            current
         };
         let staged = self.file.stage(document)?;
         let Err(reason) = self.check(&staged).await else { return Ok(Plan::Replace { staged, old }) };
@@ -126,13 +127,10 @@ impl<'a> Installer<'a> {
                 outcome => outcome,
             },
             Plan::Replace { staged, old } => {
+                self.save_kept_edit(config)?;
                 self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
                 self.left = None;
-                let outcome = self.try_file(old.is_some()).await?;
-                if let (InstallOutcome::Applied, Some(old)) = (&outcome, &old) {
-                    self.warn_of_replaced_edit(old)?;
-                }
-                outcome
+                self.try_file(old.is_some()).await?
             }
             Plan::Reject(outcome) => {
                 if self.file.awaits_reload() {
@@ -145,8 +143,12 @@ impl<'a> Installer<'a> {
         };
         self.has_rejected = outcome.rejection().is_some();
         self.left = self.file.read()?;
+        // The reload itself may write to the file, so a repair would never end.
+        if matches!(outcome, InstallOutcome::Applied) && self.left.as_deref() != Some(&config.document[..]) {
+            self.warn_of_edit();
+        }
         if self.args.keep_edits && !self.has_rejected {
-            self.file.record_installed(config.release.version, &config.document)?;
+            self.file.record_installed(config)?;
         }
         Ok(outcome)
     }
@@ -185,13 +187,16 @@ impl<'a> Installer<'a> {
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
     }
 
-    /// Without a record, the old content may also be an older version.
-    fn warn_of_replaced_edit(&self, old: &[u8]) -> io::Result<()> {
-        if self.args.keep_edits && self.file.installed()?.is_none_or(|last| last.document != old) {
+    /// Without a record, an older version passes for an edit.
+    fn save_kept_edit(&mut self, config: &Config) -> io::Result<()> {
+        if self.args.keep_edits
+            && !self.file.awaits_reload()
+            && let Some(edit) = self.file.read()?.filter(|found| *found != config.document)
+            && self.file.installed()?.is_none_or(|last| last.document != edit)
+        {
             let name = self.args.file.display();
-            let previous = self.file.previous();
-            self.output
-                .warn(&format!("{name} may have had an edit: its content is in {}", previous.display()));
+            let saved = self.file.save_edit(&edit)?;
+            self.output.warn(&format!("{name} is replaced: its content is saved as {}", saved.display()));
         }
         Ok(())
     }

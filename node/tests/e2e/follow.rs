@@ -270,7 +270,32 @@ fn follow_reloads_a_rollback_although_an_edit_has_restored_the_file() {
     at.write(FILE, "[1]");
     at.run("rollback ENV --to 1").ok();
     assert_eq!(follow.json_line(), json!({"version": 3, "result": "applied"}));
-    assert_eq!(read(&at, "seen"), "[1][9][5][1]");
+    assert_eq!(read(&at, "seen"), "[1][9][1][1]");
+    assert_eq!(read(&at, &format!("{FILE}.edited")), "[5]");
+    follow.kill();
+}
+
+#[test]
+fn follow_goes_back_to_what_its_check_made_and_keeps_the_edit_beside_what_a_reload_wrote() {
+    let reload = "! grep -q 9 {} || { printf + >> {}; false; }";
+    let (at, mut follow) =
+        following("rewritten", &["--keep-edits", "--check", "printf ! >> {}", "--reload", reload]);
+    at.write(FILE, "by hand");
+    publish_now(&at, "[9]");
+    assert_eq!(follow.json_line()["result"], "rejected");
+    let files = ["", ".edited", ".edited-during-reload"].map(|suffix| read(&at, &format!("{FILE}{suffix}")));
+    assert_eq!(files, ["[1]!", "by hand", "[9]!+"]);
+    follow.kill();
+}
+
+#[test]
+fn follow_leaves_an_edit_from_before_its_start_if_the_old_file_fails_the_check_too() {
+    let (at, mut follow) = following("outgrown", &[]);
+    assert!(follow.stop(SOON).success());
+    at.write(FILE, "by hand");
+    let mut follow = start(&at, &["--check", "grep -q hand {}"]);
+    assert!(follow.json_line()["reason"].as_str().unwrap().ends_with("it fails with the old file too"));
+    assert_eq!(read(&at, FILE), "by hand");
     follow.kill();
 }
 

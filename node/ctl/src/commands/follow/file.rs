@@ -1,7 +1,11 @@
 //! Replaces a file in one step, so that a reader never sees a part of it, even after a power loss.
 //!
 //! A marker beside the file says that the program may not have loaded it. While the marker exists, `FILE.previous`
-//! is the content to go back to, or is absent if there is none. Both outlive a crash.
+//! is the content to go back to, or is absent if there is none. A record holds the last version that the program has
+//! loaded. All three outlive a crash.
+//!
+//! The marker holds the digest of the written content. Any content that neither it nor the record names is an edit,
+//! and is saved before it is overwritten.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
@@ -10,6 +14,7 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use meridian_client::Config;
+use sha2::{Digest as _, Sha256};
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
@@ -34,18 +39,29 @@ pub(super) struct FollowedFile {
 /// What the file last got from the cluster. It tells an edit from an older version, also after a restart.
 pub(super) struct Installed {
     version: u64,
-    pub(super) document: Vec<u8>,
+    /// Of the published document.
+    digest: String,
+    /// It differs from the document if the check has changed its file.
+    pub(super) content: Vec<u8>,
 }
 
 impl Installed {
     pub(super) fn is(&self, config: &Config) -> bool {
-        self.version == config.release.version && self.document == config.document
+        self.version == config.release.version && self.is_made_of(&config.document)
+    }
+
+    pub(super) fn is_made_of(&self, document: &[u8]) -> bool {
+        self.digest == digest_of(document)
     }
 
     fn parse(record: &[u8]) -> Option<Self> {
         let mut parts = record.splitn(2, |byte| *byte == b'\n');
-        let version = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
-        Some(Self { version, document: parts.next()?.to_vec() })
+        let (version, digest) = str::from_utf8(parts.next()?).ok()?.split_once(' ')?;
+        Some(Self {
+            version: version.parse().ok()?,
+            digest: digest.to_owned(),
+            content: parts.next()?.to_vec(),
+        })
     }
 }
 
@@ -94,30 +110,46 @@ impl FollowedFile {
         Ok(staged.into_temp_path())
     }
 
-    /// Saves the content to go back to first, so that a failure leaves the file as it is.
-    pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>, reloads: bool) -> io::Result<()> {
+    /// Saves an edit and the content to go back to first, so that a failure leaves the file as it is.
+    /// Returns the new content.
+    pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Vec<u8>> {
+        let content = fs::read(&staged)?;
+        self.save_edit(".edited", &content)?;
         match old {
             Some(old) => self.stage(old)?.persist(self.previous())?,
             None => drop(absent_as_none(fs::remove_file(self.previous()))?),
         }
-        if reloads {
-            File::create(self.marker())?;
-            self.sync_directory();
-        }
-        self.move_in(&staged)
+        self.stage(digest_of(&content).as_bytes())?.persist(self.marker())?;
+        self.sync_directory();
+        self.move_in(&staged)?;
+        Ok(content)
     }
 
-    /// Undoes [`Self::replace`], if there was a file before it. It needs no free space.
+    /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
     pub(super) fn restore(&mut self) -> io::Result<()> {
-        let previous = self.previous();
-        if previous.is_file() { self.move_in(&previous) } else { Ok(()) }
+        let Some(old) = self.fallback()? else { return Ok(()) };
+        // The reload itself may have written it, so it must not overwrite the edit that `replace` has saved.
+        self.save_edit(".edited-during-reload", &old)?;
+        self.move_in(&self.previous())
     }
 
-    /// Keeps content that is about to be overwritten, and returns its path.
-    pub(super) fn save_edit(&mut self, content: &[u8]) -> io::Result<PathBuf> {
-        let path = self.beside("", ".edited");
-        self.stage(content)?.persist(&path)?;
-        Ok(path)
+    /// The file's content, unless this command has written it. Without a record, an older version passes for an edit.
+    pub(super) fn edit(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let Some(found) = self.read()? else { return Ok(None) };
+        let is_installed = self.installed()?.is_some_and(|last| last.content == found);
+        let marked = absent_as_none(fs::read(self.marker()))?;
+        let is_marked = marked.is_some_and(|digest| digest == digest_of(&found).as_bytes());
+        Ok((!is_installed && !is_marked).then_some(found))
+    }
+
+    /// An edit that equals the `next` content is not lost, and needs no copy.
+    fn save_edit(&mut self, suffix: &str, next: &[u8]) -> io::Result<()> {
+        let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
+        let copy = self.beside("", suffix);
+        self.stage(&edit)?.persist(&copy)?;
+        let name = self.given.display();
+        self.output.warn(&format!("{name} is replaced: its content is saved as {}", copy.display()));
+        Ok(())
     }
 
     /// Whether no reload has succeeded since the file was replaced.
@@ -127,7 +159,7 @@ impl FollowedFile {
 
     /// What [`Self::restore`] would bring back after an unfinished replacement.
     pub(super) fn fallback(&self) -> io::Result<Option<Vec<u8>>> {
-        if self.awaits_reload() { absent_as_none(fs::read(self.previous())) } else { Ok(None) }
+        absent_as_none(fs::read(self.previous()))
     }
 
     /// Records that the program has the file.
@@ -135,9 +167,10 @@ impl FollowedFile {
         absent_as_none(fs::remove_file(self.marker())).map(drop)
     }
 
-    /// The record is the version on one line, and then the document.
-    pub(super) fn record_installed(&mut self, config: &Config) -> io::Result<()> {
-        let record = [format!("{}\n", config.release.version).as_bytes(), &config.document].concat();
+    /// The record is the version and the digest on one line, and then the content.
+    pub(super) fn record_installed(&mut self, config: &Config, content: &[u8]) -> io::Result<()> {
+        let head = format!("{} {}\n", config.release.version, digest_of(&config.document));
+        let record = [head.as_bytes(), content].concat();
         let staged = self.stage(&record)?;
         // An operator who restricts the file later overlooks this hidden copy.
         fs::set_permissions(&staged, Permissions::from_mode(0o600))?;
@@ -147,7 +180,14 @@ impl FollowedFile {
     }
 
     pub(super) fn installed(&self) -> io::Result<Option<Installed>> {
-        Ok(absent_as_none(fs::read(self.record()))?.and_then(|record| Installed::parse(&record)))
+        match fs::read(self.record()) {
+            Ok(record) => Ok(Installed::parse(&record)),
+            // A run as root leaves a record that the service's user can replace, but not read.
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn move_in(&mut self, from: &Path) -> io::Result<()> {
@@ -203,6 +243,10 @@ impl FollowedFile {
     }
 }
 
+fn digest_of(content: &[u8]) -> String {
+    hex::encode(Sha256::digest(content))
+}
+
 /// Follows symbolic links, also to a file that is missing, because a rename would replace the link.
 fn resolved(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
@@ -255,7 +299,8 @@ mod tests {
     fn write(file: &mut FollowedFile, content: &[u8]) {
         let old = file.read().unwrap();
         let staged = file.stage(content).unwrap();
-        file.replace(staged, old.as_deref(), false).unwrap();
+        file.replace(staged, old.as_deref()).unwrap();
+        file.reloaded().unwrap();
     }
 
     #[test]
@@ -269,7 +314,8 @@ mod tests {
         let mut file = open(&at("link"), None).unwrap();
         write(&mut file, b"2");
         assert_eq!([seen("app.json"), seen("app.json.previous")], [("2".into(), 0o660), ("1".into(), 0o660)]);
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 3);
+        assert_eq!(seen("app.json.edited"), ("1".into(), 0o660));
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 4);
         fs::remove_file(at("app.json")).unwrap();
         write(&mut file, b"3");
         assert_eq!(seen("app.json"), ("3".into(), 0o660));

@@ -1,4 +1,10 @@
 //! Brings the file and the program to a version, and keeps them there.
+//!
+//! The file does not show what the program has loaded, because an operator may edit it at any time. So the old file,
+//! which judges the host and to which a failure goes back, is the last installed version.
+
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::path::Path;
@@ -44,15 +50,14 @@ pub(super) enum Plan {
     Nothing,
     /// The file has got it before this start, and was edited since.
     KeepEdit,
-    /// The file has it, but its reload has not succeeded.
-    Reload {
-        has_fallback: bool,
-    },
     Replace {
         staged: tempfile::TempPath,
         old: Option<Vec<u8>>,
     },
-    Reject(InstallOutcome),
+    Reject {
+        outcome: InstallOutcome,
+        old: Option<Vec<u8>>,
+    },
 }
 
 pub(super) struct Installer<'a> {
@@ -73,70 +78,68 @@ impl<'a> Installer<'a> {
     pub(super) async fn plan(&mut self, config: &Config) -> io::Result<Plan> {
         let document = &config.document[..];
         let current = self.file.read()?;
-        let fallback = self.file.fallback()?;
+        let last = self.file.installed()?;
         let has_document = current.as_deref() == Some(document);
-        let old = if self.file.awaits_reload() {
-            if has_document {
-                return Ok(Plan::Reload { has_fallback: fallback.is_some() });
-            }
-            // A file whose reload never ended is not one to go back to.
-            fallback.or(current)
-        } else if self.args.keep_edits {
-            // With edits, the file does not show what the program has loaded. So each new version runs both commands.
-            match self.file.installed()? {
-                Some(last) if current.is_some() && last.is(config) => {
-                    return Ok(if has_document { Plan::Nothing } else { Plan::KeepEdit });
-                }
-                Some(last) if has_document => Some(last.document),
-                Some(_) | None => current,
-            }
-        } else if has_document {
-            return Ok(Plan::Nothing);
+        let awaits_reload = self.file.awaits_reload();
+        let is_loaded = if self.args.keep_edits {
+            // An operator may have loaded a kept edit, so each new version runs both commands.
+            last.as_ref().is_some_and(|last| last.is(config))
         } else {
-            current
+            last.as_ref().is_none_or(|last| last.is_made_of(document))
+        };
+        if is_loaded && !awaits_reload {
+            if has_document {
+                return Ok(Plan::Nothing);
+            }
+            if self.args.keep_edits && current.is_some() {
+                return Ok(Plan::KeepEdit);
+            }
+        }
+        let old = match last {
+            Some(last) => Some(last.content),
+            // A file whose reload never ended is not one to go back to.
+            None if awaits_reload => self.file.fallback()?.or(current.filter(|_| !has_document)),
+            None => current,
         };
         let staged = self.file.stage(document)?;
         let Err(reason) = self.check(&staged).await else { return Ok(Plan::Replace { staged, old }) };
         // A copy, because a check may change its file.
         let copy = old.as_deref().and_then(|old| self.file.stage(old).ok());
-        Ok(Plan::Reject(match copy {
+        let outcome = match copy {
             Some(copy) if self.check(&copy).await.is_err() => {
                 InstallOutcome::RejectedLikeOld(reason + OLD_TOO)
             }
-            // Without a file, this host has taken no version yet.
-            None if old.is_none() && self.has_rejected => {
-                InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
-            }
-            None if old.is_none() => InstallOutcome::RejectedFirst(reason),
+            None if old.is_none() => self.rejected_first(reason),
             Some(_) | None => InstallOutcome::Rejected(reason),
-        }))
+        };
+        Ok(Plan::Reject { outcome, old })
     }
 
     /// The caller must not drop the future, because that would kill a reload.
     pub(super) async fn carry_out(&mut self, plan: Plan, config: &Config) -> io::Result<InstallOutcome> {
         let outcome = match plan {
-            Plan::Nothing => InstallOutcome::Unchanged,
+            Plan::Nothing => {
+                self.file.record_installed(config, &config.document)?;
+                InstallOutcome::Unchanged
+            }
             Plan::KeepEdit => {
                 self.warn_of_edit();
                 InstallOutcome::Unchanged
             }
-            Plan::Reload { has_fallback } => match self.try_file(has_fallback).await? {
-                InstallOutcome::RejectedFirst(reason) if self.has_rejected => {
-                    InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
-                }
-                outcome => outcome,
-            },
             Plan::Replace { staged, old } => {
-                self.save_kept_edit(config)?;
-                self.file.replace(staged, old.as_deref(), self.args.reload.is_some())?;
+                let content = self.file.replace(staged, old.as_deref())?;
                 self.left = None;
-                self.try_file(old.is_some()).await?
+                let outcome = self.try_file(old.is_some()).await?;
+                if outcome.rejection().is_none() {
+                    self.file.record_installed(config, &content)?;
+                }
+                outcome
             }
-            Plan::Reject(outcome) => {
-                if self.file.awaits_reload() {
-                    self.file.restore()?;
-                    self.left = None;
-                    self.reload_or_warn().await?;
+            Plan::Reject { outcome, old } => {
+                if let Some(old) = old
+                    && self.must_go_back(&outcome, &old)?
+                {
+                    self.go_back(&old).await?;
                 }
                 outcome
             }
@@ -147,9 +150,6 @@ impl<'a> Installer<'a> {
         if matches!(outcome, InstallOutcome::Applied) && self.left.as_deref() != Some(&config.document[..]) {
             self.warn_of_edit();
         }
-        if self.args.keep_edits && !self.has_rejected {
-            self.file.record_installed(config)?;
-        }
         Ok(outcome)
     }
 
@@ -159,27 +159,52 @@ impl<'a> Installer<'a> {
         let Some(left) = self.left.as_deref().filter(|left| found.as_deref() != Some(left)) else {
             return Ok(());
         };
-        let name = self.args.file.display();
         let what = match found {
             Some(edit) if self.args.keep_edits => {
                 self.warn_of_edit();
                 self.left = Some(edit);
                 return Ok(());
             }
-            Some(edit) => {
-                let saved = self.file.save_edit(&edit)?;
-                format!(
-                    "changed, and is restored; the change is in {}, and --keep-edits would leave it",
-                    saved.display()
-                )
-            }
-            None => "deleted, and is restored".to_owned(),
+            Some(_) => "changed, and is restored; --keep-edits would leave the change",
+            None => "deleted, and is restored",
         };
-        let staged = self.file.stage(left)?;
-        self.file.replace(staged, Some(left), self.args.reload.is_some())?;
-        self.output.warn(&format!("{name} was {what}"));
+        // With --keep-edits, `left` may be an edit that no check has seen.
+        let last = self.file.installed()?.filter(|_| self.args.keep_edits);
+        let old = last.map_or_else(|| left.to_vec(), |last| last.content);
         // The program may have read the change, or started without the file.
-        self.reload_or_warn().await
+        self.go_back(&old).await?;
+        self.output.warn(&format!("{} was {what}", self.args.file.display()));
+        self.left = Some(old);
+        Ok(())
+    }
+
+    /// Whether the old file has to come back after a failed check.
+    fn must_go_back(&mut self, outcome: &InstallOutcome, old: &[u8]) -> io::Result<bool> {
+        if self.args.keep_edits && self.file.edit()?.is_some() {
+            return Ok(false);
+        }
+        // The repair does not see a change from before the start.
+        let was_changed = self.left.is_none() && self.file.read()?.as_deref() != Some(old);
+        let old_passes = matches!(outcome, InstallOutcome::Rejected(_));
+        Ok((was_changed && old_passes) || self.file.awaits_reload())
+    }
+
+    async fn go_back(&mut self, old: &[u8]) -> io::Result<()> {
+        let staged = self.file.stage(old)?;
+        self.file.replace(staged, Some(old))?;
+        if let Err(reason) = self.reload().await? {
+            self.output.warn(&format!("the program may not have {}: {reason}", self.args.file.display()));
+        }
+        Ok(())
+    }
+
+    /// Without an old file, this host has taken no version yet.
+    fn rejected_first(&self, reason: String) -> InstallOutcome {
+        if self.has_rejected {
+            InstallOutcome::RejectedLikeOld(reason + BEFORE_TOO)
+        } else {
+            InstallOutcome::RejectedFirst(reason)
+        }
     }
 
     fn warn_of_edit(&self) {
@@ -187,25 +212,11 @@ impl<'a> Installer<'a> {
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
     }
 
-    /// Without a record, an older version passes for an edit.
-    fn save_kept_edit(&mut self, config: &Config) -> io::Result<()> {
-        if self.args.keep_edits
-            && !self.file.awaits_reload()
-            && let Some(edit) = self.file.read()?.filter(|found| *found != config.document)
-            && self.file.installed()?.is_none_or(|last| last.document != edit)
-        {
-            let name = self.args.file.display();
-            let saved = self.file.save_edit(&edit)?;
-            self.output.warn(&format!("{name} is replaced: its content is saved as {}", saved.display()));
-        }
-        Ok(())
-    }
-
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.
     async fn try_file(&mut self, has_fallback: bool) -> io::Result<InstallOutcome> {
         let Err(mut reason) = self.reload().await? else { return Ok(InstallOutcome::Applied) };
         if !has_fallback {
-            return Ok(InstallOutcome::RejectedFirst(reason));
+            return Ok(self.rejected_first(reason));
         }
         if let Err(error) = self.file.restore() {
             reason += &format!("; the old file cannot be restored: {error}");
@@ -213,13 +224,6 @@ impl<'a> Installer<'a> {
             return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
         }
         Ok(InstallOutcome::Rejected(reason))
-    }
-
-    async fn reload_or_warn(&self) -> io::Result<()> {
-        if let Err(reason) = self.reload().await? {
-            self.output.warn(&format!("the program may not have {}: {reason}", self.args.file.display()));
-        }
-        Ok(())
     }
 
     /// The inner error is the command's.

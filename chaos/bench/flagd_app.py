@@ -1,6 +1,7 @@
 """An application with flagd's unmodified provider, which evaluates one flag each millisecond: flagd_app.py HOST:PORT KEY FLAG
 
 It prints a JSON line with the `value` and the Unix time `at_ms` when it has started, and whenever the value changes.
+Each line also has `imported_ms`, the Unix time at which Python had loaded the provider.
 """
 
 import json
@@ -11,7 +12,9 @@ from importlib import import_module
 address, key, flag = sys.argv[1:]
 host, port = address.rsplit(":", 1)
 api = import_module("openfeature.api")
-provider = import_module("openfeature.contrib.provider.flagd").FlagdProvider(
+flagd = import_module("openfeature.contrib.provider.flagd")
+imported_ms = time.time() * 1000
+provider = flagd.FlagdProvider(
     resolver_type=import_module("openfeature.contrib.provider.flagd.config").ResolverType.IN_PROCESS,
     host=host,
     port=int(port),
@@ -25,6 +28,6 @@ printed: bool | None = None
 while True:
     value = client.get_boolean_value(flag, None)
     if value != printed:
-        print(json.dumps({"value": value, "at_ms": time.time() * 1000}), flush=True)
+        print(json.dumps({"value": value, "at_ms": time.time() * 1000, "imported_ms": imported_ms}), flush=True)
         printed = value
     time.sleep(0.001)

@@ -120,9 +120,13 @@ def spike(args: argparse.Namespace, results: Results) -> None:
         # A phase without a served read has a p99 of zero.
         return max(float(now / then) if now and then else math.inf for now, then in p99s)
 
+    def lateness(laps: list[Any]) -> str:
+        late_ms = max(one["late"]["p99_ms"] for one in laps)
+        return f"p99 of the send delay is {late_ms:.1f} ms: the machine is too busy" if late_ms > 5 else ""
+
     served, lost = sum(one["served"]["count"] for one in during), sum(map(unserved, during))
-    late_ms, strength = max(one["late"]["p99_ms"] for one in before + during), hot["sent_per_s"] / args.hot_quota
-    late = f"p99 of the send delay is {late_ms:.1f} ms: the machine is too busy" if late_ms > 5 else ""
+    late = lateness(before + during)
+    strength = hot["sent_per_s"] / args.hot_quota
     weak = f"the flood was only {strength:.1f} times the quota" if strength < 9 else ""
     few = "too few reads" if served + lost < 5_000 else ""
     results.row(
@@ -130,7 +134,7 @@ def spike(args: argparse.Namespace, results: Results) -> None:
     )
     results.row("spike: their p99 beside before, worst project", slowdown(during), "x")
     results.row(f"spike: the same from {RECOVERY_S} s after the flood", slowdown(after), "x", at_most=1.5, excuse=late)
-    results.row("spike: p99 of refusals", hot["refused"]["p99_ms"], "ms", at_most=10, doubt=weak, excuse=late)
+    results.row("spike: p99 of refusals", hot["refused"]["p99_ms"], "ms", at_most=10, doubt=weak, excuse=late or lateness([hot]))
     results.row("spike: memory that the flood added", growth, "MB", at_most=MAX_GROWTH_MB)
     results.row("spike: failed publishes", len(failures), at_most=0, doubt="too few" if len(flood_publishes) < 20 else "")
     results.row("spike: `meridian publish` during the flood", flood_publishes or 0, "ms")

@@ -190,7 +190,7 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
         with ExitStack() as stack:
             if scheme == "http":
                 loads["hyper"] = stack.enter_context(bare_hyper(args.binary, directory, ours))
-            seen = in_turns(args.rounds, {name: partial(load.measure, args.seconds) for name, load in loads.items()})
+            seen = in_turns(args.rounds, {name: partial(load.measure, seconds) for name, load in loads.items()})
         results.row(f"{what}: rate beside nginx", ratios(seen["Meridian", "rate"], seen["nginx", "rate"]), "x", at_least=min_rate)
         cpu = ratios(seen["Meridian", "cpu"], seen["nginx", "cpu"])
         results.row(f"{what}: processor time beside nginx", cpu, "x", at_most=max_cpu)
@@ -205,6 +205,8 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
                 )
 
     require("nginx", "openssl")
+    # On a slow machine, wrk needs over 2 s for its 200 handshakes.
+    seconds = 3 * args.seconds if scheme == "https" else args.seconds
     with certified_directory() as directory, polled_node(args, directory, scheme) as node:
         base = f"{scheme}://{node.http}"
         ours = partial(Load, [node.process.pid])
@@ -230,7 +232,7 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=int, default=2, help="length of one measurement")
+    parser.add_argument("--seconds", type=int, default=2, help="length of one measurement; with TLS, three times that")
     parser.add_argument("--document", type=Path, help="a Statsig project; default: a generated one")
     parts = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https")}
     sys.exit(main(parser, parts, enforce=False))

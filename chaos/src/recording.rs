@@ -9,8 +9,8 @@
 //! - Every scheduled request is recorded, as `Failed` if it could not be sent.
 //! - A watch records a [`WatchLink`] when it first connects, and at each change.
 //! - [`Attempts`] are recorded in order, about once a second per region.
-//! - After the load and all faults, each node's releases are recorded as [`Held`]. An environment must get
-//!   fewer than the 1,000 releases that nodes keep.
+//! - After the load and all faults, each node's releases are recorded as [`Held`]. A run is inconclusive
+//!   if an environment gets more than the 1,000 releases that nodes keep.
 //! - A [`Fault`] is recorded when it is healed or skipped.
 //! - The [`Observation`]s of an application are recorded in order, as are the publishes to its environment.
 

@@ -10,8 +10,12 @@
 //! - a publish sent after another was acknowledged has the higher version.
 //!
 //! With unique documents and dense versions, these imply that acknowledged publishes are linearizable.
+//!
+//! A node with a full history drops its oldest releases. The check cannot tell those from lost ones, so it is undecided.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use meridian_client::proto::bounds::MAX_RELEASES;
 
 use super::{Finding, environment_name, short};
 use crate::document::Digest;
@@ -63,6 +67,7 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
         undecided.push("no node was asked what it holds".to_owned());
     }
     let mut violations = Vec::new();
+    let mut overflowed = Vec::new();
     for (&number, publishes) in &publishes {
         let mut reported = Vec::new();
         for &node in &nodes {
@@ -72,7 +77,17 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
                     .push(format!("{node} was not asked what it holds of {}", environment_name(number))),
             }
         }
+        if reported.iter().any(|(_, releases)| first_kept(releases) > 1) {
+            overflowed.push(environment_name(number));
+        }
         violations.extend(environment(publishes, &reported).into_iter().map(|violation| (number, violation)));
+    }
+    if let Some(first) = overflowed.first() {
+        undecided.push(format!(
+            "the run took longer than planned, so {} of its environments, such as {first}, got more than the \
+             {MAX_RELEASES} releases that a node keeps: repeat it on a quieter machine",
+            overflowed.len()
+        ));
     }
     let judged = recording.publishes.len();
     let mut findings =
@@ -113,7 +128,7 @@ pub(crate) fn promises(violations: &[(u32, Violation)]) -> [Check; 4] {
     ]
 }
 
-/// Checks one environment. `publishes` must be complete and finished, and `nodes` must have full histories.
+/// Checks one environment. `publishes` must be complete and finished, and `nodes` must have all that they keep.
 pub fn environment(publishes: &[&Publish], nodes: &[(String, Releases)]) -> Vec<Violation> {
     let mut violations = acknowledgements(publishes);
     for (node, releases) in nodes {
@@ -159,11 +174,19 @@ fn acknowledgements(publishes: &[&Publish]) -> Vec<Violation> {
     violations
 }
 
+/// The oldest version that a node must still hold.
+fn first_kept(releases: &Releases) -> u64 {
+    match releases.first_key_value() {
+        Some((&oldest, _)) if releases.len() >= MAX_RELEASES => oldest,
+        _ => 1,
+    }
+}
+
 /// Versions are dense, documents unique.
 fn shape(node: &str, releases: &Releases) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut first_seen: HashMap<Digest, u64> = HashMap::new();
-    for (expected, (&version, &digest)) in (1..).zip(releases) {
+    for (expected, (&version, &digest)) in (first_kept(releases)..).zip(releases) {
         if version != expected && violations.is_empty() {
             violations.push(Violation::Gap { node: node.to_owned(), version: expected });
         }
@@ -183,6 +206,7 @@ fn presence(node: &str, releases: &Releases, publishes: &[&Publish]) -> Vec<Viol
         sent.insert(publish.digest, &publish.outcome);
         let PublishOutcome::Acknowledged { version, .. } = publish.outcome else { continue };
         match releases.get(&version) {
+            None if version < first_kept(releases) => {}
             None => violations.push(Violation::Lost { node: node(), version, digest: publish.digest }),
             Some(&other) if other != publish.digest => {
                 violations.push(Violation::Reused {

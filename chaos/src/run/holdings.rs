@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use meridian_client::proto::admin::ListReleasesRequest;
+use meridian_client::proto::bounds::MAX_RELEASES;
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
@@ -15,9 +16,6 @@ use crate::recording::{Held, HeldRelease};
 
 /// Bounds the wait for all nodes to converge after the load.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The whole history that a node keeps of an environment, in one page.
-const MAX_RELEASES: u32 = 1_000;
 
 /// Returns each node's releases, once all nodes agree or the timeout has passed.
 pub(super) async fn of(cluster: &Cluster, environments: u32) -> anyhow::Result<Vec<Held>> {
@@ -48,7 +46,7 @@ async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases>
     let message = ListReleasesRequest {
         project: PROJECT.to_owned(),
         environment: environment.clone(),
-        limit: MAX_RELEASES,
+        limit: u32::try_from(MAX_RELEASES)?,
         before_version: 0,
     };
     let page = match client.releases(message).await {

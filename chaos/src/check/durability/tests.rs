@@ -172,3 +172,26 @@ fn recording_is_compared_with_each_node() {
         assert_eq!((finding.check.violations, finding.undecided.len()), (lost, undecided), "{finding:?}");
     }
 }
+
+#[test]
+fn releases_dropped_from_a_full_history_leave_the_promise_undecided() {
+    use super::super::cases::Case;
+    use crate::check::Status::{Broken, Kept, Undecided};
+    use crate::recording::HeldRelease;
+
+    let digest = |version: u64| Digest::try_from(version.to_be_bytes().repeat(4)).unwrap();
+    let status = |published: u64, kept: Vec<u64>| {
+        let publishes = (1..=published).map(|version| acked(digest(version), 2 * version, version)).collect();
+        let releases = kept.into_iter().map(|version| HeldRelease { version, digest: digest(version) });
+        let held = vec![Held { node: n1(), environment: 0, releases: releases.collect() }];
+        let recording = Recording { held, ..Case { publishes, ..Case::default() }.recording() };
+        let [nothing_lost, dense, ..] = super::check(&recording);
+        [nothing_lost.status(), dense.status()]
+    };
+    assert_eq!(status(1_000, (1..=1_000).collect()), [Kept, Kept]);
+    assert_eq!(status(1_200, (201..=1_200).collect()), [Undecided, Kept]);
+    // The node lacks one release more than it may drop: the oldest, the newest, or one between them.
+    assert_eq!(status(1_200, (202..=1_200).collect()), [Broken, Broken]);
+    assert_eq!(status(1_200, (200..=1_199).collect()), [Broken, Kept]);
+    assert_eq!(status(1_200, (200..700).chain(701..=1_200).collect()), [Broken, Broken]);
+}

@@ -192,6 +192,18 @@ fn follow_restores_deleted_or_edited_file_and_reloads() {
 }
 
 #[test]
+fn follow_reports_and_repeats_a_failed_reload_of_the_restored_file() {
+    let (at, mut follow) = following("unloaded", &["--reload", r#"test ! -e "$(dirname {})/down""#]);
+    at.write("down", "");
+    at.write(FILE, "by hand");
+    signal(follow.pid(), Signal::HUP);
+    assert_eq!(follow.json_line()["result"], "rejected");
+    fs::remove_file(at.path("down")).unwrap();
+    assert_eq!(follow.json_line(), json!({"version": 1, "result": "applied"}));
+    assert!(follow.stop(SOON).success());
+}
+
+#[test]
 fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
     let options = ["--keep-edits", "--reload", r#"cp {} "$(dirname {})/loaded""#];
     let (at, mut follow) = following("edited", &options);

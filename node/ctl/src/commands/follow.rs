@@ -152,6 +152,9 @@ impl Follower<'_> {
         }
         // The repair comes first, because a damaged file would be taken for the old version.
         self.installer.repair().await?;
+        if self.installer.awaits_reload() {
+            self.attempts.reopen(Instant::now());
+        }
         let mut has_skipped = false;
         while let Some(config) = self.pending() {
             let version = config.release.version;
@@ -167,7 +170,8 @@ impl Follower<'_> {
                 continue;
             }
             let outcome = self.installer.carry_out(plan, &config).await?;
-            let is_news = self.attempts.record(&config.release, &outcome, Instant::now());
+            let awaits_reload = self.installer.awaits_reload();
+            let is_news = self.attempts.record(&config.release, &outcome, awaits_reload, Instant::now());
             return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
         }
         Ok(Pass::Idle)

@@ -1,4 +1,5 @@
 //! Decides when a version is tried again. A rejection is final only if the old file has worked in its place.
+//! No outcome is final while the file awaits a reload, because the program may have loaded an edit.
 
 use std::time::Duration;
 
@@ -42,13 +43,25 @@ impl Attempts {
         self.retry_at = self.is_rejected.then_some(now);
     }
 
-    /// Returns whether the outcome is worth a line: the first one and the last one of a version are.
-    pub(super) fn record(&mut self, release: &Release, outcome: &InstallOutcome, now: Instant) -> bool {
-        let is_first = self.is_new(release);
+    /// Makes the version due, whatever its outcome was, unless a retry is planned.
+    pub(super) fn reopen(&mut self, now: Instant) {
+        self.retry_at.get_or_insert(now);
+    }
+
+    /// Returns whether the outcome is worth a report: the first one and the last one of a version are, and so is the
+    /// first one after a success.
+    pub(super) fn record(
+        &mut self,
+        release: &Release,
+        outcome: &InstallOutcome,
+        awaits_reload: bool,
+        now: Instant,
+    ) -> bool {
+        let is_first = self.is_new(release) || !self.is_rejected;
         let is_rejected = outcome.rejection().is_some();
         let suspects_host = is_rejected && !matches!(outcome, InstallOutcome::Rejected(_));
         // A host that comes back between the new file and the old one makes the version look bad.
-        let retries = suspects_host || is_rejected && self.suspects_host;
+        let retries = suspects_host || awaits_reload || is_rejected && self.suspects_host;
         let pause = if is_first { MIN_PAUSE } else { (self.pause * 2).min(MAX_PAUSE) };
         *self = Self {
             version: release.version,
@@ -83,7 +96,7 @@ mod tests {
                 false if works() => InstallOutcome::Rejected(String::new()),
                 false => InstallOutcome::RejectedLikeOld(String::new()),
             };
-            attempts.record(&first, &outcome, now);
+            attempts.record(&first, &outcome, false, now);
             assert!(!attempts.is_due(&first, now) && attempts.is_due(&second, now));
             now += MAX_PAUSE;
             if !attempts.is_due(&first, now) {

@@ -144,6 +144,13 @@ impl<'a> Installer<'a> {
                 outcome
             }
         };
+        let outcome = match outcome {
+            // The old file has the same document, so a command that fails with only one of them fails by chance.
+            InstallOutcome::Rejected(reason) if self.has_installed(&config.document)? => {
+                InstallOutcome::RejectedLikeOld(reason + OLD_TOO)
+            }
+            outcome => outcome,
+        };
         self.has_rejected = outcome.rejection().is_some();
         self.left = self.file.read()?;
         // The reload itself may write to the file, so a repair would never end.
@@ -176,6 +183,15 @@ impl<'a> Installer<'a> {
         self.output.warn(&format!("{} was {what}", self.args.file.display()));
         self.left = Some(old);
         Ok(())
+    }
+
+    /// Whether no reload has succeeded since the file was replaced or restored.
+    pub(super) fn awaits_reload(&self) -> bool {
+        self.file.awaits_reload()
+    }
+
+    fn has_installed(&self, document: &[u8]) -> io::Result<bool> {
+        Ok(self.file.installed()?.is_some_and(|last| last.is_made_of(document)))
     }
 
     /// Whether the old file has to come back after a failed check.

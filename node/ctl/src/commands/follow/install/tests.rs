@@ -11,11 +11,15 @@ use std::time::Duration;
 use fastrand::Rng;
 use meridian_client::proto::config::Release;
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use super::*;
+use crate::commands::follow::attempts::Attempts;
 use crate::view::OutputFormat;
 
 const STEPS: usize = 24;
+/// Outlasts each pause between two attempts.
+const TIME_BETWEEN_LOOKS: Duration = Duration::from_secs(60);
 const CHECK: &str = "! grep -q bad-check {}";
 /// It fails while `down` exists. While `hang` exists, the program loads the file, and the command does not end.
 const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered; ! grep -q bad {} && ! test -e down && cp {} loaded
@@ -24,34 +28,81 @@ const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered; ! grep -q bad {} 
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Edit,
+    /// An operator reloads the program with an edit that the command does not keep.
+    LoadedEdit,
     Delete,
     Publish,
     PublishEdit,
     RollBack,
     SwitchService,
     Restart,
-    Attempt,
-    KilledAttempt,
+    Hangup,
+    Look,
+    KilledLook,
 }
 
-const CHOICES: [Step; 12] = [
+const CHOICES: [Step; 14] = [
     Step::Edit,
     Step::Edit,
+    Step::LoadedEdit,
     Step::Delete,
     Step::Publish,
     Step::PublishEdit,
     Step::RollBack,
     Step::SwitchService,
     Step::Restart,
-    Step::Attempt,
-    Step::Attempt,
-    Step::Attempt,
-    Step::KilledAttempt,
+    Step::Hangup,
+    Step::Look,
+    Step::Look,
+    Step::Look,
+    Step::KilledLook,
 ];
+
+/// One run of the command, without its connection.
+struct Process<'a> {
+    installer: Installer<'a>,
+    attempts: Attempts,
+    now: Instant,
+    outcome: Option<InstallOutcome>,
+    /// The last report says that the program has the version.
+    is_counted: bool,
+}
+
+impl<'a> Process<'a> {
+    fn start(args: &'a Follow) -> Self {
+        let output = Output::new(OutputFormat::Text);
+        let installer = Installer::new(args, FollowedFile::open(&args.file, None, output).unwrap(), output);
+        Self {
+            installer,
+            attempts: Attempts::default(),
+            now: Instant::now(),
+            outcome: None,
+            is_counted: false,
+        }
+    }
+
+    /// The steps of `Follower::pass`.
+    async fn pass(&mut self, config: &Config) {
+        self.now += TIME_BETWEEN_LOOKS;
+        self.installer.repair().await.unwrap();
+        if self.installer.awaits_reload() {
+            self.attempts.reopen(self.now);
+        }
+        if !self.attempts.is_due(&config.release, self.now) {
+            return;
+        }
+        let plan = self.installer.plan(config).await.unwrap();
+        let outcome = self.installer.carry_out(plan, config).await.unwrap();
+        if self.attempts.record(&config.release, &outcome, self.installer.awaits_reload(), self.now) {
+            self.is_counted = outcome.rejection().is_none();
+        }
+        self.outcome = Some(outcome);
+    }
+}
 
 struct Life<'a> {
     args: &'a Follow,
-    installer: Installer<'a>,
+    process: Process<'a>,
     /// The documents by version, from 1.
     published: Vec<String>,
     edits: Vec<String>,
@@ -60,9 +111,9 @@ struct Life<'a> {
 }
 
 impl<'a> Life<'a> {
-    fn start(args: &'a Follow) -> Installer<'a> {
-        let output = Output::new(OutputFormat::Text);
-        Installer::new(args, FollowedFile::open(&args.file, None, output).unwrap(), output)
+    fn begin(args: &'a Follow, story: String) -> Self {
+        let published = vec!["good 0\n".to_owned()];
+        Self { args, process: Process::start(args), published, edits: Vec::new(), story }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -86,8 +137,11 @@ impl<'a> Life<'a> {
         let content = format!("{quality} {}\n", self.edits.len() + self.published.len());
         self.story += &format!(", {step:?} ({quality})");
         match step {
-            Step::Edit => {
+            Step::Edit | Step::LoadedEdit => {
                 fs::write(&self.args.file, &content).unwrap();
+                if matches!(step, Step::LoadedEdit) && !self.args.keep_edits {
+                    fs::write(self.path("loaded"), &content).unwrap();
+                }
                 self.edits.push(content);
             }
             Step::Delete => drop(fs::remove_file(&self.args.file)),
@@ -97,38 +151,37 @@ impl<'a> Life<'a> {
             Step::SwitchService => {
                 fs::remove_file(self.path("down")).or_else(|_| fs::write(self.path("down"), "")).unwrap();
             }
-            Step::Restart => self.installer = Self::start(self.args),
-            Step::Attempt => self.attempt().await,
-            Step::KilledAttempt => {
+            Step::Restart => self.process = Process::start(self.args),
+            Step::Hangup => self.process.attempts.hurry(self.process.now),
+            Step::Look => self.look().await,
+            Step::KilledLook => {
                 fs::write(self.path("hang"), "").unwrap();
-                self.attempt().await;
+                self.look().await;
                 fs::remove_file(self.path("hang")).unwrap();
             }
         }
     }
 
-    async fn attempt(&mut self) {
+    async fn look(&mut self) {
         let draft = self.read("app").filter(|found| !self.published.contains(found));
         let config = self.served();
         let hung = self.path("hung");
-        let outcome = tokio::select! {
-            outcome = pass(&mut self.installer, &config) => Some(outcome),
-            () = appearance(&hung) => None,
-        };
-        match outcome {
-            Some(outcome) => self.judge(&outcome),
-            None => self.installer = Self::start(self.args),
+        tokio::select! {
+            () = self.process.pass(&config) => self.judge(),
+            () = appearance(&hung) => self.process = Process::start(self.args),
         }
         self.judge_edits(draft);
     }
 
-    fn judge(&self, outcome: &InstallOutcome) {
-        let Self { story, published, .. } = self;
+    fn judge(&self) {
+        let Self { story, published, process, .. } = self;
+        let outcome = process.outcome.as_ref().unwrap();
         let served = published.last().unwrap();
-        if outcome.rejection().is_none() {
-            assert_eq!(self.read("loaded").as_ref(), Some(served), "a false success: {story}");
-        }
+        let loaded = self.read("loaded").unwrap();
+        assert!(!process.is_counted || loaded == *served, "a false success: {story}");
         if !self.path("down").exists() {
+            assert!(published.contains(&loaded), "the program keeps {loaded}: {story}");
+            assert_eq!(process.is_counted, !served.contains("bad"), "a wrong report: {story}");
             let blames_version = matches!(outcome, InstallOutcome::Rejected(_));
             assert_eq!(outcome.rejection().is_some(), served.contains("bad"), "a wrong verdict: {story}");
             assert_eq!(blames_version, served.contains("bad"), "a healthy host is blamed: {story}");
@@ -138,7 +191,7 @@ impl<'a> Life<'a> {
         assert!(self.args.keep_edits || is_version, "the file keeps {found}: {story}");
     }
 
-    /// A `draft` is an edit that the file had before the attempt, and that is not published.
+    /// A `draft` is an edit that the file had before the look, and that is not published.
     fn judge_edits(&self, draft: Option<String>) {
         let Self { story, published, edits, .. } = self;
         let saved = self.read("app.edited");
@@ -153,10 +206,17 @@ impl<'a> Life<'a> {
     }
 }
 
-async fn pass(installer: &mut Installer<'_>, config: &Config) -> InstallOutcome {
-    installer.repair().await.unwrap();
-    let plan = installer.plan(config).await.unwrap();
-    installer.carry_out(plan, config).await.unwrap()
+fn arguments(directory: &TempDir) -> Follow {
+    Follow {
+        environment: "shop/live".parse().unwrap(),
+        file: directory.path().join("app"),
+        check: Some(CHECK.to_owned()),
+        reload: Some(RELOAD.to_owned()),
+        check_timeout: Duration::from_secs(120),
+        reload_timeout: Duration::from_secs(120),
+        mode: None,
+        keep_edits: false,
+    }
 }
 
 async fn appearance(file: &Path) {
@@ -171,27 +231,30 @@ async fn follow_saves_each_edit_and_takes_none_for_a_version() {
     let first = number("CI_SEED", 0);
     for seed in first..first + number("MERIDIAN_TEST_SEQUENCES", 60) {
         let directory = TempDir::new().unwrap();
-        let args = Follow {
-            environment: "shop/live".parse().unwrap(),
-            file: directory.path().join("app"),
-            check: Some(CHECK.to_owned()),
-            reload: Some(RELOAD.to_owned()),
-            check_timeout: Duration::from_secs(120),
-            reload_timeout: Duration::from_secs(120),
-            mode: None,
-            keep_edits: seed % 2 == 0,
-        };
-        let mut life = Life {
-            args: &args,
-            installer: Life::start(&args),
-            published: vec!["good 0\n".to_owned()],
-            edits: Vec::new(),
-            story: format!("seed {seed}, keep_edits {}", args.keep_edits),
-        };
-        life.attempt().await;
+        let args = Follow { keep_edits: seed % 2 == 0, ..arguments(&directory) };
+        let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
+        life.look().await;
         let mut random = Rng::with_seed(seed);
         for _ in 0..STEPS {
             life.take(random.choice(CHOICES).unwrap(), &mut random).await;
         }
     }
+}
+
+#[tokio::test]
+async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
+    let directory = TempDir::new().unwrap();
+    let stumble = directory.path().join("stumble");
+    let reload = r#"! rm "$(dirname {})/stumble""#;
+    let args = Follow { reload: Some(reload.to_owned()), ..arguments(&directory) };
+    let mut life = Life::begin(&args, String::new());
+    life.process.pass(&life.served()).await;
+
+    fs::write(&args.file, "by hand").unwrap();
+    fs::write(stumble, "").unwrap();
+    life.process = Process::start(&args);
+    life.process.pass(&life.served()).await;
+    assert!(matches!(life.process.outcome, Some(InstallOutcome::RejectedLikeOld(_))));
+    life.process.pass(&life.served()).await;
+    assert!(life.process.is_counted);
 }

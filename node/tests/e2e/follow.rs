@@ -204,6 +204,20 @@ fn follow_reports_and_repeats_a_failed_reload_of_the_restored_file() {
 }
 
 #[test]
+fn follow_reports_a_version_only_after_a_reload_without_an_edit() {
+    let (at, mut follow) = following("disturbed", &["--reload", HELD]);
+    at.write("hold", "");
+    publish_now(&at, "[2]");
+    until("the reload runs", || read(&at, "seen") == "[2]");
+    at.write(FILE, "by hand");
+    fs::remove_file(at.path("hold")).unwrap();
+    assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
+    let copy = read(&at, &format!("{FILE}.edited-during-reload"));
+    assert_eq!([read(&at, FILE), read(&at, "seen"), copy], ["[2]", "[2][2]", "by hand"]);
+    follow.kill();
+}
+
+#[test]
 fn follow_keeps_an_edit_until_the_next_version_wherever_it_restarts() {
     let options = ["--keep-edits", "--reload", r#"cp {} "$(dirname {})/loaded""#];
     let (at, mut follow) = following("edited", &options);

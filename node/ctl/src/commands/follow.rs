@@ -3,6 +3,7 @@
 mod attempts;
 mod attributes;
 mod file;
+mod follower;
 mod hook;
 mod install;
 mod newest;
@@ -12,8 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use meridian_client::{Client, Config};
-use serde::Serialize;
+use meridian_client::Client;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
@@ -22,9 +22,9 @@ use crate::flags::up_to_an_hour;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::line;
-use attempts::Attempts;
 use file::FollowedFile;
-use install::{InstallOutcome, Installer};
+use follower::{Follower, Pass};
+use install::InstallOutcome;
 use newest::Newest;
 
 /// How often the command looks at the file, and repeats a write that failed.
@@ -57,14 +57,7 @@ pub struct Follow {
     pub keep_edits: bool,
 }
 
-#[derive(Serialize)]
-struct Report {
-    version: u64,
-    #[serde(flatten)]
-    outcome: InstallOutcome,
-}
-
-/// Runs until a signal, or until a node refuses for good. Without a node the file stays as it is.
+/// Runs until a signal, or until a node refuses for good. Without a node the file stays at its version.
 pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result<(), Exit> {
     let name = args.file.display();
     let cannot_write = |error| {
@@ -74,34 +67,34 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     let no_signals = |error| CommandError::local(format!("cannot handle signals: {error}"));
     let mut stop = Stop::new().map_err(no_signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
-    let file = FollowedFile::open(&args.file, args.mode, output).map_err(cannot_write)?;
+    let file = FollowedFile::open(&args.file, &args.environment, args.mode, output).map_err(cannot_write)?;
     if args.check.as_ref().is_some_and(|check| !check.contains("{}")) {
         output.note("warning: the check does not see the new version, because it has no {}");
     }
-    let newest = Newest::start(client, &args.environment, &file.path, output);
-    let mut follower =
-        Follower { installer: Installer::new(&args, file, output), newest, attempts: Attempts::default() };
+    let mut newest = Newest::start(client, &args.environment, &file.path, output);
+    let mut follower = Follower::new(&args, file, output);
     loop {
         tokio::select! {
             biased;
             () = stop.requested() => return Ok(()),
-            () = follower.newest.changed() => {}
+            () = newest.changed() => {}
             _ = hangup.recv() => {
                 output.note(&format!("SIGHUP: looking at {name}"));
                 follower.attempts.hurry(Instant::now());
             }
             () = tokio::time::sleep(LOOK_INTERVAL) => {}
         }
-        let pass = follower.pass(&mut stop).await;
-        let reporter = &follower.newest.reporter;
-        let report = match pass {
+        if let Some(refusal) = newest.refusal() {
+            return Err(refusal.into());
+        }
+        let reporter = &newest.reporter;
+        let report = match follower.pass(|| newest.config(), stop.requested()).await {
             Ok(Pass::Judged(report)) => report,
             Ok(Pass::Idle) => continue,
             Ok(Pass::Stopped) => return Ok(()),
-            Ok(Pass::Refused(error)) => return Err(error.into()),
             Err(error) => {
                 // A full disk says nothing about the version, so it holds a rollout.
-                if follower.pending().is_some() {
+                if newest.config().is_some_and(|config| follower.is_due(&config)) {
                     reporter.obstructed(&format!("cannot write its file: {error}"));
                 }
                 output.error(&cannot_write(error));
@@ -110,7 +103,9 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         };
         let version = report.version;
         match &report.outcome {
-            InstallOutcome::Applied | InstallOutcome::Unchanged => reporter.recovered(version),
+            InstallOutcome::Applied | InstallOutcome::Unchanged | InstallOutcome::Edited => {
+                reporter.recovered(version)
+            }
             InstallOutcome::Rejected(reason) | InstallOutcome::RejectedFirst(reason) => {
                 reporter.rejected(version, reason)
             }
@@ -119,6 +114,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         output.show(&line(report, |report, _| match &report.outcome {
             InstallOutcome::Applied => format!("{name} has version {version}"),
             InstallOutcome::Unchanged => format!("{name} has version {version} already"),
+            InstallOutcome::Edited => format!("{name} keeps a change to version {version}"),
             InstallOutcome::Rejected(reason)
             | InstallOutcome::RejectedLikeOld(reason)
             | InstallOutcome::RejectedFirst(reason) => {
@@ -128,58 +124,6 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         if follower.attempts.will_retry() {
             output.note(&format!("version {version} is tried again, because this host may be the cause"));
         }
-    }
-}
-
-struct Follower<'a> {
-    installer: Installer<'a>,
-    newest: Newest,
-    attempts: Attempts,
-}
-
-enum Pass {
-    Idle,
-    Judged(Report),
-    Stopped,
-    Refused(meridian_client::Error),
-}
-
-impl Follower<'_> {
-    /// Compares the file with the newest version, and acts on the difference. A signal ends a check, but not a reload.
-    async fn pass(&mut self, stop: &mut Stop) -> io::Result<Pass> {
-        if let Err(error) = self.newest.get() {
-            return Ok(Pass::Refused(error));
-        }
-        // The repair comes first, because a damaged file would be taken for the old version.
-        self.installer.repair().await?;
-        if self.installer.awaits_reload() {
-            self.attempts.reopen(Instant::now());
-        }
-        let mut has_skipped = false;
-        while let Some(config) = self.pending() {
-            let version = config.release.version;
-            let plan = tokio::select! {
-                biased;
-                () = stop.requested() => return Ok(Pass::Stopped),
-                plan = self.installer.plan(&config) => plan?,
-            };
-            // The version may have been taken back during its check. Only one is skipped, because versions that
-            // come faster than the check must not keep all of them out.
-            let is_outdated = self.pending().is_some_and(|newest| newest.release.version > version);
-            if is_outdated && !std::mem::replace(&mut has_skipped, true) {
-                continue;
-            }
-            let outcome = self.installer.carry_out(plan, &config).await?;
-            let awaits_reload = self.installer.awaits_reload();
-            let is_news = self.attempts.record(&config.release, &outcome, awaits_reload, Instant::now());
-            return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
-        }
-        Ok(Pass::Idle)
-    }
-
-    /// The newest version, if an attempt at it is due.
-    fn pending(&self) -> Option<Config> {
-        self.newest.get().ok()?.filter(|config| self.attempts.is_due(&config.release, Instant::now()))
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Attempts {
     is_rejected: bool,
     /// The last attempt has failed, and the host may be the cause.
     suspects_host: bool,
+    /// The last attempt does not tell whether the version is good.
+    is_in_doubt: bool,
     pause: Duration,
     retry_at: Option<Instant>,
 }
@@ -48,8 +50,18 @@ impl Attempts {
         self.retry_at.get_or_insert(now);
     }
 
-    /// Returns whether the outcome is worth a report: the first one and the last one of a version are, and so is the
-    /// first one after a success.
+    /// Takes a success back, and makes its version due. Returns that version, unless it is rejected already.
+    pub(super) fn withdraw(&mut self, now: Instant) -> Option<u64> {
+        if self.version == 0 || self.is_rejected {
+            return None;
+        }
+        self.is_rejected = true;
+        self.retry_at = Some(now);
+        Some(self.version)
+    }
+
+    /// Returns whether the outcome is worth a report, as the first, the deciding and the last one of a series are.
+    /// A series begins with a new version, or after a success.
     pub(super) fn record(
         &mut self,
         release: &Release,
@@ -57,21 +69,24 @@ impl Attempts {
         awaits_reload: bool,
         now: Instant,
     ) -> bool {
-        let is_first = self.is_new(release) || !self.is_rejected;
+        let begins_series = self.is_new(release) || !self.is_rejected;
         let is_rejected = outcome.rejection().is_some();
         let suspects_host = is_rejected && !matches!(outcome, InstallOutcome::Rejected(_));
         // A host that comes back between the new file and the old one makes the version look bad.
-        let retries = suspects_host || awaits_reload || is_rejected && self.suspects_host;
-        let pause = if is_first { MIN_PAUSE } else { (self.pause * 2).min(MAX_PAUSE) };
+        let is_in_doubt = suspects_host || is_rejected && self.suspects_host;
+        let ends_doubt = self.is_in_doubt && !is_in_doubt;
+        let retries = is_in_doubt || awaits_reload;
+        let pause = if begins_series { MIN_PAUSE } else { (self.pause * 2).min(MAX_PAUSE) };
         *self = Self {
             version: release.version,
             digest: release.digest.clone(),
             is_rejected,
             suspects_host,
+            is_in_doubt,
             pause,
             retry_at: retries.then(|| now + pause),
         };
-        is_first || !retries
+        begins_series || ends_doubt || !retries
     }
 }
 

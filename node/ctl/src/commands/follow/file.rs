@@ -2,9 +2,10 @@
 //!
 //! A marker beside the file says that the program may not have loaded it. While the marker exists, `FILE.previous`
 //! is the content to go back to, or is absent if there is none. A record holds the last version that the program has
-//! loaded. All three outlive a crash.
+//! loaded. A second marker says that the file has differed from the record since, so the program may have loaded an
+//! edit even if the file no longer has it. All of them outlive a crash.
 //!
-//! The marker holds the digest of the written content. Any content that neither it nor the record names is an edit,
+//! The first marker holds the digest of the written content. Any content that neither it nor the record names is an edit,
 //! and is saved before it is overwritten.
 
 use std::ffi::OsString;
@@ -18,16 +19,22 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
+use crate::names::EnvironmentName;
 use crate::output::Output;
 
 /// As in Linux.
 const MAX_LINKS: usize = 40;
+
+/// The reload itself may have written such an edit, so it must not overwrite the copy of an earlier one.
+const DURING_RELOAD: &str = ".edited-during-reload";
 
 pub(super) struct FollowedFile {
     /// As the operator named it.
     given: PathBuf,
     /// Absolute, so that a command never takes it for an option.
     pub(super) path: PathBuf,
+    /// The record of another environment does not count, because its content is wrong here.
+    environment: String,
     mode: Option<u32>,
     /// From the last time that the file was there.
     attributes: Option<Attributes>,
@@ -54,9 +61,10 @@ impl Installed {
         self.digest == digest_of(document)
     }
 
-    fn parse(record: &[u8]) -> Option<Self> {
+    fn parse(record: &[u8], environment: &str) -> Option<Self> {
         let mut parts = record.splitn(2, |byte| *byte == b'\n');
-        let (version, digest) = str::from_utf8(parts.next()?).ok()?.split_once(' ')?;
+        let head = str::from_utf8(parts.next()?).ok()?;
+        let (version, digest) = head.strip_prefix(environment)?.strip_prefix(' ')?.split_once(' ')?;
         Some(Self {
             version: version.parse().ok()?,
             digest: digest.to_owned(),
@@ -67,10 +75,22 @@ impl Installed {
 
 impl FollowedFile {
     /// Fails if no version could be written.
-    pub(super) fn open(path: &Path, mode: Option<u32>, output: Output) -> io::Result<Self> {
+    pub(super) fn open(
+        path: &Path,
+        environment: &EnvironmentName,
+        mode: Option<u32>,
+        output: Output,
+    ) -> io::Result<Self> {
         let given = std::path::absolute(path)?;
-        let mut file =
-            Self { path: given.clone(), given, mode, attributes: None, last_warning: String::new(), output };
+        let mut file = Self {
+            path: given.clone(),
+            given,
+            environment: environment.to_string(),
+            mode,
+            attributes: None,
+            last_warning: String::new(),
+            output,
+        };
         if let (Some(_), Some(mode)) = (file.read()?, mode) {
             fs::set_permissions(&file.path, Permissions::from_mode(mode))?;
         }
@@ -114,12 +134,15 @@ impl FollowedFile {
     /// Returns the new content.
     pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Vec<u8>> {
         let content = fs::read(&staged)?;
-        self.save_edit(".edited", &content)?;
+        // Without a record, the old file only passes for an edit. It must not overwrite the copy of a real one.
+        let spares_copy = self.beside("", ".edited").exists() && self.read()?.as_deref() == old;
+        self.save_edit(if spares_copy { ".found" } else { ".edited" }, &content)?;
         match old {
             Some(old) => self.stage(old)?.persist(self.previous())?,
             None => drop(absent_as_none(fs::remove_file(self.previous()))?),
         }
         self.stage(digest_of(&content).as_bytes())?.persist(self.marker())?;
+        absent_as_none(fs::remove_file(self.change_marker()))?;
         self.sync_directory();
         self.move_in(&staged)?;
         Ok(content)
@@ -128,9 +151,15 @@ impl FollowedFile {
     /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
     pub(super) fn restore(&mut self) -> io::Result<()> {
         let Some(old) = self.fallback()? else { return Ok(()) };
-        // The reload itself may have written it, so it must not overwrite the edit that `replace` has saved.
-        self.save_edit(".edited-during-reload", &old)?;
+        self.save_edit(DURING_RELOAD, &old)?;
         self.move_in(&self.previous())
+    }
+
+    /// Undoes a change during a reload.
+    pub(super) fn write_again(&mut self, content: &[u8]) -> io::Result<()> {
+        let staged = self.stage(content)?;
+        self.save_edit(DURING_RELOAD, content)?;
+        self.move_in(&staged)
     }
 
     /// The file's content, unless this command has written it. Without a record, an older version passes for an edit.
@@ -167,9 +196,22 @@ impl FollowedFile {
         absent_as_none(fs::remove_file(self.marker())).map(drop)
     }
 
-    /// The record is the version and the digest on one line, and then the content.
+    /// Makes [`Self::was_changed`] true until the next [`Self::replace`].
+    pub(super) fn remember_change(&mut self) -> io::Result<()> {
+        if !self.was_changed() {
+            self.stage(b"")?.persist(self.change_marker())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn was_changed(&self) -> bool {
+        self.change_marker().exists()
+    }
+
+    /// The record is the environment, the version and the digest on one line, and then the content.
     pub(super) fn record_installed(&mut self, config: &Config, content: &[u8]) -> io::Result<()> {
-        let head = format!("{} {}\n", config.release.version, digest_of(&config.document));
+        let head =
+            format!("{} {} {}\n", self.environment, config.release.version, digest_of(&config.document));
         let record = [head.as_bytes(), content].concat();
         let staged = self.stage(&record)?;
         // An operator who restricts the file later overlooks this hidden copy.
@@ -181,7 +223,7 @@ impl FollowedFile {
 
     pub(super) fn installed(&self) -> io::Result<Option<Installed>> {
         match fs::read(self.record()) {
-            Ok(record) => Ok(Installed::parse(&record)),
+            Ok(record) => Ok(Installed::parse(&record, &self.environment)),
             // A run as root leaves a record that the service's user can replace, but not read.
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
                 Ok(None)
@@ -225,6 +267,10 @@ impl FollowedFile {
 
     fn marker(&self) -> PathBuf {
         self.beside(".", ".reload")
+    }
+
+    fn change_marker(&self) -> PathBuf {
+        self.beside(".", ".changed")
     }
 
     fn record(&self) -> PathBuf {
@@ -293,7 +339,7 @@ mod tests {
     use crate::view::OutputFormat;
 
     fn open(path: &Path, mode: Option<u32>) -> io::Result<FollowedFile> {
-        FollowedFile::open(path, mode, Output::new(OutputFormat::Text))
+        FollowedFile::open(path, &"shop/live".parse().unwrap(), mode, Output::new(OutputFormat::Text))
     }
 
     fn write(file: &mut FollowedFile, content: &[u8]) {
@@ -324,6 +370,17 @@ mod tests {
         write(&mut open(&at("new"), Some(0o440)).unwrap(), b"3");
         assert_eq!(seen("new"), ("3".into(), 0o440));
         assert!(["", "missing/app.json"].iter().all(|name| open(&at(name), None).is_err()));
+    }
+
+    #[test]
+    fn follow_file_without_record_spares_the_copy_of_an_edit() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name| directory.path().join(name);
+        fs::write(at("app"), "1").unwrap();
+        fs::write(at("app.edited"), "by hand").unwrap();
+        write(&mut open(&at("app"), None).unwrap(), b"2");
+        let copies = ["app.edited", "app.found"].map(|name| fs::read_to_string(at(name)).unwrap());
+        assert_eq!(copies, ["by hand", "1"]);
     }
 
     #[test]

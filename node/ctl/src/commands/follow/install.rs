@@ -3,9 +3,6 @@
 //! The file does not show what the program has loaded, because an operator may edit it at any time. So the old file,
 //! which judges the host and to which a failure goes back, is the last installed version.
 
-#[cfg(test)]
-mod tests;
-
 use std::io;
 use std::path::Path;
 
@@ -24,6 +21,9 @@ const BEFORE_TOO: &str = "; the version before failed too";
 pub(super) enum InstallOutcome {
     Applied,
     Unchanged,
+    /// The program has loaded the version, and `--keep-edits` keeps a later edit in the file.
+    #[serde(rename = "unchanged")]
+    Edited,
     Rejected(String),
     /// The same command fails with the old file, so the version is not the cause.
     #[serde(rename = "rejected")]
@@ -36,7 +36,7 @@ pub(super) enum InstallOutcome {
 impl InstallOutcome {
     pub(super) fn rejection(&self) -> Option<&str> {
         match self {
-            Self::Applied | Self::Unchanged => None,
+            Self::Applied | Self::Unchanged | Self::Edited => None,
             Self::Rejected(reason) | Self::RejectedLikeOld(reason) | Self::RejectedFirst(reason) => {
                 Some(reason)
             }
@@ -49,7 +49,7 @@ pub(super) enum Plan {
     /// The file has it, and the program has the file.
     Nothing,
     /// The file has got it before this start, and was edited since.
-    KeepEdit,
+    KeepEdit(Vec<u8>),
     Replace {
         staged: tempfile::TempPath,
         old: Option<Vec<u8>>,
@@ -60,18 +60,40 @@ pub(super) enum Plan {
     },
 }
 
+/// What the file should have until the next attempt. A repair acts on any difference.
+enum Expected {
+    /// The command has not yet written the file, or accepted what it found.
+    Unknown,
+    Content(Vec<u8>),
+    /// The reload moves the file away.
+    Missing,
+}
+
 pub(super) struct Installer<'a> {
     args: &'a Follow,
     file: FollowedFile,
-    /// The file's content after the last outcome; `None` if there was no file, or the file is being replaced.
-    left: Option<Vec<u8>>,
+    expected: Expected,
+    has_changed_in_last_reload: bool,
     has_rejected: bool,
     output: Output,
 }
 
 impl<'a> Installer<'a> {
     pub(super) fn new(args: &'a Follow, file: FollowedFile, output: Output) -> Self {
-        Self { args, file, left: None, has_rejected: false, output }
+        let expected = Expected::Unknown;
+        Self { args, file, expected, has_changed_in_last_reload: false, has_rejected: false, output }
+    }
+
+    /// Lets repairs begin before a node has answered. Other content than the last version stays, because only a node
+    /// can tell an edit from a newer version, such as one that release 0.4.0 has written without a record.
+    pub(super) fn resume(&mut self) -> io::Result<()> {
+        if matches!(self.expected, Expected::Unknown)
+            && let Some(last) = self.file.installed()?
+            && self.file.read()?.is_none_or(|found| found == last.content)
+        {
+            self.expected = Expected::Content(last.content);
+        }
+        Ok(())
     }
 
     /// Runs the check. It leaves the file alone, so the caller may drop the future or the plan.
@@ -91,8 +113,8 @@ impl<'a> Installer<'a> {
             if has_document {
                 return Ok(Plan::Nothing);
             }
-            if self.args.keep_edits && current.is_some() {
-                return Ok(Plan::KeepEdit);
+            if let Some(edit) = self.kept_edit()? {
+                return Ok(Plan::KeepEdit(edit));
             }
         }
         let old = match last {
@@ -120,26 +142,24 @@ impl<'a> Installer<'a> {
         let outcome = match plan {
             Plan::Nothing => {
                 self.file.record_installed(config, &config.document)?;
+                self.expected = Expected::Content(config.document.to_vec());
                 InstallOutcome::Unchanged
             }
-            Plan::KeepEdit => {
-                self.warn_of_edit();
-                InstallOutcome::Unchanged
+            Plan::KeepEdit(edit) => {
+                self.keep(edit)?;
+                InstallOutcome::Edited
             }
             Plan::Replace { staged, old } => {
                 let content = self.file.replace(staged, old.as_deref())?;
-                self.left = None;
-                let outcome = self.try_file(old.is_some()).await?;
+                let outcome = self.try_file(&content, old.as_deref()).await?;
                 if outcome.rejection().is_none() {
                     self.file.record_installed(config, &content)?;
                 }
                 outcome
             }
             Plan::Reject { outcome, old } => {
-                if let Some(old) = old
-                    && self.must_go_back(&outcome, &old)?
-                {
-                    self.go_back(&old).await?;
+                if let Some(old) = old {
+                    self.stay_at(old, &outcome).await?;
                 }
                 outcome
             }
@@ -152,37 +172,37 @@ impl<'a> Installer<'a> {
             outcome => outcome,
         };
         self.has_rejected = outcome.rejection().is_some();
-        self.left = self.file.read()?;
-        // The reload itself may write to the file, so a repair would never end.
-        if matches!(outcome, InstallOutcome::Applied) && self.left.as_deref() != Some(&config.document[..]) {
-            self.warn_of_edit();
-        }
         Ok(outcome)
     }
 
     /// Undoes what has happened to the file since the last outcome. It needs no node.
     pub(super) async fn repair(&mut self) -> io::Result<()> {
         let found = self.file.read()?;
-        let Some(left) = self.left.as_deref().filter(|left| found.as_deref() != Some(left)) else {
-            return Ok(());
-        };
-        let what = match found {
-            Some(edit) if self.args.keep_edits => {
-                self.warn_of_edit();
-                self.left = Some(edit);
-                return Ok(());
+        let installed = self.file.installed()?.map(|last| last.content);
+        if let Some(installed) = &installed {
+            if found.as_ref() != Some(installed) {
+                self.file.remember_change()?;
+            } else if self.file.was_changed() {
+                return self.repair_to(installed, "changed back, and is reloaded").await;
             }
+        }
+        let Expected::Content(expected) = &self.expected else { return Ok(()) };
+        let what = match found {
+            Some(found) if found == *expected => return Ok(()),
+            Some(edit) if self.args.keep_edits => return self.keep(edit),
             Some(_) => "changed, and is restored; --keep-edits would leave the change",
             None => "deleted, and is restored",
         };
-        // With --keep-edits, `left` may be an edit that no check has seen.
-        let last = self.file.installed()?.filter(|_| self.args.keep_edits);
-        let old = last.map_or_else(|| left.to_vec(), |last| last.content);
-        // The program may have read the change, or started without the file.
-        self.go_back(&old).await?;
-        self.output.warn(&format!("{} was {what}", self.args.file.display()));
-        self.left = Some(old);
-        Ok(())
+        // `expected` may be an edit that no check has seen.
+        let old = installed.unwrap_or_else(|| expected.clone());
+        self.repair_to(&old, what).await
+    }
+
+    /// Whether the file and the program need no repair.
+    pub(super) fn is_intact(&mut self) -> bool {
+        let Expected::Content(expected) = &self.expected else { return false };
+        let has_expected = self.file.read().is_ok_and(|found| found.as_ref() == Some(expected));
+        has_expected && !self.file.awaits_reload()
     }
 
     /// Whether no reload has succeeded since the file was replaced or restored.
@@ -194,21 +214,43 @@ impl<'a> Installer<'a> {
         Ok(self.file.installed()?.is_some_and(|last| last.is_made_of(document)))
     }
 
-    /// Whether the old file has to come back after a failed check.
-    fn must_go_back(&mut self, outcome: &InstallOutcome, old: &[u8]) -> io::Result<bool> {
-        if self.args.keep_edits && self.file.edit()?.is_some() {
-            return Ok(false);
+    fn kept_edit(&mut self) -> io::Result<Option<Vec<u8>>> {
+        if self.args.keep_edits { self.file.edit() } else { Ok(None) }
+    }
+
+    fn keep(&mut self, edit: Vec<u8>) -> io::Result<()> {
+        self.file.remember_change()?;
+        self.expected = Expected::Content(edit);
+        let name = self.args.file.display();
+        self.output.warn(&format!("{name} was changed: it stays so until the next version"));
+        Ok(())
+    }
+
+    /// Keeps the file at `old` after a failed check.
+    async fn stay_at(&mut self, old: Vec<u8>, outcome: &InstallOutcome) -> io::Result<()> {
+        if self.file.awaits_reload() && self.kept_edit()?.is_none() {
+            return self.go_back(&old).await;
         }
-        // The repair does not see a change from before the start.
-        let was_changed = self.left.is_none() && self.file.read()?.as_deref() != Some(old);
-        let old_passes = matches!(outcome, InstallOutcome::Rejected(_));
-        Ok((was_changed && old_passes) || self.file.awaits_reload())
+        // An edit from before the start may be the operator's answer to an old file that fails the check.
+        let old_fails = matches!(outcome, InstallOutcome::RejectedLikeOld(_));
+        let spares_edit = old_fails && self.file.read()?.is_some_and(|found| found != old);
+        if matches!(self.expected, Expected::Unknown) && !spares_edit {
+            self.expected = Expected::Content(old);
+        }
+        self.repair().await
+    }
+
+    async fn repair_to(&mut self, old: &[u8], what: &str) -> io::Result<()> {
+        // The program may have read the change, or started without the file.
+        self.go_back(old).await?;
+        self.output.warn(&format!("{} was {what}", self.args.file.display()));
+        Ok(())
     }
 
     async fn go_back(&mut self, old: &[u8]) -> io::Result<()> {
         let staged = self.file.stage(old)?;
         self.file.replace(staged, Some(old))?;
-        if let Err(reason) = self.reload().await? {
+        if let Err(reason) = self.reload(old).await? {
             self.output.warn(&format!("the program may not have {}: {reason}", self.args.file.display()));
         }
         Ok(())
@@ -223,33 +265,48 @@ impl<'a> Installer<'a> {
         }
     }
 
-    fn warn_of_edit(&self) {
-        let name = self.args.file.display();
-        self.output.warn(&format!("{name} was changed: it stays so until the next version"));
-    }
-
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.
-    async fn try_file(&mut self, has_fallback: bool) -> io::Result<InstallOutcome> {
-        let Err(mut reason) = self.reload().await? else { return Ok(InstallOutcome::Applied) };
-        if !has_fallback {
-            return Ok(self.rejected_first(reason));
-        }
+    async fn try_file(&mut self, content: &[u8], old: Option<&[u8]>) -> io::Result<InstallOutcome> {
+        let Err(mut reason) = self.reload(content).await? else { return Ok(InstallOutcome::Applied) };
+        let Some(old) = old else { return Ok(self.rejected_first(reason)) };
         if let Err(error) = self.file.restore() {
             reason += &format!("; the old file cannot be restored: {error}");
-        } else if self.reload().await?.is_err() {
+        } else if self.reload(old).await?.is_err() {
             return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
         }
         Ok(InstallOutcome::Rejected(reason))
     }
 
-    /// The inner error is the command's.
-    async fn reload(&self) -> io::Result<Result<(), String>> {
-        let ran =
-            hook::run("reload", self.args.reload.as_deref(), &self.file.path, self.args.reload_timeout).await;
-        if ran.is_ok() {
-            self.file.reloaded()?;
+    /// Has the program load the `content` that the file has just got. The inner error is the command's.
+    ///
+    /// A reload during which the file changes says nothing about the content, so it is repeated. If the file changes
+    /// in two reloads in a row, the reload itself writes it, and a repair would never end.
+    async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
+        let args = self.args;
+        let name = args.file.display();
+        self.expected = Expected::Content(content.to_vec());
+        loop {
+            let ran = hook::run("reload", args.reload.as_deref(), &self.file.path, args.reload_timeout).await;
+            let found = self.file.read()?;
+            let has_changed = found.as_deref() != Some(content);
+            let had_changed = std::mem::replace(&mut self.has_changed_in_last_reload, has_changed);
+            if has_changed && !had_changed {
+                self.file.write_again(content)?;
+                self.output.warn(&format!("{name} was changed during the reload, which runs again"));
+                continue;
+            }
+            if has_changed {
+                self.file.remember_change()?;
+                self.expected = found.map_or(Expected::Missing, Expected::Content);
+                self.output.warn(&format!(
+                    "{name} stays changed until the next version, because the reload seems to write it"
+                ));
+            }
+            if ran.is_ok() {
+                self.file.reloaded()?;
+            }
+            return Ok(ran);
         }
-        Ok(ran)
     }
 
     async fn check(&self, path: &Path) -> Result<(), String> {

@@ -45,8 +45,12 @@ impl Newest {
         Self { state, task: tokio::spawn(reader.run(sender)).abort_handle(), reporter }
     }
 
-    pub(super) fn get(&self) -> State {
-        self.state.borrow().clone()
+    pub(super) fn config(&self) -> Option<Config> {
+        self.state.borrow().as_ref().ok()?.clone()
+    }
+
+    pub(super) fn refusal(&self) -> Option<Error> {
+        self.state.borrow().as_ref().err().cloned()
     }
 
     /// Cancel safe.

@@ -1,0 +1,383 @@
+//! The law of a followed file: an edit is saved before it is replaced, and never stands in for a version.
+//!
+//! Each generated life runs real commands in a real directory.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::future::pending;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fastrand::Rng;
+use meridian_client::proto::config::Release;
+use tempfile::TempDir;
+
+use super::*;
+use crate::view::OutputFormat;
+
+const STEPS: usize = 32;
+/// Outlasts each pause between two attempts.
+const TIME_BETWEEN_LOOKS: Duration = Duration::from_secs(60);
+/// Each `mv` is an operator who saves the file while the command runs.
+const CHECK: &str = r#"cd "$(dirname {})"; test -e in-check && mv in-check app
+    ! grep -q bad-check {} && ! test -e checker-down"#;
+/// It fails while `down` exists, and once for `stumble`. While `hang` exists, the program loads the file, and the
+/// command does not end.
+const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered; test -e before-load && mv before-load app
+    ! rm stumble && ! grep -q bad {} && ! test -e down && cp {} loaded
+    status=$?; test -e after-load && mv after-load app
+    if test -e hang; then touch hung; sleep 600; fi; exit $status"#;
+/// While one of these directories exists, the host cannot check, reload or replace the file.
+const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "app.previous"];
+const COPIES: [&str; 2] = ["app.edited", "app.edited-during-reload"];
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Edit,
+    /// An operator reloads the program with an edit.
+    LoadedEdit,
+    /// An operator puts the last version back after a look, and does not reload the program.
+    Undo,
+    Delete,
+    Publish,
+    PublishEdit,
+    RollBack,
+    BreakHost,
+    Restart,
+    RestartWithoutNode,
+    Hangup,
+    Look,
+    /// A look at a new version or a deleted file, with an edit during a command.
+    EditedLook,
+    /// A look at the last loaded version or its edit, in which one reload fails.
+    StumblingLook,
+    KilledLook,
+    /// All faults end.
+    Heal,
+}
+
+const CHOICES: [Step; 22] = [
+    Step::Edit,
+    Step::LoadedEdit,
+    Step::LoadedEdit,
+    Step::Undo,
+    Step::Undo,
+    Step::Delete,
+    Step::Publish,
+    Step::PublishEdit,
+    Step::RollBack,
+    Step::BreakHost,
+    Step::Restart,
+    Step::Restart,
+    Step::RestartWithoutNode,
+    Step::Hangup,
+    Step::Look,
+    Step::Look,
+    Step::EditedLook,
+    Step::EditedLook,
+    Step::StumblingLook,
+    Step::KilledLook,
+    Step::Heal,
+    Step::Heal,
+];
+
+/// One run of the command, without its connection.
+struct Process<'a> {
+    follower: Follower<'a>,
+    has_node: bool,
+    last_report: Option<Report>,
+}
+
+impl<'a> Process<'a> {
+    fn start(args: &'a Follow) -> Self {
+        let output = Output::new(OutputFormat::Text);
+        let file = FollowedFile::open(&args.file, &args.environment, None, output).unwrap();
+        Self { follower: Follower::new(args, file, output), has_node: true, last_report: None }
+    }
+
+    async fn pass(&mut self, served: &Config) -> io::Result<()> {
+        // The clock runs again for the commands, because a paused one would jump to their timeouts.
+        tokio::time::pause();
+        tokio::time::advance(TIME_BETWEEN_LOOKS).await;
+        tokio::time::resume();
+        let newest = || self.has_node.then(|| served.clone());
+        if let Pass::Judged(report) = self.follower.pass(newest, pending()).await? {
+            self.last_report = Some(report);
+        }
+        Ok(())
+    }
+
+    /// The version that the node takes the program to have.
+    fn counted(&self) -> Option<u64> {
+        self.last_report.as_ref().filter(|it| it.outcome.rejection().is_none()).map(|it| it.version)
+    }
+
+    fn blamed(&self) -> Option<u64> {
+        let blames = |report: &&Report| matches!(report.outcome, InstallOutcome::Rejected(_));
+        self.last_report.as_ref().filter(blames).map(|it| it.version)
+    }
+}
+
+struct Life<'a> {
+    args: &'a Follow,
+    process: Process<'a>,
+    /// The documents by version, from 1.
+    published: Vec<String>,
+    /// The last document for which the client was counted.
+    installed: String,
+    edits: Vec<String>,
+    /// The seed and the steps so far.
+    story: String,
+}
+
+impl<'a> Life<'a> {
+    fn begin(args: &'a Follow, story: String) -> Self {
+        let installed = "good 0\n".to_owned();
+        let published = vec![installed.clone()];
+        Self { args, process: Process::start(args), published, installed, edits: Vec::new(), story }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.args.file.with_file_name(name)
+    }
+
+    fn read(&self, name: &str) -> Option<String> {
+        fs::read_to_string(self.path(name)).ok()
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        fs::write(self.path(name), content).unwrap();
+    }
+
+    fn document(&self, version: u64) -> &String {
+        &self.published[usize::try_from(version).unwrap() - 1]
+    }
+
+    fn served(&self) -> Config {
+        Config {
+            release: Release { version: self.published.len() as u64, ..Release::default() },
+            freshness: Default::default(),
+            document: self.published.last().unwrap().clone().into(),
+        }
+    }
+
+    fn new_content(&mut self, random: &mut Rng) -> String {
+        let quality = random.choice(["good", "good", "bad-check", "bad-reload"]).unwrap();
+        self.story += &format!(" ({quality})");
+        format!("{quality} {}\n", self.edits.len() + self.published.len())
+    }
+
+    fn edit(&mut self, name: &str, random: &mut Rng) -> String {
+        let edit = self.new_content(random);
+        self.write(name, &edit);
+        self.edits.push(edit.clone());
+        edit
+    }
+
+    async fn take(&mut self, step: Step, random: &mut Rng) {
+        self.story += &format!(", {step:?}");
+        match step {
+            Step::Edit => drop(self.edit("app", random)),
+            Step::LoadedEdit => {
+                let edit = self.edit("app", random);
+                self.write("loaded", &edit);
+            }
+            Step::Undo => {
+                self.look().await;
+                self.write("app", &self.installed);
+            }
+            Step::Delete => drop(fs::remove_file(&self.args.file)),
+            Step::Publish => {
+                let document = self.new_content(random);
+                self.published.push(document);
+            }
+            Step::PublishEdit => self.published.extend(self.read("app")),
+            Step::RollBack => self.published.push(random.choice(&self.published).unwrap().clone()),
+            Step::BreakHost => {
+                let fault = random.choice(HOST_FAULTS).unwrap();
+                self.story += &format!(" ({fault})");
+                drop(fs::remove_file(self.path(fault)));
+                fs::create_dir_all(self.path(fault)).unwrap();
+            }
+            Step::Restart => self.process = Process::start(self.args),
+            Step::RestartWithoutNode => {
+                self.process = Process { has_node: false, ..Process::start(self.args) };
+            }
+            Step::Hangup => self.process.follower.attempts.hurry(Instant::now()),
+            Step::Look => self.look().await,
+            Step::EditedLook => self.edited_look(random).await,
+            Step::StumblingLook if self.published.last() == Some(&self.installed) => {
+                self.look_with("stumble").await;
+            }
+            Step::StumblingLook => {}
+            Step::KilledLook => self.look_with("hang").await,
+            Step::Heal => self.heal().await,
+        }
+    }
+
+    async fn look(&mut self) {
+        let draft = self.read("app").filter(|found| !self.published.contains(found));
+        self.pass().await;
+        if draft.is_some() {
+            let is_safe = [self.read("app"), self.read("app.edited")].contains(&draft);
+            assert!(is_safe, "an edit is lost: {}", self.story);
+        }
+    }
+
+    async fn look_with(&mut self, event: &str) {
+        self.write(event, "");
+        self.look().await;
+        drop(fs::remove_file(self.path(event)));
+    }
+
+    async fn edited_look(&mut self, random: &mut Rng) {
+        let cause = random.choice([Step::Publish, Step::Publish, Step::Delete]).unwrap();
+        Box::pin(self.take(cause, random)).await;
+        let moment = random.choice(["in-check", "before-load", "after-load"]).unwrap();
+        self.story += &format!(", {moment}");
+        let edit = Some(self.edit(moment, random));
+        self.pass().await;
+        let has_happened = fs::remove_file(self.path(moment)).is_err();
+        let is_safe = self.read("app") == edit || COPIES.iter().any(|copy| self.read(copy) == edit);
+        assert!(!has_happened || is_safe, "an edit is lost: {}", self.story);
+    }
+
+    async fn heal(&mut self) {
+        for fault in HOST_FAULTS {
+            drop(fs::remove_dir(self.path(fault)));
+        }
+        self.process.has_node = true;
+        // The first rejection after a fault of the host is not final.
+        self.look().await;
+        self.look().await;
+        self.judge_healthy_host();
+    }
+
+    async fn pass(&mut self) {
+        let served = self.served();
+        let hung = self.path("hung");
+        let can_write = !self.path("app.previous").is_dir();
+        tokio::select! {
+            passed = self.process.pass(&served) => assert!(passed.is_ok() || !can_write, "{}", self.story),
+            () = appearance(&hung) => self.process = Process::start(self.args),
+        }
+        if let Some(version) = self.process.counted() {
+            self.installed = self.document(version).clone();
+            assert!(self.has_version_or_kept_edit(), "a false success: {}", self.story);
+        }
+        assert!(self.args.file.exists() || !can_write, "the file is missing: {}", self.story);
+        self.judge_any_host();
+    }
+
+    fn has_version_or_kept_edit(&self) -> bool {
+        let Some(found) = self.read("app") else { return false };
+        if found == self.installed {
+            self.read("loaded") == Some(found)
+        } else {
+            self.args.keep_edits && self.edits.contains(&found)
+        }
+    }
+
+    fn judge_any_host(&self) {
+        let Self { story, published, edits, process, .. } = self;
+        let blames_good = process.blamed().is_some_and(|version| self.document(version).contains("good"));
+        assert!(!blames_good, "a good version is blamed: {story}");
+        for saved in COPIES.iter().filter_map(|copy| self.read(copy)) {
+            assert!(edits.contains(&saved), "a version is saved as an edit: {story}");
+        }
+        for offered in self.read("offered").unwrap_or_default().split_inclusive('\n') {
+            let is_checked = published.iter().any(|it| it == offered) && !offered.contains("bad-check");
+            assert!(is_checked, "the program is to load {offered}: {story}");
+        }
+    }
+
+    fn judge_healthy_host(&self) {
+        let Self { story, process, .. } = self;
+        let version = self.served().release.version;
+        let judged =
+            if self.document(version).contains("good") { process.counted() } else { process.blamed() };
+        assert_eq!(judged, Some(version), "a wrong report: {story}");
+        assert!(self.has_version_or_kept_edit(), "the file or the program lacks the version: {story}");
+    }
+}
+
+fn arguments(directory: &TempDir) -> Follow {
+    Follow {
+        environment: "shop/live".parse().unwrap(),
+        file: directory.path().join("app"),
+        check: Some(CHECK.to_owned()),
+        reload: Some(RELOAD.to_owned()),
+        check_timeout: Duration::from_secs(120),
+        reload_timeout: Duration::from_secs(120),
+        mode: None,
+        keep_edits: false,
+    }
+}
+
+async fn appearance(file: &Path) {
+    while fs::remove_file(file).is_err() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn follow_saves_each_edit_and_takes_none_for_a_version() {
+    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let first = number("CI_SEED", 0);
+    for seed in first..first + number("MERIDIAN_TEST_SEQUENCES", 60) {
+        let directory = TempDir::new().unwrap();
+        let args = Follow { keep_edits: seed % 2 == 0, ..arguments(&directory) };
+        let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
+        life.look().await;
+        let mut random = Rng::with_seed(seed);
+        for _ in 0..STEPS {
+            life.take(random.choice(CHOICES).unwrap(), &mut random).await;
+        }
+        life.heal().await;
+    }
+}
+
+#[tokio::test]
+async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
+    let directory = TempDir::new().unwrap();
+    let args = arguments(&directory);
+    let mut life = Life::begin(&args, String::new());
+    life.look().await;
+    for step in [Step::Edit, Step::Restart, Step::StumblingLook, Step::Heal] {
+        life.take(step, &mut Rng::with_seed(0)).await;
+    }
+}
+
+#[tokio::test]
+async fn follow_repeats_a_reload_that_writes_the_file_only_once() {
+    for (writer, left) in [("echo + >> {}", Some("good 1\n+\n")), ("rm {}", None)] {
+        let directory = TempDir::new().unwrap();
+        let reload = format!(r#"cat {{}} >> "$(dirname {{}})/offered"; {writer}"#);
+        let args = Follow { reload: Some(reload), ..arguments(&directory) };
+        let mut life = Life::begin(&args, String::new());
+        life.process.pass(&life.served()).await.unwrap();
+        life.published.push("good 1\n".to_owned());
+        life.process.pass(&life.served()).await.unwrap();
+        life.write("app", "by hand");
+        for _ in 0..3 {
+            life.process.pass(&life.served()).await.unwrap();
+        }
+        let repair = if left.is_some() { "good 1\n" } else { "" };
+        assert_eq!(life.read("offered").unwrap(), format!("good 0\ngood 0\ngood 1\n{repair}"));
+        assert_eq!(life.read("app").as_deref(), left.or(Some("by hand")));
+        assert_eq!(life.process.counted(), Some(2));
+    }
+}
+
+#[tokio::test]
+async fn follow_without_a_node_restores_no_file_of_another_environment() {
+    let directory = TempDir::new().unwrap();
+    let args = arguments(&directory);
+    let mut life = Life::begin(&args, String::new());
+    life.look().await;
+    fs::remove_file(&args.file).unwrap();
+    let other = Follow { environment: "shop/li".parse().unwrap(), ..arguments(&directory) };
+    Process { has_node: false, ..Process::start(&other) }.pass(&life.served()).await.unwrap();
+    assert_eq!(life.read("app"), None);
+}

@@ -16,7 +16,7 @@ use crate::Error;
 use crate::attempts::{AttemptTime, Call};
 use crate::backpressure::Pause;
 use crate::budget::Budget;
-use crate::credential::Credential;
+use crate::credential::{Credential, Header};
 use crate::handshake_error::HandshakeFailure;
 use crate::patch;
 use crate::peer::{Connection, Peer};
@@ -110,6 +110,13 @@ impl<M, T, F: Rpc<M, T, Future: Send> + Send + Sync + 'static> SharedRpc<M, T> f
 pub(crate) trait SharedMessage: Clone + Send + Sync + 'static {}
 
 impl<M: Clone + Send + Sync + 'static> SharedMessage for M {}
+
+pub(crate) struct Opened<T> {
+    pub(crate) connection: Connection,
+    pub(crate) messages: Messages<T>,
+    /// The stream keeps it, also after the client has got another one.
+    pub(crate) token: Option<Header>,
+}
 
 impl Caller {
     /// Connects to a node. After an error it is certain that no request was sent.
@@ -222,7 +229,7 @@ impl Caller {
         peer: &Peer,
         message: M,
         send: &impl Rpc<M, Streaming<T>>,
-    ) -> Result<(Connection, Messages<T>), AttemptError> {
+    ) -> Result<Opened<T>, AttemptError> {
         let connect_timeout = peer.timeouts().for_connecting(self.attempt_timeout);
         let stubs = self.stubs_by(peer, Instant::now() + connect_timeout).await?;
         let sent = Instant::now();
@@ -237,7 +244,7 @@ impl Caller {
             Ok(Ok(response)) => {
                 peer.pushed();
                 let messages = Messages::new(response.into_inner(), connection.channel.clone());
-                return Ok((connection, messages));
+                return Ok(Opened { connection, messages, token });
             }
             Ok(Err(status)) => classify_on(&status, &connection.handshake),
             Err(_) => AttemptError::Silent,

@@ -15,6 +15,7 @@ use tonic::Code;
 use tonic::metadata::MetadataValue;
 
 use crate::call::Caller;
+use crate::credential::Header;
 use crate::peer::Peer;
 
 /// More than a node keeps, and far below its limit for a request.
@@ -43,6 +44,8 @@ struct State {
     obstacle: Option<String>,
     /// The node of the stream.
     peer: Weak<Peer>,
+    /// The token of the stream. The client may have a newer one, but a node finds a report's stream by its key.
+    token: Option<Header>,
     /// The version that this node has asked about, and the time to respond.
     asked: Option<(u64, Instant)>,
 }
@@ -100,8 +103,12 @@ impl Reporter {
     }
 
     /// Records the first message of a stream. The node would ignore an earlier report.
-    pub(crate) fn connected(&self, peer: Weak<Peer>) {
-        self.0.send_modify(|state| (state.peer, state.asked) = (peer, None));
+    pub(crate) fn connected(&self, peer: Weak<Peer>, token: Option<Header>) {
+        self.0.send_modify(|state| {
+            state.peer = peer;
+            state.token = token;
+            state.asked = None;
+        });
     }
 
     /// Records the `report_within_ms` of a message with a release.
@@ -147,7 +154,7 @@ fn shortened(reason: &str) -> &str {
 
 /// Sends the report that is due in this state, if any.
 async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Option<()> {
-    let State { version, rejected, rejects_old_too, has_recovered, obstacle, peer, asked } = state;
+    let State { version, rejected, rejects_old_too, has_recovered, obstacle, peer, token, asked } = state;
     let report = if asked.is_some_and(|(asked, _)| version < asked) {
         ReportConfigRequest { version: OBSTACLE_VERSION, rejected: Some(obstacle?), ..subject }
     } else {
@@ -163,7 +170,8 @@ async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Op
             if peer.pause().is_some() {
                 return Attempt::Failed;
             }
-            let Ok(stubs) = caller.stubs(&peer).await else { return Attempt::Failed };
+            let Ok(mut stubs) = caller.stubs(&peer).await else { return Attempt::Failed };
+            stubs.authorization = token.clone();
             let mut request = stubs.request(report.clone());
             for (name, is_set) in [(OLD_TOO_METADATA, rejects_old_too), (RECOVERED_METADATA, has_recovered)] {
                 if is_set {

@@ -9,7 +9,8 @@ use tonic::Streaming;
 
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
-use crate::call::{Caller, Rpc, classify_on, lost};
+use crate::call::{Caller, Opened, Rpc, classify_on, lost};
+use crate::credential::Header;
 use crate::failover::{Failover, Move, Probe, StaleAlarm};
 use crate::peer::{Connection, Peer};
 use crate::pool::{Rotation, Round};
@@ -47,6 +48,7 @@ struct Open<M> {
     peer: Arc<Peer>,
     connection: Connection,
     messages: Messages<M>,
+    token: Option<Header>,
     /// Starts with the stream, and again with each message.
     transfer: TransferClock,
 }
@@ -117,9 +119,9 @@ impl<M> ReconnectingStream<M> {
         request: R,
         send: &impl Rpc<R, Streaming<M>>,
     ) -> Result<(), AttemptError> {
-        let (connection, messages) = self.caller.open(peer, request, send).await?;
+        let Opened { connection, messages, token } = self.caller.open(peer, request, send).await?;
         let transfer = connection.transfers.start_clock();
-        self.open = Some(Box::new(Open { peer: peer.clone(), connection, messages, transfer }));
+        self.open = Some(Box::new(Open { peer: peer.clone(), connection, messages, token, transfer }));
         self.failover.reset();
         Ok(())
     }
@@ -135,6 +137,11 @@ impl<M> ReconnectingStream<M> {
     /// The node of the open stream.
     pub(crate) fn peer(&self) -> Weak<Peer> {
         self.open.as_ref().map_or_else(Weak::new, |open| Arc::downgrade(&open.peer))
+    }
+
+    /// The token with which the open stream has begun.
+    pub(crate) fn token(&self) -> Option<Header> {
+        self.open.as_ref()?.token.clone()
     }
 
     /// Records whether the node of the open stream is stale. [`Step::Move`] follows once another one is fresh.

@@ -300,7 +300,7 @@ impl Watch {
         let is_heartbeat =
             message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;
         if !std::mem::replace(&mut progress.has_received, true) {
-            self.reporter.connected(self.stream.peer());
+            self.reporter.connected(self.stream.peer(), self.stream.token());
         }
         progress.has_heartbeats |= is_heartbeat;
         let interval = Duration::from_millis(self.message.stamp_interval_ms.into());

@@ -124,6 +124,57 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
 }
 
 #[test]
+fn reports_count_at_each_step_of_a_key_rotation() {
+    for has_agent in [false, true] {
+        for hangs_up in [false, true] {
+            for end in ["revoke", "rotate --overlap 1s"] {
+                rotate_key_of_follow(has_agent, hangs_up, end);
+            }
+        }
+    }
+}
+
+/// `end` is the subcommand of `key` that ends the old key.
+fn rotate_key_of_follow(has_agent: bool, hangs_up: bool, end: &str) {
+    let cluster = ManualCluster::seeded(1, ON);
+    let reports_count = |step: &str, bad_pool: &str| {
+        let story = format!("reports count {step}; agent: {has_agent}, SIGHUP: {hangs_up}, end: {end}");
+        cluster.publish(&ON.replace('8', bad_pool)).ok();
+        until(&story, || run(&cluster, "rollout status shop/live").ok().contains("rejects it"));
+        let waited = run(&cluster, "rollback shop/live --wait clients:100% --wait-for 2m");
+        assert!(waited.code == 0 && waited.stdout.contains("1 of 1 clients"), "{story}: {waited:?}");
+    };
+    let old = run(&cluster, "key create shop/live").ok();
+    let key_file = file(&old);
+    let key_option = format!("--token-file={}", key_file.path().display());
+    let mut agent = cluster.agent(0, &cluster.endpoints(), "");
+    let mut endpoint = cluster.endpoints();
+    if has_agent {
+        agent.arguments.push(key_option.clone());
+        agent.start_ready();
+        endpoint = agent.listen.grpc.to_string();
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.json");
+    let mut follow = Process::start_with(
+        &[("MERIDIAN_ENDPOINTS", &*endpoint)],
+        ["follow", "shop/live", path.to_str().unwrap(), &key_option, "--check", "! grep -e - {}"],
+    );
+    follow.line().unwrap();
+
+    let new = run(&cluster, &format!("key rotate {}", id_of(&old))).ok();
+    std::fs::write(key_file.path(), new).unwrap();
+    if hangs_up {
+        signal(follow.pid(), Signal::HUP);
+        follow.wait_says("the token is reloaded");
+    }
+    reports_count("in the overlap", "-1");
+    run(&cluster, &format!("key {end} {}", id_of(&old))).ok();
+    follow.wait_says("lost ");
+    reports_count("after the overlap", "-2");
+}
+
+#[test]
 fn agent_of_a_dropped_authority_is_missing_until_it_is_trusted_again() {
     let directory = tempfile::tempdir().unwrap();
     let path = |file: &str| directory.path().join(file).display().to_string();

@@ -424,6 +424,8 @@ impl Clients {
             local::add_unlisted(&mut report, &key.ledger.lock(), serves);
         }
         let mut counts = self.roster(at, serves);
+        // An agent's keys are one key and its rotations, so a client that is back with another one is not missing.
+        counts.roster.iter_mut().flat_map(|roster| &mut roster.keys).for_each(|listed| listed.key = 0);
         let missing = roll_call(&mut [(0, &mut counts)], serves);
         report.has_unlisted_laggard |= missing.iter().any(|client| client.client_count() > 0)
             || counts.roster.is_some_and(|roster| roster.has_overflowed);

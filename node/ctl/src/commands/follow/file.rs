@@ -5,13 +5,13 @@
 //! loaded. A second marker says that the file has differed from the record since, so the program may have loaded an
 //! edit even if the file no longer has it. All of them outlive a crash.
 //!
-//! The first marker holds the digest of the written content. Any content that neither it nor the record names is an edit,
-//! and is saved before it is overwritten.
+//! The first marker holds the digest of what the command has written, and the second one that of a reload's own work.
+//! Any content that neither they nor the record name is an edit, and is saved before it is overwritten.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use meridian_client::Config;
@@ -25,8 +25,10 @@ use crate::output::Output;
 /// As in Linux.
 const MAX_LINKS: usize = 40;
 
+const EDITED: &str = ".edited";
+
 /// The reload itself may have written such an edit, so it must not overwrite the copy of an earlier one.
-const DURING_RELOAD: &str = ".edited-during-reload";
+const EDITED_DURING_RELOAD: &str = ".edited-during-reload";
 
 pub(super) struct FollowedFile {
     /// As the operator named it.
@@ -50,6 +52,14 @@ pub(super) struct Installed {
     digest: String,
     /// It differs from the document if the check has changed its file.
     pub(super) content: Vec<u8>,
+}
+
+/// It changes with each write, also if the content stays the same.
+#[derive(PartialEq)]
+pub(super) struct Stamp {
+    inode: u64,
+    changed_s: i64,
+    changed_ns: i64,
 }
 
 impl Installed {
@@ -108,6 +118,11 @@ impl FollowedFile {
         absent_as_none(fs::read(&self.path))
     }
 
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        let metadata = fs::metadata(&self.path).ok()?;
+        Some(Stamp { inode: metadata.ino(), changed_s: metadata.ctime(), changed_ns: metadata.ctime_nsec() })
+    }
+
     /// Writes a hidden file beside this one, with its attributes. The name has the same ending, because programs
     /// choose their parser by it.
     pub(super) fn stage(&mut self, content: &[u8]) -> io::Result<TempPath> {
@@ -135,8 +150,8 @@ impl FollowedFile {
     pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Vec<u8>> {
         let content = fs::read(&staged)?;
         // Without a record, the old file only passes for an edit. It must not overwrite the copy of a real one.
-        let spares_copy = self.beside("", ".edited").exists() && self.read()?.as_deref() == old;
-        self.save_edit(if spares_copy { ".found" } else { ".edited" }, &content)?;
+        let spares_copy = self.beside("", EDITED).exists() && self.read()?.as_deref() == old;
+        self.save_edit(if spares_copy { ".found" } else { EDITED }, &content)?;
         match old {
             Some(old) => self.stage(old)?.persist(self.previous())?,
             None => drop(absent_as_none(fs::remove_file(self.previous()))?),
@@ -151,14 +166,14 @@ impl FollowedFile {
     /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
     pub(super) fn restore(&mut self) -> io::Result<()> {
         let Some(old) = self.fallback()? else { return Ok(()) };
-        self.save_edit(DURING_RELOAD, &old)?;
+        self.save_edit(EDITED_DURING_RELOAD, &old)?;
         self.move_in(&self.previous())
     }
 
     /// Undoes a change during a reload.
     pub(super) fn write_again(&mut self, content: &[u8]) -> io::Result<()> {
         let staged = self.stage(content)?;
-        self.save_edit(DURING_RELOAD, content)?;
+        self.save_edit(EDITED_DURING_RELOAD, content)?;
         self.move_in(&staged)
     }
 
@@ -166,16 +181,25 @@ impl FollowedFile {
     pub(super) fn edit(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(found) = self.read()? else { return Ok(None) };
         let is_installed = self.installed()?.is_some_and(|last| last.content == found);
-        let marked = absent_as_none(fs::read(self.marker()))?;
-        let is_marked = marked.is_some_and(|digest| digest == digest_of(&found).as_bytes());
+        let is_marked = names(&self.marker(), &found)?;
         Ok((!is_installed && !is_marked).then_some(found))
     }
 
     /// An edit that equals the `next` content is not lost, and needs no copy.
     fn save_edit(&mut self, suffix: &str, next: &[u8]) -> io::Result<()> {
         let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
+        let is_work_of_reload = names(&self.change_marker(), &edit)?;
+        if is_work_of_reload { Ok(()) } else { self.save(suffix, &edit) }
+    }
+
+    /// For an edit during a reload that writes the file, because the next reload overwrites the first copy.
+    pub(super) fn save_as_edit(&mut self, edit: &[u8]) -> io::Result<()> {
+        self.save(EDITED, edit)
+    }
+
+    fn save(&mut self, suffix: &str, edit: &[u8]) -> io::Result<()> {
         let copy = self.beside("", suffix);
-        self.stage(&edit)?.persist(&copy)?;
+        self.stage(edit)?.persist(&copy)?;
         let name = self.given.display();
         self.output.warn(&format!("{name} is replaced: its content is saved as {}", copy.display()));
         Ok(())
@@ -202,6 +226,11 @@ impl FollowedFile {
             self.stage(b"")?.persist(self.change_marker())?;
         }
         Ok(())
+    }
+
+    /// Like [`Self::remember_change`], for what the reload has `written`. It must not overwrite the copy of an edit.
+    pub(super) fn remember_work_of_reload(&mut self, written: &[u8]) -> io::Result<()> {
+        Ok(self.stage(digest_of(written).as_bytes())?.persist(self.change_marker())?)
     }
 
     pub(super) fn was_changed(&self) -> bool {
@@ -289,6 +318,10 @@ impl FollowedFile {
     }
 }
 
+fn names(marker: &Path, content: &[u8]) -> io::Result<bool> {
+    Ok(absent_as_none(fs::read(marker))?.is_some_and(|digest| digest == digest_of(content).as_bytes()))
+}
+
 fn digest_of(content: &[u8]) -> String {
     hex::encode(Sha256::digest(content))
 }
@@ -331,8 +364,6 @@ fn absent_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::os::unix::fs::MetadataExt as _;
-
     use rustix::fs::{XattrFlags, getxattr, setxattr};
 
     use super::*;

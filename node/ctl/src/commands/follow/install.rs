@@ -16,6 +16,9 @@ use crate::output::Output;
 const OLD_TOO: &str = "; it fails with the old file too";
 const BEFORE_TOO: &str = "; the version before failed too";
 
+/// A reload that formats the file needs one repetition to show that, and a second one if an edit disturbs it.
+const MAX_REPETITIONS: usize = 2;
+
 #[derive(Serialize)]
 #[serde(tag = "result", content = "reason", rename_all = "lowercase")]
 pub(super) enum InstallOutcome {
@@ -73,21 +76,20 @@ pub(super) struct Installer<'a> {
     args: &'a Follow,
     file: FollowedFile,
     expected: Expected,
-    has_changed_in_last_reload: bool,
     has_rejected: bool,
     output: Output,
 }
 
 impl<'a> Installer<'a> {
     pub(super) fn new(args: &'a Follow, file: FollowedFile, output: Output) -> Self {
-        let expected = Expected::Unknown;
-        Self { args, file, expected, has_changed_in_last_reload: false, has_rejected: false, output }
+        Self { args, file, expected: Expected::Unknown, has_rejected: false, output }
     }
 
-    /// Lets repairs begin before a node has answered. Other content than the last version stays, because only a node
-    /// can tell an edit from a newer version, such as one that release 0.4.0 has written without a record.
+    /// Lets repairs begin before a node has answered, unless the program may have a newer version than the record.
+    /// That is so after an unfinished reload, and if the file has other content, because release 0.4.0 keeps no record.
     pub(super) fn resume(&mut self) -> io::Result<()> {
         if matches!(self.expected, Expected::Unknown)
+            && !self.file.awaits_reload()
             && let Some(last) = self.file.installed()?
             && self.file.read()?.is_none_or(|found| found == last.content)
         {
@@ -279,34 +281,52 @@ impl<'a> Installer<'a> {
 
     /// Has the program load the `content` that the file has just got. The inner error is the command's.
     ///
-    /// A reload during which the file changes says nothing about the content, so it is repeated. If the file changes
-    /// in two reloads in a row, the reload itself writes it, and a repair would never end.
+    /// A reload during which the file is written says nothing about the content, so it is repeated. If two runs leave
+    /// the same, that is the work of the reload, such as a formatter's, and a repair would never end.
     async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
         let args = self.args;
-        let name = args.file.display();
         self.expected = Expected::Content(content.to_vec());
+        let mut undone = Vec::new();
         loop {
+            let stamp = self.file.stamp();
             let ran = hook::run("reload", args.reload.as_deref(), &self.file.path, args.reload_timeout).await;
             let found = self.file.read()?;
-            let has_changed = found.as_deref() != Some(content);
-            let had_changed = std::mem::replace(&mut self.has_changed_in_last_reload, has_changed);
-            if has_changed && !had_changed {
+            let has_content = found.as_deref() == Some(content);
+            let was_written = !has_content || self.file.stamp() != stamp;
+            if was_written && !undone.contains(&found) && undone.len() < MAX_REPETITIONS {
                 self.file.write_again(content)?;
-                self.output.warn(&format!("{name} was changed during the reload, which runs again"));
+                undone.push(found);
+                let name = args.file.display();
+                self.output.warn(&format!("{name} was written during the reload, which runs again"));
                 continue;
             }
-            if has_changed {
-                self.file.remember_change()?;
-                self.expected = found.map_or(Expected::Missing, Expected::Content);
-                self.output.warn(&format!(
-                    "{name} stays changed until the next version, because the reload seems to write it"
-                ));
+            if !has_content {
+                self.leave_work_of_reload(found, &undone)?;
             }
             if ran.is_ok() {
                 self.file.reloaded()?;
             }
             return Ok(ran);
         }
+    }
+
+    /// `undone` is what the runs before the last one have left.
+    fn leave_work_of_reload(&mut self, found: Option<Vec<u8>>, undone: &[Option<Vec<u8>>]) -> io::Result<()> {
+        match &found {
+            Some(written) if undone.contains(&found) => {
+                if let Some(edit) = undone.iter().flatten().find(|other| *other != written) {
+                    self.file.save_as_edit(edit)?;
+                }
+                self.file.remember_work_of_reload(written)?;
+            }
+            Some(_) | None => self.file.remember_change()?,
+        }
+        self.expected = found.map_or(Expected::Missing, Expected::Content);
+        let name = self.args.file.display();
+        self.output.warn(&format!(
+            "{name} stays changed until the next version, because the reload seems to write it"
+        ));
+        Ok(())
     }
 
     async fn check(&self, path: &Path) -> Result<(), String> {

@@ -23,11 +23,18 @@ const TIME_BETWEEN_LOOKS: Duration = Duration::from_secs(60);
 const CHECK: &str = r#"cd "$(dirname {})"; test -e in-check && mv in-check app
     ! grep -q bad-check {} && ! test -e checker-down"#;
 /// It fails while `down` exists, and once for `stumble`. While `hang` exists, the program loads the file, and the
-/// command does not end.
-const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered; test -e before-load && mv before-load app
+/// command does not end. While `formats` exists, the command itself adds a `+` to the file.
+const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
+    test -e formats && sed -i 's/$/+/' {}
+    test -e before-load && mv before-load app
+    test -e undone && cp app aside && mv undone app
     ! rm stumble && ! grep -q bad {} && ! test -e down && cp {} loaded
-    status=$?; test -e after-load && mv after-load app
+    status=$?
+    test -e aside && mv aside app
+    test -e after-load && mv after-load app
+    test -e before-next-load && mv before-next-load before-load
     if test -e hang; then touch hung; sleep 600; fi; exit $status"#;
+const MOMENTS: [&str; 5] = ["in-check", "before-load", "undone", "after-load", "before-next-load"];
 /// While one of these directories exists, the host cannot check, reload or replace the file.
 const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "app.previous"];
 const COPIES: [&str; 2] = ["app.edited", "app.edited-during-reload"];
@@ -142,8 +149,9 @@ impl<'a> Life<'a> {
         self.args.file.with_file_name(name)
     }
 
+    /// Without the work of a reload that formats the file.
     fn read(&self, name: &str) -> Option<String> {
-        fs::read_to_string(self.path(name)).ok()
+        fs::read_to_string(self.path(name)).ok().map(|content| content.replace('+', ""))
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -203,6 +211,8 @@ impl<'a> Life<'a> {
             Step::Restart => self.process = Process::start(self.args),
             Step::RestartWithoutNode => {
                 self.process = Process { has_node: false, ..Process::start(self.args) };
+                let change = random.choice([Step::Delete, Step::Edit, Step::Look]).unwrap();
+                Box::pin(self.take(change, random)).await;
             }
             Step::Hangup => self.process.follower.attempts.hurry(Instant::now()),
             Step::Look => self.look().await,
@@ -211,7 +221,12 @@ impl<'a> Life<'a> {
                 self.look_with("stumble").await;
             }
             Step::StumblingLook => {}
-            Step::KilledLook => self.look_with("hang").await,
+            Step::KilledLook => {
+                if random.bool() {
+                    Box::pin(self.take(Step::Publish, random)).await;
+                }
+                self.look_with("hang").await;
+            }
             Step::Heal => self.heal().await,
         }
     }
@@ -234,13 +249,13 @@ impl<'a> Life<'a> {
     async fn edited_look(&mut self, random: &mut Rng) {
         let cause = random.choice([Step::Publish, Step::Publish, Step::Delete]).unwrap();
         Box::pin(self.take(cause, random)).await;
-        let moment = random.choice(["in-check", "before-load", "after-load"]).unwrap();
+        let moment = random.choice(MOMENTS).unwrap();
         self.story += &format!(", {moment}");
         let edit = Some(self.edit(moment, random));
         self.pass().await;
-        let has_happened = fs::remove_file(self.path(moment)).is_err();
+        let is_unused = MOMENTS.iter().any(|moment| fs::remove_file(self.path(moment)).is_ok());
         let is_safe = self.read("app") == edit || COPIES.iter().any(|copy| self.read(copy) == edit);
-        assert!(!has_happened || is_safe, "an edit is lost: {}", self.story);
+        assert!(is_safe || is_unused || moment == "undone", "an edit is lost: {}", self.story);
     }
 
     async fn heal(&mut self) {
@@ -258,6 +273,10 @@ impl<'a> Life<'a> {
         let served = self.served();
         let hung = self.path("hung");
         let can_write = !self.path("app.previous").is_dir();
+        // The program may have a version that the record lacks.
+        let needs_node = !self.process.has_node && self.path(".app.reload").exists();
+        let is_deleted = !self.args.file.exists();
+        let loaded = self.read("loaded").filter(|loaded| !self.edits.contains(loaded));
         tokio::select! {
             passed = self.process.pass(&served) => assert!(passed.is_ok() || !can_write, "{}", self.story),
             () = appearance(&hung) => self.process = Process::start(self.args),
@@ -266,7 +285,10 @@ impl<'a> Life<'a> {
             self.installed = self.document(version).clone();
             assert!(self.has_version_or_kept_edit(), "a false success: {}", self.story);
         }
-        assert!(self.args.file.exists() || !can_write, "the file is missing: {}", self.story);
+        if is_deleted && !self.process.has_node && loaded.is_some() {
+            assert_eq!(self.read("loaded"), loaded, "the program goes back: {}", self.story);
+        }
+        assert!(self.args.file.exists() || !can_write || needs_node, "the file is missing: {}", self.story);
         self.judge_any_host();
     }
 
@@ -283,8 +305,8 @@ impl<'a> Life<'a> {
         let Self { story, published, edits, process, .. } = self;
         let blames_good = process.blamed().is_some_and(|version| self.document(version).contains("good"));
         assert!(!blames_good, "a good version is blamed: {story}");
-        for saved in COPIES.iter().filter_map(|copy| self.read(copy)) {
-            assert!(edits.contains(&saved), "a version is saved as an edit: {story}");
+        for saved in COPIES.iter().filter_map(|copy| fs::read_to_string(self.path(copy)).ok()) {
+            assert!(edits.contains(&saved) || saved.contains('+'), "a version is saved as an edit: {story}");
         }
         for offered in self.read("offered").unwrap_or_default().split_inclusive('\n') {
             let is_checked = published.iter().any(|it| it == offered) && !offered.contains("bad-check");
@@ -329,6 +351,9 @@ async fn follow_saves_each_edit_and_takes_none_for_a_version() {
         let directory = TempDir::new().unwrap();
         let args = Follow { keep_edits: seed % 2 == 0, ..arguments(&directory) };
         let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
+        if seed % 3 == 0 {
+            life.write("formats", "");
+        }
         life.look().await;
         let mut random = Rng::with_seed(seed);
         for _ in 0..STEPS {
@@ -350,24 +375,32 @@ async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
 }
 
 #[tokio::test]
-async fn follow_repeats_a_reload_that_writes_the_file_only_once() {
-    for (writer, left) in [("echo + >> {}", Some("good 1\n+\n")), ("rm {}", None)] {
+async fn follow_comes_to_rest_with_a_reload_that_writes_the_file() {
+    for (writer, runs) in [("touch {}", 2), ("echo + >> {}", 2), ("rm {}", 2), ("cat offered >> {}", 3)] {
         let directory = TempDir::new().unwrap();
-        let reload = format!(r#"cat {{}} >> "$(dirname {{}})/offered"; {writer}"#);
+        let reload = format!(r#"cd "$(dirname {{}})"; echo >> offered; {writer}"#);
         let args = Follow { reload: Some(reload), ..arguments(&directory) };
         let mut life = Life::begin(&args, String::new());
-        life.process.pass(&life.served()).await.unwrap();
-        life.published.push("good 1\n".to_owned());
-        life.process.pass(&life.served()).await.unwrap();
-        life.write("app", "by hand");
         for _ in 0..3 {
             life.process.pass(&life.served()).await.unwrap();
         }
-        let repair = if left.is_some() { "good 1\n" } else { "" };
-        assert_eq!(life.read("offered").unwrap(), format!("good 0\ngood 0\ngood 1\n{repair}"));
-        assert_eq!(life.read("app").as_deref(), left.or(Some("by hand")));
-        assert_eq!(life.process.counted(), Some(2));
+        assert_eq!(life.read("offered").unwrap().len(), runs, "{writer}");
+        assert_eq!(life.process.counted(), Some(1));
     }
+}
+
+#[tokio::test]
+async fn follow_keeps_the_copy_of_an_edit_beside_a_reload_that_formats() {
+    let directory = TempDir::new().unwrap();
+    let args = arguments(&directory);
+    let mut life = Life::begin(&args, String::new());
+    life.write("formats", "");
+    life.look().await;
+    let edit = life.edit("app", &mut Rng::with_seed(0));
+    life.look().await;
+    life.published.push("good 2\n".to_owned());
+    life.look().await;
+    assert_eq!(life.read("app.edited"), Some(edit));
 }
 
 #[tokio::test]

@@ -177,19 +177,19 @@ impl FollowedFile {
         self.move_in(&staged)
     }
 
-    /// The file's content, unless this command has written it. Without a record, an older version passes for an edit.
+    /// The file's content, unless this command or its reload has written it.
+    /// Without a record, an older version passes for an edit.
     pub(super) fn edit(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(found) = self.read()? else { return Ok(None) };
         let is_installed = self.installed()?.is_some_and(|last| last.content == found);
-        let is_marked = names(&self.marker(), &found)?;
+        let is_marked = names(&self.marker(), &found)? || names(&self.change_marker(), &found)?;
         Ok((!is_installed && !is_marked).then_some(found))
     }
 
     /// An edit that equals the `next` content is not lost, and needs no copy.
     fn save_edit(&mut self, suffix: &str, next: &[u8]) -> io::Result<()> {
         let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
-        let is_work_of_reload = names(&self.change_marker(), &edit)?;
-        if is_work_of_reload { Ok(()) } else { self.save(suffix, &edit) }
+        self.save(suffix, &edit)
     }
 
     /// For an edit during a reload that writes the file, because the next reload overwrites the first copy.
@@ -228,7 +228,7 @@ impl FollowedFile {
         Ok(())
     }
 
-    /// Like [`Self::remember_change`], for what the reload has `written`. It must not overwrite the copy of an edit.
+    /// Like [`Self::remember_change`], for what the reload has `written`, which is no edit.
     pub(super) fn remember_work_of_reload(&mut self, written: &[u8]) -> io::Result<()> {
         Ok(self.stage(digest_of(written).as_bytes())?.persist(self.change_marker())?)
     }

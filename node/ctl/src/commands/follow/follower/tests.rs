@@ -221,6 +221,8 @@ impl<'a> Life<'a> {
                 self.look_with("stumble").await;
             }
             Step::StumblingLook => {}
+            // After a kill, nothing tells the work of a formatter from an edit that is to be kept.
+            Step::KilledLook if self.args.keep_edits && self.path("formats").exists() => {}
             Step::KilledLook => {
                 if random.bool() {
                     Box::pin(self.take(Step::Publish, random)).await;

@@ -127,7 +127,7 @@ fn conversion(cluster: &mut Cluster<'_>, old_snapshots: &[OldSnapshot]) -> anyho
         while let Some(newer) = nodes::newest_snapshot(&cluster.plan, node) {
             fs::remove_file(newer.path)?;
         }
-        fs::write(&old.path, &old.bytes)?;
+        disk::put_file(node, &old.path, &old.bytes)?;
     }
     cluster.start_all();
     for (node, old) in old_snapshots.iter().enumerate() {

@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use meridian_serve::uptake::MISSING_MS;
 
 use super::ended_keys::LOST_KEYS_MS;
@@ -98,7 +100,7 @@ fn calm_down(world: &mut World) -> Result<(), Breach> {
     if world.random.bool() {
         world.publish();
     }
-    world.pass(CALM_S);
+    world.pass(CALM_S + world.given_up_at_s.saturating_sub(world.now_s.load(Relaxed)));
     if !world.judge()? || world.has_rejections() {
         let (count, _) = world.count();
         return Err(world.breach(Breach::NeedlessDoubt, &count, None));

@@ -12,6 +12,10 @@ use meridian_proto::relay::{Absence, KeyRoster, VersionUptake};
 /// and it ends because an invented key looks the same.
 pub(super) const LOST_KEYS_MS: u64 = 86_400_000;
 
+/// A client whose key is revoked stays missing for this long, because it may have a new key in its file already.
+/// That outlasts several attempts to renew a key.
+pub(super) const KEY_CHANGE_MS: u64 = 30_000;
+
 /// The actions whose subject is a credential that they end.
 const ENDINGS: [&str; 6] = [
     action::REVOKE_KEY,
@@ -85,22 +89,28 @@ fn newest_records(directory: &Directory) -> impl Iterator<Item = Record> {
     directory.audit(0).rev().filter_map(|(_, link)| link.record().ok())
 }
 
-/// Drops the clients of revoked and moved keys from the rosters, and those that have come back with another key.
-/// Each answer comes with its own age.
+/// Drops the clients of moved keys from the rosters, those that have come back with another key, and those of revoked
+/// keys that have had the time for that. Each answer comes with its own age.
 pub(super) fn forget_departed(
     answers: &mut [(u64, &mut VersionUptake)],
     environment: &str,
     keys: &KeyStates<'_>,
 ) {
     let last_keys = last_keys(answers);
-    for roster in answers.iter_mut().filter_map(|(_, counts)| counts.roster.as_mut()) {
-        roster.keys.retain(|listed| {
-            keys.of(listed.key) != KeyState::Revoked && !keys.has_left(listed.key, environment)
-        });
+    for (age_ms, counts) in answers {
+        let Some(roster) = &mut counts.roster else { continue };
+        roster.keys.retain(|listed| !keys.has_left(listed.key, environment));
         let mut moved = Vec::new();
         for listed in &mut roster.keys {
             let key = listed.key;
-            let has_ended = keys.of(key) != KeyState::Valid;
+            let state = keys.of(key);
+            let has_ended = state != KeyState::Valid;
+            if state == KeyState::Revoked {
+                // Only a name shows that a client is back with another key.
+                let may_return =
+                    |it: &Absence| it.name != 0 && it.ended_ago_ms.saturating_add(*age_ms) < KEY_CHANGE_MS;
+                listed.absences.retain(may_return);
+            }
             // An application may use two valid keys under one name. An agent has one key.
             let has_changed_key = |absence: &Absence| {
                 (has_ended || absence.agent_streams.is_some())

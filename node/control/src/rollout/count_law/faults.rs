@@ -8,6 +8,7 @@ use meridian_serve::uptake::SavedRosters;
 use super::bugs::Bug;
 use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, Tracked, World};
 use super::keys::SHARED_KEY;
+use crate::rollout::ended_keys::KEY_CHANGE_MS;
 
 /// The lead of another history. No run publishes as many versions.
 const JUMP: Version = 1_000;
@@ -124,10 +125,15 @@ impl World {
         self.clients[number].fault_until_s = now_s + self.random.choice([1, 2, 5, 20, 100]).unwrap();
     }
 
-    /// The key of a client expires for this time, or an operator revokes it.
+    /// The key of a client expires or is revoked, and the client has a valid one after this time.
+    /// Or an operator revokes the key to be rid of the client.
     pub(super) fn end_key(&mut self, seconds: u64) {
         let Some(number) = self.deny_any(seconds) else { return };
         let client = &mut self.clients[number];
+        let renews_key = matches!(client.kind, Kind::Reporter | Kind::Agent(_));
+        if renews_key && seconds * 1_000 < KEY_CHANGE_MS && self.random.bool() {
+            return self.keys.revoke(client.key);
+        }
         // A poller stays in the count until its polls are overdue, and the applications of an agent run on.
         if matches!(client.kind, Kind::Poller | Kind::Agent(_)) || self.random.u8(..3) > 0 {
             return self.keys.expire(client.key);
@@ -136,6 +142,7 @@ impl World {
         self.unwanted.push(client.key);
         client.fault = None;
         client.has_ended = true;
+        self.given_up_at_s = self.now_s.load(Relaxed) + KEY_CHANGE_MS / 1_000;
     }
 
     /// The members start without their rosters, and may lack one key for this time. A recovery keeps the first roster.

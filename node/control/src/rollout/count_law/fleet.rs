@@ -125,6 +125,8 @@ pub(super) struct World {
     pub(super) keys: Keys,
     /// The revoked and invented keys with which hosts go on asking.
     pub(super) unwanted: Vec<u64>,
+    /// Until when the count may wait for the client of the last revoked key.
+    pub(super) given_up_at_s: u64,
     pub(super) cut_off: Option<CutOff>,
     pub(super) servers: Vec<Server>,
     pub(super) clients: Vec<Client>,
@@ -144,6 +146,7 @@ impl World {
             now_s,
             keys: Keys::new(&at, bug),
             unwanted: Vec::new(),
+            given_up_at_s: 0,
             at,
             former: uptake::parse("shop/old").unwrap(),
             version: 1,

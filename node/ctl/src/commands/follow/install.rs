@@ -15,6 +15,8 @@ use crate::output::Output;
 
 const OLD_TOO: &str = "; it fails with the old file too";
 const BEFORE_TOO: &str = "; the version before failed too";
+const WRITES_OLD: &str =
+    "the reload writes the old file back: do not let the program save its settings to this file";
 
 /// A reload that formats the file needs one repetition to show that, and a second one if an edit disturbs it.
 const MAX_REPETITIONS: usize = 2;
@@ -283,6 +285,7 @@ impl<'a> Installer<'a> {
     ///
     /// A reload during which the file is written says nothing about the content, so it is repeated. If two runs leave
     /// the same, that is the work of the reload, such as a formatter's, and a repair would never end.
+    /// A reload whose work is the old file has failed.
     async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
         let args = self.args;
         self.expected = Expected::Content(content.to_vec());
@@ -301,6 +304,9 @@ impl<'a> Installer<'a> {
                 continue;
             }
             if !has_content {
+                if found.is_some() && found == self.file.fallback()? {
+                    return Ok(Err(WRITES_OLD.to_owned()));
+                }
                 self.leave_work_of_reload(found, &undone)?;
             }
             if ran.is_ok() {

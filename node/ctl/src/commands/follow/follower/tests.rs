@@ -24,7 +24,9 @@ const CHECK: &str = r#"cd "$(dirname {})"; test -e in-check && mv in-check app
     ! grep -q bad-check {} && ! test -e checker-down"#;
 /// It fails while `down` exists, and once for `stumble`. While `hang` exists, the program loads the file, and the
 /// command does not end. While `formats` exists, the command itself adds a `+` to the file.
+/// While `saves` exists, the reload is a restart of a program that saves its settings when it ends.
 const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
+    test -e saves && cp loaded app
     test -e formats && sed -i 's/$/+/' {}
     test -e before-load && mv before-load app
     test -e undone && cp app aside && mv undone app
@@ -60,11 +62,13 @@ enum Step {
     /// A look at the last loaded version or its edit, in which one reload fails.
     StumblingLook,
     KilledLook,
+    /// A look at a new version, while the program writes what it has loaded back to the file.
+    SavingLook,
     /// All faults end.
     Heal,
 }
 
-const CHOICES: [Step; 22] = [
+const CHOICES: [Step; 23] = [
     Step::Edit,
     Step::LoadedEdit,
     Step::LoadedEdit,
@@ -85,6 +89,7 @@ const CHOICES: [Step; 22] = [
     Step::EditedLook,
     Step::StumblingLook,
     Step::KilledLook,
+    Step::SavingLook,
     Step::Heal,
     Step::Heal,
 ];
@@ -229,6 +234,7 @@ impl<'a> Life<'a> {
                 }
                 self.look_with("hang").await;
             }
+            Step::SavingLook => self.saving_look(random).await,
             Step::Heal => self.heal().await,
         }
     }
@@ -258,6 +264,21 @@ impl<'a> Life<'a> {
         let is_unused = MOMENTS.iter().any(|moment| fs::remove_file(self.path(moment)).is_ok());
         let is_safe = self.read("app") == edit || COPIES.iter().any(|copy| self.read(copy) == edit);
         assert!(is_safe || is_unused || moment == "undone", "an edit is lost: {}", self.story);
+    }
+
+    async fn saving_look(&mut self, random: &mut Rng) {
+        self.heal().await;
+        // A program that saves anything but the old file passes for a formatter.
+        if self.path("formats").exists() || self.read("loaded").as_ref() != Some(&self.installed) {
+            return;
+        }
+        Box::pin(self.take(Step::Publish, random)).await;
+        self.write("saves", "");
+        self.process.pass(&self.served()).await.unwrap();
+        assert_eq!(self.process.counted(), None, "a false success: {}", self.story);
+        // The rejection is final, so the operator mends the reload and starts the command again.
+        fs::remove_file(self.path("saves")).unwrap();
+        self.process = Process::start(self.args);
     }
 
     async fn heal(&mut self) {

@@ -285,7 +285,8 @@ impl<'a> Installer<'a> {
     ///
     /// A reload during which the file is written says nothing about the content, so it is repeated. If two runs leave
     /// the same, that is the work of the reload, such as a formatter's, and a repair would never end.
-    /// A reload whose work is the old file has failed.
+    /// A reload whose work is the last installed version has failed. A file that the first start finds proves nothing,
+    /// because it may be the formatted form of this very content.
     async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
         let args = self.args;
         self.expected = Expected::Content(content.to_vec());
@@ -304,7 +305,7 @@ impl<'a> Installer<'a> {
                 continue;
             }
             if !has_content {
-                if found.is_some() && found == self.file.fallback()? {
+                if self.file.installed()?.is_some_and(|last| Some(last.content) == found) {
                     return Ok(Err(WRITES_OLD.to_owned()));
                 }
                 self.leave_work_of_reload(found, &undone)?;

@@ -377,6 +377,10 @@ async fn follow_saves_each_edit_and_takes_none_for_a_version() {
         if seed % 3 == 0 {
             life.write("formats", "");
         }
+        if seed % 9 == 0 {
+            // Release 0.4.0 leaves the formatted file, and no record.
+            life.write("app", "good 0+\n");
+        }
         life.look().await;
         let mut random = Rng::with_seed(seed);
         for _ in 0..STEPS {

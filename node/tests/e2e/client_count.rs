@@ -123,6 +123,26 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
     assert!(!is_named());
 }
 
+/// No roster knows the agent, as it is 15 minutes after the end of its stream.
+#[test]
+fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
+    let cluster = ManualCluster::seeded(1, ON);
+    let old = run(&cluster, "key create shop/live").ok();
+    let new = run(&cluster, &format!("key rotate {}", id_of(&old))).ok();
+    run(&cluster, &format!("key revoke {}", id_of(&old))).ok();
+    let key_file = file(&old);
+    let mut agent = cluster.agent(0, &cluster.endpoints(), "");
+    agent.arguments.push(format!("--token-file={}", key_file.path().display()));
+    agent.start();
+    until("the agent holds the wait", || {
+        let late = stop_for_all(&cluster);
+        late.code == 11 && late.stdout.contains("give the agent the new key")
+    });
+
+    std::fs::write(key_file.path(), new).unwrap();
+    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+}
+
 #[test]
 fn reports_count_at_each_step_of_a_key_rotation() {
     for has_agent in [false, true] {

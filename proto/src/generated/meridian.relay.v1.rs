@@ -315,6 +315,8 @@ pub struct Denial {
     pub ago_ms: u64,
     #[prost(bool, tag = "5")]
     pub is_edge: bool,
+    #[prost(bool, tag = "6")]
+    pub is_agent: bool,
 }
 /// Which clients have come to a node, and which it has lost. A client is missing only if no other roster shows it later.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,4 +1,5 @@
 //! Keeps a denied client in the count while it asks, unless an operator has revoked its key.
+//! The agent of a rotated key stays even then, because its applications may have the new key.
 //!
 //! The client of a known key is missing in that key's environment. A lost key names no environment, and an edge has any
 //! number of clients, so these two only hold the waits for all clients.
@@ -6,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::rollout::duration_text;
-use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name};
+use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, SdkKey};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{Absence, Denial, VersionUptake};
@@ -70,7 +71,13 @@ impl Denied {
         let id = KeyId(denial.key.to_be_bytes());
         let state = keys.of(denial.key);
         // An edge says nothing about the projects outside its scope.
+        let environment_of = |key: &SdkKey| {
+            let counts = matches!(key.kind, KeyKind::Service | KeyKind::Canary)
+                && covers(&node.scope, key.environment.project.as_str());
+            counts.then(|| Reads::Environment(key.environment.clone()))
+        };
         let reads = match state {
+            KeyState::Revoked if denial.is_agent => environment_of(keys.successor(denial.key)?)?,
             KeyState::Revoked => return None,
             KeyState::Lost => Reads::Projects(node.scope.clone()),
             KeyState::Valid | KeyState::Expired if denial.is_edge => {
@@ -79,13 +86,7 @@ impl Denied {
                 let is_within = !own.is_empty() && own.iter().all(|project| covers(&node.scope, project));
                 Reads::Projects(if is_within { own } else { node.scope.clone() })
             }
-            KeyState::Valid | KeyState::Expired => {
-                let key = keys.directory.known_key(id).filter(|key| {
-                    matches!(key.kind, KeyKind::Service | KeyKind::Canary)
-                        && covers(&node.scope, key.environment.project.as_str())
-                })?;
-                Reads::Environment(key.environment.clone())
-            }
+            KeyState::Valid | KeyState::Expired => environment_of(keys.directory.known_key(id)?)?,
         };
         let lasts_ms = match state {
             _ if denial.is_edge => EDGE_DENIED_MS,
@@ -127,7 +128,11 @@ impl Denied {
     fn cause(&self) -> Option<String> {
         let id = KeyId(self.denial.key.to_be_bytes());
         Some(match self.state {
-            KeyState::Valid | KeyState::Revoked => return None,
+            KeyState::Valid => return None,
+            KeyState::Revoked => format!(
+                "key {id} of an agent has ended after a rotation: give the agent the new key, or end the agent and wait \
+                 15 minutes"
+            ),
             KeyState::Expired | KeyState::Lost if self.denial.is_edge => {
                 format!("token {id} of an edge is not valid: give the edge a new one")
             }

@@ -3,9 +3,10 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_model::KeyId;
 use meridian_model::audit::{DONE, Record, action};
+use meridian_model::credential::ExpiredCredential;
 use meridian_model::state::Directory;
+use meridian_model::{KeyId, SdkKey};
 use meridian_proto::relay::{Absence, KeyRoster, VersionUptake};
 
 /// An unknown key passes for a lost one for this long after a restore or a recovery. That reaches the next working day,
@@ -45,6 +46,8 @@ pub(super) struct KeyStates<'a> {
     pub(super) is_restored: bool,
     /// The ids that this history has ended itself. Only the audit log remembers a revoked key.
     ended: OnceCell<BTreeSet<String>>,
+    /// The valid and expired keys that rotations have made, by the key that each has replaced.
+    successors: OnceCell<BTreeMap<KeyId, &'a SdkKey>>,
 }
 
 impl<'a> KeyStates<'a> {
@@ -55,7 +58,7 @@ impl<'a> KeyStates<'a> {
         let mut recent = newest_records(directory).take_while(|record| is_recent(record.time_ms));
         let is_restored =
             is_recent(floor) || floor > now_ms && recent.any(|it| it.action == action::SKIP_VERSIONS);
-        Self { directory, is_restored, ended: OnceCell::new() }
+        Self { directory, is_restored, ended: OnceCell::new(), successors: OnceCell::new() }
     }
 
     pub(super) fn of(&self, key: u64) -> KeyState {
@@ -70,6 +73,18 @@ impl<'a> KeyStates<'a> {
         } else {
             KeyState::Revoked
         }
+    }
+
+    /// An agent serves the applications of this key too, so the revocation of its own key does not give it up.
+    pub(super) fn successor(&self, key: u64) -> Option<&'a SdkKey> {
+        let successors = self.successors.get_or_init(|| {
+            let expired = self.directory.expired(None).filter_map(|credential| match credential {
+                ExpiredCredential::Key(key, _) => Some(key),
+                ExpiredCredential::Operator(_) => None,
+            });
+            expired.chain(self.directory.keys()).filter_map(|key| Some((key.replaces?, key))).collect()
+        });
+        successors.get(&KeyId(key.to_be_bytes())).copied()
     }
 
     /// Whether an operator has imported the key into another environment.
@@ -109,7 +124,8 @@ pub(super) fn forget_departed(
                 // Only a name shows that a client is back with another key.
                 let may_return =
                     |it: &Absence| it.name != 0 && it.ended_ago_ms.saturating_add(*age_ms) < KEY_CHANGE_MS;
-                listed.absences.retain(may_return);
+                let serves_on = |it: &Absence| it.agent_streams.is_some() && keys.successor(key).is_some();
+                listed.absences.retain(|it| may_return(it) || serves_on(it));
             }
             // An application may use two valid keys under one name. An agent has one key.
             let has_changed_key = |absence: &Absence| {

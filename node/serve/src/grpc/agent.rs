@@ -168,7 +168,7 @@ fn sdk_key(caller: &Caller<'_>, call: CallKind) -> Result<Reader, AuthError> {
             "this is an operator token, and an agent needs an sdk key: make one with `meridian key create`";
         return Err(Status::permission_denied(text).into());
     }
-    caller.by_bearer(call, "", "")
+    caller.by_bearer(call, "", "").map_err(AuthError::of_agent)
 }
 
 /// The sender of a call that is not charged.

@@ -245,6 +245,13 @@ impl AuthError {
     fn not_ready(status: Status) -> Self {
         Self { reason: Some(Reason::NotReady), may_be_new: false, key: None, status }
     }
+
+    pub(super) fn of_agent(mut self) -> Self {
+        if let Some(key) = &mut self.key {
+            key.asker = Asker::Agent;
+        }
+        self
+    }
 }
 
 impl From<Status> for AuthError {

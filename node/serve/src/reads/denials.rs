@@ -16,6 +16,7 @@ const UNCOUNTED_PREFIXES: [&str; 5] = ["public-", "client-", "op-", "operator-",
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asker {
     Client,
+    Agent,
     Edge,
 }
 
@@ -26,7 +27,7 @@ pub(crate) struct EndedKey {
     /// `None` if the directory does not know the key.
     at: Option<EnvironmentRef>,
     is_canary: bool,
-    asker: Asker,
+    pub(crate) asker: Asker,
 }
 
 impl Access {
@@ -55,6 +56,7 @@ impl Access {
             name: ClientId::of_session(headers).name,
             address: Some(from.ip()),
             is_edge: key.asker == Asker::Edge,
+            is_agent: key.asker == Asker::Agent,
         };
         let known = key.at.as_ref().map(|at| Counted { at, id: key.id, is_canary: key.is_canary });
         self.uptake.clients.denied(client, known);

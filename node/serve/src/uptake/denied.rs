@@ -29,6 +29,7 @@ pub struct DeniedClient {
     /// `None` stands for the clients of the key that have found no room.
     pub address: Option<IpAddr>,
     pub is_edge: bool,
+    pub is_agent: bool,
 }
 
 impl DeniedClient {
@@ -117,8 +118,8 @@ impl Denied {
         SavedDenial { denial, project }: SavedDenial,
         down_ms: u64,
     ) -> DeniedClient {
-        let Denial { key, name, address, ago_ms, is_edge } = denial;
-        let client = DeniedClient { key, name, address: address.parse().ok(), is_edge };
+        let Denial { key, name, address, ago_ms, is_edge, is_agent } = denial;
+        let client = DeniedClient { key, name, address: address.parse().ok(), is_edge, is_agent };
         let until = MISSING_MS.saturating_sub(ago_ms + down_ms);
         self.0.entry(client).or_insert(Entry { until, project: project.parse().ok() });
         client
@@ -133,6 +134,7 @@ impl Entry {
             address: client.address.map(|address| address.to_string()).unwrap_or_default(),
             ago_ms: (now + MISSING_MS).saturating_sub(self.until),
             is_edge: client.is_edge,
+            is_agent: client.is_agent,
         }
     }
 }
@@ -147,7 +149,7 @@ mod tests {
             key,
             name,
             address: Some([10, 0, 0, host].into()),
-            is_edge: false,
+            ..DeniedClient::default()
         };
         let mut denied = Denied::default();
         (100..2_000).for_each(|key| _ = denied.add(client(key, 0, 1), None, 0));

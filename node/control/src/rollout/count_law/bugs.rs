@@ -22,6 +22,8 @@ pub(super) enum Bug {
     SilentNodeHasNoClients,
     ExpiredIsRevoked,
     ExpiredIsValid,
+    RotationLeavesNoTrace,
+    AgentAsksAsClient,
     ExpiredKeyAsksUnseen,
     LostKeyAsksUnseen,
     RestoreKnowsAllClients,
@@ -34,7 +36,8 @@ impl Bug {
     pub(super) fn needs_long_fault(self) -> bool {
         matches!(
             self,
-            Self::ExpiredKeyAsksUnseen
+            Self::AgentAsksAsClient
+                | Self::ExpiredKeyAsksUnseen
                 | Self::LostKeyAsksUnseen
                 | Self::RestoreKnowsAllClients
                 | Self::RevokedIsLost
@@ -62,6 +65,8 @@ fn planted_bugs_of_the_count_are_noticed() {
         (Bug::SilentNodeHasNoClients, Breach::FalseAll),
         (Bug::ExpiredIsRevoked, Breach::FalseAll),
         (Bug::ExpiredIsValid, Breach::NeedlessDoubt),
+        (Bug::RotationLeavesNoTrace, Breach::FalseAll),
+        (Bug::AgentAsksAsClient, Breach::FalseAll),
         (Bug::ExpiredKeyAsksUnseen, Breach::FalseAll),
         (Bug::LostKeyAsksUnseen, Breach::FalseAll),
         (Bug::RestoreKnowsAllClients, Breach::FalseAll),

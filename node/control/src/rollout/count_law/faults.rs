@@ -134,6 +134,14 @@ impl World {
         if renews_key && seconds * 1_000 < KEY_CHANGE_MS && self.random.bool() {
             return self.keys.revoke(client.key);
         }
+        // The applications have the new key, and the agent gets it late. Meanwhile it may find no node.
+        if matches!(client.kind, Kind::Agent(_)) && self.random.u8(..4) > 0 {
+            client.fault_until_s += KEY_CHANGE_MS / 1_000;
+            if seconds * 1_000 < KEY_CHANGE_MS && self.random.bool() {
+                client.fault = Some(Fault::Away);
+            }
+            return self.keys.rotate_and_revoke(client.key, self.random.u64(1..), &mut self.random);
+        }
         // A poller stays in the count until its polls are overdue, and the applications of an agent run on.
         if matches!(client.kind, Kind::Poller | Kind::Agent(_)) || self.random.u8(..3) > 0 {
             return self.keys.expire(client.key);

@@ -49,7 +49,7 @@ pub(super) enum Fault {
     Rejects,
     Away,
     Refused,
-    /// Its key has expired or is lost, and it goes on asking.
+    /// Its key has ended or is lost, and it goes on asking.
     Denied,
     /// An agent ignores its upstream, and holds another release with the same number.
     OtherFounding,
@@ -298,7 +298,10 @@ impl World {
             };
             if now_s.is_multiple_of(RETRY_S) && self.bug != Some(hiding) {
                 let name = if client.kind == Kind::Nameless { 0 } else { name };
-                clients.denied(DeniedClient { key, name, address: Some(address), is_edge: false }, None);
+                let is_agent =
+                    matches!(client.kind, Kind::Agent(_)) && self.bug != Some(Bug::AgentAsksAsClient);
+                let denied = DeniedClient { key, name, address: Some(address), is_edge: false, is_agent };
+                clients.denied(denied, None);
             }
             return;
         }

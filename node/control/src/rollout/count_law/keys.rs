@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fastrand::Rng;
 use meridian_model::state::Directory;
 use meridian_model::{Command, EnvironmentRef, KeyHash, KeyKind, Mutation, Outcome, State};
 
@@ -58,6 +59,26 @@ impl Keys {
     pub(super) fn revoke(&mut self, key: u64) {
         self.states.insert(key, KeyState::Revoked);
         self.apply(Mutation::RevokeKey { id: hash(key).id() });
+    }
+
+    /// The old key ends at once, within its overlap, or after that.
+    pub(super) fn rotate_and_revoke(&mut self, old: u64, new: u64, random: &mut Rng) {
+        let overlap_ms = random.choice([0, 1, 60_000]).unwrap();
+        self.states.extend([(old, KeyState::Revoked), (new, KeyState::Valid)]);
+        self.apply(Mutation::RotateKey {
+            id: hash(old).id(),
+            hash: hash(new),
+            prefix: String::new(),
+            overlap_ms,
+            valid_for_ms: None,
+        });
+        self.apply(Mutation::Tick);
+        if overlap_ms > 0 {
+            self.revoke(old);
+        }
+        if self.bug == Some(Bug::RotationLeavesNoTrace) {
+            self.revoke(new);
+        }
     }
 
     pub(super) fn expire(&mut self, key: u64) {

@@ -63,6 +63,21 @@ fn follow_failed_check_reverts_rollout() {
 }
 
 #[test]
+fn follow_with_a_kept_edit_does_not_count_and_still_reverts_a_bad_version() {
+    let (at, mut follow) = following("differs", &["--keep-edits", "--check", "! grep 3 {}"]);
+    let wait = || at.run("rollout wait ENV --version 1 --until clients:100% --wait-for 1s");
+    for (content, code) in [("[7]", 11), ("[ 1 ]", 0), ("[8]", 11)] {
+        at.write(FILE, content);
+        signal(follow.pid(), Signal::HUP);
+        until(content, || wait().code == code);
+    }
+    assert!(wait().stdout.contains("--keep-edits"));
+    let waited = at.cluster.publish(&at.environment, "json", "[3]", &["--wait", "--wait-for", "2m"]);
+    assert!(waited.code == 13 && waited.stderr.contains("rejected"), "{waited:?}");
+    follow.kill();
+}
+
+#[test]
 fn follow_that_fails_with_old_file_or_operator_token_reverts_nothing() {
     let (at, mut sick) = following("sick", &["--check", "false {}"]);
     let path = at.path("other.json");

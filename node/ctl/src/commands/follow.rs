@@ -15,7 +15,6 @@ use std::time::Duration;
 use clap::Args;
 use meridian_client::Client;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::Instant;
 
 use crate::error::CommandError;
 use crate::flags::up_to_an_hour;
@@ -23,7 +22,7 @@ use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::line;
 use file::FollowedFile;
-use follower::{Follower, Pass};
+use follower::{Accepted, Follower, Pass};
 use install::InstallOutcome;
 use newest::Newest;
 
@@ -80,7 +79,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
             () = newest.changed() => {}
             _ = hangup.recv() => {
                 output.note(&format!("SIGHUP: looking at {name}"));
-                follower.attempts.hurry(Instant::now());
+                follower.hurry();
             }
             () = tokio::time::sleep(LOOK_INTERVAL) => {}
         }
@@ -88,7 +87,17 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
             return Err(refusal.into());
         }
         let reporter = &newest.reporter;
-        let report = match follower.pass(|| newest.config(), stop.requested()).await {
+        let pass = follower.pass(|| newest.config(), stop.requested()).await;
+        // A difference can begin or end without an attempt. The reporter sends only what is new.
+        match follower.accepted() {
+            _ if matches!(pass, Ok(Pass::Stopped)) => {}
+            Some(Accepted { version, difference: None }) => reporter.recovered(version),
+            Some(Accepted { version, difference: Some(reason) }) => {
+                reporter.rejected_like_old(version, reason)
+            }
+            None => {}
+        }
+        let report = match pass {
             Ok(Pass::Judged(report)) => report,
             Ok(Pass::Idle) => continue,
             Ok(Pass::Stopped) => return Ok(()),
@@ -103,8 +112,9 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         };
         let version = report.version;
         match &report.outcome {
-            InstallOutcome::Applied | InstallOutcome::Unchanged | InstallOutcome::Edited => {
-                reporter.recovered(version)
+            InstallOutcome::Applied | InstallOutcome::Unchanged | InstallOutcome::Edited => {}
+            InstallOutcome::Rejected(reason) if follower.attempts.is_in_doubt() => {
+                reporter.rejected_like_old(version, reason)
             }
             InstallOutcome::Rejected(reason) | InstallOutcome::RejectedFirst(reason) => {
                 reporter.rejected(version, reason)
@@ -112,7 +122,10 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
             InstallOutcome::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
         }
         output.show(&line(report, |report, _| match &report.outcome {
-            InstallOutcome::Applied => format!("{name} has version {version}"),
+            InstallOutcome::Applied => match report.difference {
+                Some(reason) => format!("the program may lack version {version}, because {reason}"),
+                None => format!("{name} has version {version}"),
+            },
             InstallOutcome::Unchanged => format!("{name} has version {version} already"),
             InstallOutcome::Edited => format!("{name} keeps a change to version {version}"),
             InstallOutcome::Rejected(reason)

@@ -140,6 +140,8 @@ pub(super) struct Stream {
     pub(super) obstacle: Option<Box<str>>,
     /// It rejects the old version too, so its rejection says nothing about the new one.
     pub(super) rejects_old_too: bool,
+    /// Its last rejection has said so itself. The next one is then taken at its word.
+    judges_old: bool,
     /// Its newest document is still on its way.
     pub(super) is_unread: bool,
     /// Whether a rollout brought its document.
@@ -236,7 +238,8 @@ impl Stream {
                 self.obstacle = None;
                 self.document = version;
                 self.rejected = Some(shortened(reason));
-                self.rejects_old_too |= old_too;
+                self.rejects_old_too = old_too || self.rejects_old_too && !self.judges_old;
+                self.judges_old = old_too;
             }
             Report::Recovered(_) if self.rejected.is_some() => {
                 self.rejected = None;

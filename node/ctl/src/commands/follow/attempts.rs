@@ -36,6 +36,15 @@ impl Attempts {
         release.version > self.version || release.digest != self.digest
     }
 
+    /// The version of the last attempt, if that has succeeded.
+    pub(super) fn accepted(&self) -> Option<u64> {
+        (self.version > 0 && !self.is_rejected).then_some(self.version)
+    }
+
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
     pub(super) fn will_retry(&self) -> bool {
         self.retry_at.is_some()
     }
@@ -52,12 +61,10 @@ impl Attempts {
 
     /// Takes a success back, and makes its version due. Returns that version, unless it is rejected already.
     pub(super) fn withdraw(&mut self, now: Instant) -> Option<u64> {
-        if self.version == 0 || self.is_rejected {
-            return None;
-        }
+        let version = self.accepted()?;
         self.is_rejected = true;
         self.retry_at = Some(now);
-        Some(self.version)
+        Some(version)
     }
 
     /// Returns whether the outcome is worth a report, as the first, the deciding and the last one of a series are.

@@ -32,6 +32,14 @@ pub(super) struct Report {
     pub(super) version: u64,
     #[serde(flatten)]
     pub(super) outcome: InstallOutcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) difference: Option<&'static str>,
+}
+
+/// A version that the check and the reload have taken. The node counts the client only without a difference.
+pub(super) struct Accepted {
+    pub(super) version: u64,
+    pub(super) difference: Option<&'static str>,
 }
 
 impl<'a> Follower<'a> {
@@ -52,7 +60,7 @@ impl<'a> Follower<'a> {
         // The node must no longer count the client, because the program may have an edit.
         let Some(version) = self.attempts.withdraw(Instant::now()) else { return Err(error) };
         let outcome = InstallOutcome::RejectedLikeOld(format!("cannot restore the file: {error}"));
-        Ok(Pass::Judged(Report { version, outcome }))
+        Ok(Pass::Judged(Report { version, outcome, difference: None }))
     }
 
     async fn repair_and_attempt(
@@ -86,9 +94,26 @@ impl<'a> Follower<'a> {
             let outcome = self.installer.carry_out(plan, &config).await?;
             let awaits_reload = self.installer.awaits_reload();
             let is_news = self.attempts.record(&config.release, &outcome, awaits_reload, Instant::now());
-            return Ok(if is_news { Pass::Judged(Report { version, outcome }) } else { Pass::Idle });
+            let difference = self.accepted().and_then(|accepted| accepted.difference);
+            return Ok(if is_news {
+                Pass::Judged(Report { version, outcome, difference })
+            } else {
+                Pass::Idle
+            });
         }
         Ok(Pass::Idle)
+    }
+
+    pub(super) fn accepted(&self) -> Option<Accepted> {
+        Some(Accepted { version: self.attempts.accepted()?, difference: self.installer.difference() })
+    }
+
+    /// Makes a version due for which the client does not count.
+    pub(super) fn hurry(&mut self) {
+        self.attempts.hurry(Instant::now());
+        if self.installer.difference().is_some() {
+            self.attempts.reopen(Instant::now());
+        }
     }
 
     pub(super) fn is_due(&self, config: &Config) -> bool {

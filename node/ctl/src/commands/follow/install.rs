@@ -15,8 +15,8 @@ use crate::output::Output;
 
 const OLD_TOO: &str = "; it fails with the old file too";
 const BEFORE_TOO: &str = "; the version before failed too";
-const WRITES_OLD: &str =
-    "the reload writes the old file back: do not let the program save its settings to this file";
+const KEEPS_EDIT: &str = "the file has an edit, which --keep-edits keeps";
+const RELOAD_CHANGES: &str = "the reload writes other values to the file, which only --check may do";
 
 /// A reload that formats the file needs one repetition to show that, and a second one if an edit disturbs it.
 const MAX_REPETITIONS: usize = 2;
@@ -70,8 +70,29 @@ enum Expected {
     /// The command has not yet written the file, or accepted what it found.
     Unknown,
     Content(Vec<u8>),
+    /// It says something else than the version, so the program may lack that.
+    Change {
+        content: Vec<u8>,
+        reason: &'static str,
+    },
     /// The reload moves the file away.
     Missing,
+}
+
+impl Expected {
+    /// For `content` that stays in the file in place of the `version`. Other spacing or order in JSON is no change.
+    fn instead_of(version: &[u8], content: Vec<u8>, reason: &'static str) -> Self {
+        let json = |text| serde_json::from_slice::<serde_json::Value>(text).ok();
+        let is_same = version == content || json(version).is_some_and(|value| json(&content) == Some(value));
+        if is_same { Self::Content(content) } else { Self::Change { content, reason } }
+    }
+
+    fn content(&self) -> Option<&Vec<u8>> {
+        match self {
+            Self::Content(content) | Self::Change { content, .. } => Some(content),
+            Self::Unknown | Self::Missing => None,
+        }
+    }
 }
 
 pub(super) struct Installer<'a> {
@@ -190,7 +211,7 @@ impl<'a> Installer<'a> {
                 return self.repair_to(installed, "changed back, and is reloaded").await;
             }
         }
-        let Expected::Content(expected) = &self.expected else { return Ok(()) };
+        let Some(expected) = self.expected.content() else { return Ok(()) };
         let what = match found {
             Some(found) if found == *expected => return Ok(()),
             Some(edit) if self.args.keep_edits => return self.keep(edit),
@@ -204,9 +225,15 @@ impl<'a> Installer<'a> {
 
     /// Whether the file and the program need no repair.
     pub(super) fn is_intact(&mut self) -> bool {
-        let Expected::Content(expected) = &self.expected else { return false };
+        let Some(expected) = self.expected.content() else { return false };
         let has_expected = self.file.read().is_ok_and(|found| found.as_ref() == Some(expected));
         has_expected && !self.file.awaits_reload()
+    }
+
+    /// Why the file differs from the version, if the command leaves it so.
+    pub(super) fn difference(&self) -> Option<&'static str> {
+        let Expected::Change { reason, .. } = self.expected else { return None };
+        Some(reason)
     }
 
     /// Whether no reload has succeeded since the file was replaced or restored.
@@ -224,7 +251,8 @@ impl<'a> Installer<'a> {
 
     fn keep(&mut self, edit: Vec<u8>) -> io::Result<()> {
         self.file.remember_change()?;
-        self.expected = Expected::Content(edit);
+        let version = self.file.installed()?.map(|last| last.content).unwrap_or_default();
+        self.expected = Expected::instead_of(&version, edit, KEEPS_EDIT);
         let name = self.args.file.display();
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
         Ok(())
@@ -285,8 +313,6 @@ impl<'a> Installer<'a> {
     ///
     /// A reload during which the file is written says nothing about the content, so it is repeated. If two runs leave
     /// the same, that is the work of the reload, such as a formatter's, and a repair would never end.
-    /// A reload whose work is the last installed version has failed. A file that the first start finds proves nothing,
-    /// because it may be the formatted form of this very content.
     async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
         let args = self.args;
         self.expected = Expected::Content(content.to_vec());
@@ -305,10 +331,7 @@ impl<'a> Installer<'a> {
                 continue;
             }
             if !has_content {
-                if self.file.installed()?.is_some_and(|last| Some(last.content) == found) {
-                    return Ok(Err(WRITES_OLD.to_owned()));
-                }
-                self.leave_work_of_reload(found, &undone)?;
+                self.leave_work_of_reload(content, found, &undone)?;
             }
             if ran.is_ok() {
                 self.file.reloaded()?;
@@ -318,7 +341,12 @@ impl<'a> Installer<'a> {
     }
 
     /// `undone` is what the runs before the last one have left.
-    fn leave_work_of_reload(&mut self, found: Option<Vec<u8>>, undone: &[Option<Vec<u8>>]) -> io::Result<()> {
+    fn leave_work_of_reload(
+        &mut self,
+        content: &[u8],
+        found: Option<Vec<u8>>,
+        undone: &[Option<Vec<u8>>],
+    ) -> io::Result<()> {
         match &found {
             Some(written) if undone.contains(&found) => {
                 if let Some(edit) = undone.iter().flatten().find(|other| *other != written) {
@@ -328,7 +356,8 @@ impl<'a> Installer<'a> {
             }
             Some(_) | None => self.file.remember_change()?,
         }
-        self.expected = found.map_or(Expected::Missing, Expected::Content);
+        self.expected =
+            found.map_or(Expected::Missing, |found| Expected::instead_of(content, found, RELOAD_CHANGES));
         let name = self.args.file.display();
         self.output.warn(&format!(
             "{name} stays changed until the next version, because the reload seems to write it"

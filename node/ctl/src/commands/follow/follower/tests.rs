@@ -1,4 +1,5 @@
 //! The law of a followed file: an edit is saved before it is replaced, and never stands in for a version.
+//! The client counts only while the file and the program have the version.
 //!
 //! Each generated life runs real commands in a real directory.
 
@@ -23,11 +24,11 @@ const TIME_BETWEEN_LOOKS: Duration = Duration::from_secs(60);
 const CHECK: &str = r#"cd "$(dirname {})"; test -e in-check && mv in-check app
     ! grep -q bad-check {} && ! test -e checker-down"#;
 /// It fails while `down` exists, and once for `stumble`. While `hang` exists, the program loads the file, and the
-/// command does not end. While `formats` exists, the command itself adds a `+` to the file.
-/// While `saves` exists, the reload is a restart of a program that saves its settings when it ends.
+/// command does not end. While `formats` exists, the command adds the character in it to the file.
+/// While `saves` exists, the reload is a restart of a program that saves its settings when it ends, with that ending.
 const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
-    test -e saves && cp loaded app
-    test -e formats && sed -i 's/$/+/' {}
+    test -e saves && sed "s/[\t+]*\$/$(cat saves)/" loaded > app
+    test -e formats && sed -i "s/\$/$(cat formats)/" {}
     test -e before-load && mv before-load app
     test -e undone && cp app aside && mv undone app
     ! rm stumble && ! grep -q bad {} && ! test -e down && cp {} loaded
@@ -36,6 +37,9 @@ const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
     test -e after-load && mv after-load app
     test -e before-next-load && mv before-next-load before-load
     if test -e hang; then touch hung; sleep 600; fi; exit $status"#;
+/// After a JSON document, a tab changes only the spacing.
+const SPACING: char = '\t';
+const ADDITION: char = '+';
 const MOMENTS: [&str; 5] = ["in-check", "before-load", "undone", "after-load", "before-next-load"];
 /// While one of these directories exists, the host cannot check, reload or replace the file.
 const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "app.previous"];
@@ -122,7 +126,11 @@ impl<'a> Process<'a> {
 
     /// The version that the node takes the program to have.
     fn counted(&self) -> Option<u64> {
-        self.last_report.as_ref().filter(|it| it.outcome.rejection().is_none()).map(|it| it.version)
+        self.follower.accepted().filter(|it| it.difference.is_none()).map(|it| it.version)
+    }
+
+    fn accepted(&self) -> Option<u64> {
+        self.follower.accepted().map(|it| it.version)
     }
 
     fn blamed(&self) -> Option<u64> {
@@ -136,7 +144,7 @@ struct Life<'a> {
     process: Process<'a>,
     /// The documents by version, from 1.
     published: Vec<String>,
-    /// The last document for which the client was counted.
+    /// The last document that the command has accepted.
     installed: String,
     edits: Vec<String>,
     /// The seed and the steps so far.
@@ -145,7 +153,7 @@ struct Life<'a> {
 
 impl<'a> Life<'a> {
     fn begin(args: &'a Follow, story: String) -> Self {
-        let installed = "good 0\n".to_owned();
+        let installed = "\"good 0\"\n".to_owned();
         let published = vec![installed.clone()];
         Self { args, process: Process::start(args), published, installed, edits: Vec::new(), story }
     }
@@ -156,7 +164,11 @@ impl<'a> Life<'a> {
 
     /// Without the work of a reload that formats the file.
     fn read(&self, name: &str) -> Option<String> {
-        fs::read_to_string(self.path(name)).ok().map(|content| content.replace('+', ""))
+        fs::read_to_string(self.path(name)).ok().map(|content| content.replace([SPACING, ADDITION], ""))
+    }
+
+    fn has_addition(&self) -> bool {
+        fs::read_to_string(&self.args.file).is_ok_and(|content| content.contains(ADDITION))
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -178,7 +190,7 @@ impl<'a> Life<'a> {
     fn new_content(&mut self, random: &mut Rng) -> String {
         let quality = random.choice(["good", "good", "bad-check", "bad-reload"]).unwrap();
         self.story += &format!(" ({quality})");
-        format!("{quality} {}\n", self.edits.len() + self.published.len())
+        format!("\"{quality} {}\"\n", self.edits.len() + self.published.len())
     }
 
     fn edit(&mut self, name: &str, random: &mut Rng) -> String {
@@ -219,7 +231,7 @@ impl<'a> Life<'a> {
                 let change = random.choice([Step::Delete, Step::Edit, Step::Look]).unwrap();
                 Box::pin(self.take(change, random)).await;
             }
-            Step::Hangup => self.process.follower.attempts.hurry(Instant::now()),
+            Step::Hangup => self.process.follower.hurry(),
             Step::Look => self.look().await,
             Step::EditedLook => self.edited_look(random).await,
             Step::StumblingLook if self.published.last() == Some(&self.installed) => {
@@ -268,17 +280,23 @@ impl<'a> Life<'a> {
 
     async fn saving_look(&mut self, random: &mut Rng) {
         self.heal().await;
-        // A program that saves anything but the old file passes for a formatter.
-        if self.path("formats").exists() || self.read("loaded").as_ref() != Some(&self.installed) {
+        if self.read("loaded").as_ref() != Some(&self.installed) {
             return;
         }
-        Box::pin(self.take(Step::Publish, random)).await;
-        self.write("saves", "");
+        // The program would never see a bad version, which would then become the old file.
+        self.published.push(format!("\"good {}\"\n", self.edits.len() + self.published.len()));
+        let ending = random.choice([None, Some(SPACING), Some(ADDITION)]).unwrap();
+        self.write("saves", &String::from_iter(ending));
         self.process.pass(&self.served()).await.unwrap();
         assert_eq!(self.process.counted(), None, "a false success: {}", self.story);
-        // The rejection is final, so the operator mends the reload and starts the command again.
+        if let Some(version) = self.process.accepted() {
+            self.installed = self.document(version).clone();
+        }
+        // The operator mends the reload, and has the command try again.
         fs::remove_file(self.path("saves")).unwrap();
-        self.process = Process::start(self.args);
+        let cause = random.choice([Step::Hangup, Step::Restart]).unwrap();
+        Box::pin(self.take(cause, random)).await;
+        self.heal().await;
     }
 
     async fn heal(&mut self) {
@@ -304,9 +322,11 @@ impl<'a> Life<'a> {
             passed = self.process.pass(&served) => assert!(passed.is_ok() || !can_write, "{}", self.story),
             () = appearance(&hung) => self.process = Process::start(self.args),
         }
-        if let Some(version) = self.process.counted() {
+        if let Some(version) = self.process.accepted() {
             self.installed = self.document(version).clone();
             assert!(self.has_version_or_kept_edit(), "a false success: {}", self.story);
+            let has_version = self.read("app").as_ref() == Some(&self.installed) && !self.has_addition();
+            assert_eq!(self.process.counted().is_some(), has_version, "a wrong count: {}", self.story);
         }
         if is_deleted && !self.process.has_node && loaded.is_some() {
             assert_eq!(self.read("loaded"), loaded, "the program goes back: {}", self.story);
@@ -329,7 +349,10 @@ impl<'a> Life<'a> {
         let blames_good = process.blamed().is_some_and(|version| self.document(version).contains("good"));
         assert!(!blames_good, "a good version is blamed: {story}");
         for saved in COPIES.iter().filter_map(|copy| fs::read_to_string(self.path(copy)).ok()) {
-            assert!(edits.contains(&saved) || saved.contains('+'), "a version is saved as an edit: {story}");
+            assert!(
+                edits.contains(&saved) || saved.contains([SPACING, ADDITION]),
+                "a version is saved as an edit: {story}"
+            );
         }
         for offered in self.read("offered").unwrap_or_default().split_inclusive('\n') {
             let is_checked = published.iter().any(|it| it == offered) && !offered.contains("bad-check");
@@ -341,7 +364,7 @@ impl<'a> Life<'a> {
         let Self { story, process, .. } = self;
         let version = self.served().release.version;
         let judged =
-            if self.document(version).contains("good") { process.counted() } else { process.blamed() };
+            if self.document(version).contains("good") { process.accepted() } else { process.blamed() };
         assert_eq!(judged, Some(version), "a wrong report: {story}");
         assert!(self.has_version_or_kept_edit(), "the file or the program lacks the version: {story}");
     }
@@ -374,12 +397,13 @@ async fn follow_saves_each_edit_and_takes_none_for_a_version() {
         let directory = TempDir::new().unwrap();
         let args = Follow { keep_edits: seed % 2 == 0, ..arguments(&directory) };
         let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
+        let ending = if seed % 12 < 6 { SPACING } else { ADDITION };
         if seed % 3 == 0 {
-            life.write("formats", "");
+            life.write("formats", &ending.to_string());
         }
         if seed % 9 == 0 {
             // Release 0.4.0 leaves the formatted file, and no record.
-            life.write("app", "good 0+\n");
+            life.write("app", &format!("\"good 0\"{ending}\n"));
         }
         life.look().await;
         let mut random = Rng::with_seed(seed);
@@ -403,7 +427,14 @@ async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
 
 #[tokio::test]
 async fn follow_comes_to_rest_with_a_reload_that_writes_the_file() {
-    for (writer, runs) in [("touch {}", 2), ("echo + >> {}", 2), ("rm {}", 2), ("cat offered >> {}", 3)] {
+    for (writer, runs, counts) in [
+        ("touch {}", 2, true),
+        ("echo >> {}", 2, true),
+        ("echo + >> {}", 2, false),
+        ("rm {}", 2, true),
+        ("cat offered >> {}", 3, true),
+        ("wc -l offered >> {}", 3, false),
+    ] {
         let directory = TempDir::new().unwrap();
         let reload = format!(r#"cd "$(dirname {{}})"; echo >> offered; {writer}"#);
         let args = Follow { reload: Some(reload), ..arguments(&directory) };
@@ -412,7 +443,8 @@ async fn follow_comes_to_rest_with_a_reload_that_writes_the_file() {
             life.process.pass(&life.served()).await.unwrap();
         }
         assert_eq!(life.read("offered").unwrap().len(), runs, "{writer}");
-        assert_eq!(life.process.counted(), Some(1));
+        assert_eq!(life.process.accepted(), Some(1));
+        assert_eq!(life.process.counted().is_some(), counts, "{writer}");
     }
 }
 
@@ -421,11 +453,11 @@ async fn follow_keeps_the_copy_of_an_edit_beside_a_reload_that_formats() {
     let directory = TempDir::new().unwrap();
     let args = arguments(&directory);
     let mut life = Life::begin(&args, String::new());
-    life.write("formats", "");
+    life.write("formats", &SPACING.to_string());
     life.look().await;
     let edit = life.edit("app", &mut Rng::with_seed(0));
     life.look().await;
-    life.published.push("good 2\n".to_owned());
+    life.published.push("\"good 2\"\n".to_owned());
     life.look().await;
     assert_eq!(life.read("app.edited"), Some(edit));
 }

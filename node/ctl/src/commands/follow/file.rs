@@ -220,9 +220,10 @@ impl FollowedFile {
         absent_as_none(fs::remove_file(self.marker())).map(drop)
     }
 
-    /// Makes [`Self::was_changed`] true until the next [`Self::replace`].
+    /// Makes [`Self::was_changed`] true until the next [`Self::replace`]. It forgets the work of a reload, because
+    /// that content would now undo the change.
     pub(super) fn remember_change(&mut self) -> io::Result<()> {
-        if !self.was_changed() {
+        if !fs::metadata(self.change_marker()).is_ok_and(|marker| marker.len() == 0) {
             self.stage(b"")?.persist(self.change_marker())?;
         }
         Ok(())

@@ -80,11 +80,13 @@ enum Expected {
 }
 
 impl Expected {
-    /// For `content` that stays in the file in place of the `version`. Other spacing or order in JSON is no change.
+    /// For `content` that stays in the file in place of the `version`.
     fn instead_of(version: &[u8], content: Vec<u8>, reason: &'static str) -> Self {
-        let json = |text| serde_json::from_slice::<serde_json::Value>(text).ok();
-        let is_same = version == content || json(version).is_some_and(|value| json(&content) == Some(value));
-        if is_same { Self::Content(content) } else { Self::Change { content, reason } }
+        if says_the_same(version, &content) {
+            Self::Content(content)
+        } else {
+            Self::Change { content, reason }
+        }
     }
 
     fn content(&self) -> Option<&Vec<u8>> {
@@ -204,8 +206,11 @@ impl<'a> Installer<'a> {
     pub(super) async fn repair(&mut self) -> io::Result<()> {
         let found = self.file.read()?;
         let installed = self.file.installed()?.map(|last| last.content);
-        if let Some(installed) = &installed {
-            if found.as_ref() != Some(installed) {
+        // The command has judged its own writes and a kept edit already.
+        let is_known = self.expected.content() == found.as_ref() || self.file.edit()?.is_none();
+        let is_judged = found.is_some() && found != installed && is_known;
+        if let Some(installed) = installed.as_ref().filter(|_| !is_judged) {
+            if !found.as_ref().is_some_and(|found| says_the_same(installed, found)) {
                 self.file.remember_change()?;
             } else if self.file.was_changed() {
                 return self.repair_to(installed, "changed back, and is reloaded").await;
@@ -250,9 +255,12 @@ impl<'a> Installer<'a> {
     }
 
     fn keep(&mut self, edit: Vec<u8>) -> io::Result<()> {
-        self.file.remember_change()?;
         let version = self.file.installed()?.map(|last| last.content).unwrap_or_default();
-        self.expected = Expected::instead_of(&version, edit, KEEPS_EDIT);
+        let expected = Expected::instead_of(&version, edit, KEEPS_EDIT);
+        if matches!(expected, Expected::Change { .. }) {
+            self.file.remember_change()?;
+        }
+        self.expected = expected;
         let name = self.args.file.display();
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
         Ok(())
@@ -260,7 +268,7 @@ impl<'a> Installer<'a> {
 
     /// Keeps the file at `old` after a failed check.
     async fn stay_at(&mut self, old: Vec<u8>, outcome: &InstallOutcome) -> io::Result<()> {
-        if self.file.awaits_reload() && self.kept_edit()?.is_none() {
+        if self.file.awaits_reload() && self.kept_edit()?.is_none_or(|edit| says_the_same(&old, &edit)) {
             return self.go_back(&old).await;
         }
         // An edit from before the start may be the operator's answer to an old file that fails the check.
@@ -368,4 +376,10 @@ impl<'a> Installer<'a> {
     async fn check(&self, path: &Path) -> Result<(), String> {
         hook::run("check", self.args.check.as_deref(), path, self.args.check_timeout).await
     }
+}
+
+/// Other spacing or order does not change a JSON document.
+fn says_the_same(one: &[u8], other: &[u8]) -> bool {
+    let json = |text| serde_json::from_slice::<serde_json::Value>(text).ok();
+    one == other || json(one).is_some_and(|value| json(other) == Some(value))
 }

@@ -50,7 +50,7 @@ enum Step {
     Edit,
     /// An operator reloads the program with an edit.
     LoadedEdit,
-    /// An operator puts the last version back after a look, and does not reload the program.
+    /// An operator puts the last version back after a look, perhaps with other spacing, and does not reload the program.
     Undo,
     Delete,
     Publish,
@@ -210,7 +210,8 @@ impl<'a> Life<'a> {
             }
             Step::Undo => {
                 self.look().await;
-                self.write("app", &self.installed);
+                let spacing = String::from_iter(random.bool().then_some(SPACING));
+                self.write("app", &self.installed.replace('\n', &(spacing + "\n")));
             }
             Step::Delete => drop(fs::remove_file(&self.args.file)),
             Step::Publish => {

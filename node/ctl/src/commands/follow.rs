@@ -7,6 +7,7 @@ mod follower;
 mod hook;
 mod install;
 mod newest;
+mod settings;
 
 use std::io;
 use std::path::PathBuf;

@@ -10,6 +10,7 @@ use meridian_client::Config;
 use serde::Serialize;
 
 use super::file::FollowedFile;
+use super::settings::{has_old_settings, says_the_same};
 use super::{Follow, hook};
 use crate::output::Output;
 
@@ -89,6 +90,10 @@ impl Expected {
         }
     }
 
+    fn undoes(&self, old: &[u8], new: &[u8]) -> bool {
+        matches!(self, Self::Change { content, .. } if has_old_settings(content, old, new))
+    }
+
     fn content(&self) -> Option<&Vec<u8>> {
         match self {
             Self::Content(content) | Self::Change { content, .. } => Some(content),
@@ -102,12 +107,14 @@ pub(super) struct Installer<'a> {
     file: FollowedFile,
     expected: Expected,
     has_rejected: bool,
+    /// The reload of the last attempt has put the old settings back, so the old file stays the installed one.
+    is_written_back: bool,
     output: Output,
 }
 
 impl<'a> Installer<'a> {
     pub(super) fn new(args: &'a Follow, file: FollowedFile, output: Output) -> Self {
-        Self { args, file, expected: Expected::Unknown, has_rejected: false, output }
+        Self { args, file, expected: Expected::Unknown, has_rejected: false, is_written_back: false, output }
     }
 
     /// Lets repairs begin before a node has answered, unless the program may have a newer version than the record.
@@ -166,6 +173,7 @@ impl<'a> Installer<'a> {
 
     /// The caller must not drop the future, because that would kill a reload.
     pub(super) async fn carry_out(&mut self, plan: Plan, config: &Config) -> io::Result<InstallOutcome> {
+        let mut is_written_back = false;
         let outcome = match plan {
             Plan::Nothing => {
                 self.file.record_installed(config, &config.document)?;
@@ -179,7 +187,9 @@ impl<'a> Installer<'a> {
             Plan::Replace { staged, old } => {
                 let content = self.file.replace(staged, old.as_deref())?;
                 let outcome = self.try_file(&content, old.as_deref()).await?;
-                if outcome.rejection().is_none() {
+                is_written_back = old.is_some_and(|old| self.expected.undoes(&old, &content));
+                // A version that the program has never seen may be bad, so no failure must go back to it.
+                if outcome.rejection().is_none() && !is_written_back {
                     self.file.record_installed(config, &content)?;
                 }
                 outcome
@@ -199,6 +209,7 @@ impl<'a> Installer<'a> {
             outcome => outcome,
         };
         self.has_rejected = outcome.rejection().is_some();
+        self.is_written_back = is_written_back;
         Ok(outcome)
     }
 
@@ -206,11 +217,10 @@ impl<'a> Installer<'a> {
     pub(super) async fn repair(&mut self) -> io::Result<()> {
         let found = self.file.read()?;
         let installed = self.file.installed()?.map(|last| last.content);
-        // The command has judged its own writes and a kept edit already.
-        let is_known = self.expected.content() == found.as_ref() || self.file.edit()?.is_none();
-        let is_judged = found.is_some() && found != installed && is_known;
-        if let Some(installed) = installed.as_ref().filter(|_| !is_judged) {
-            if !found.as_ref().is_some_and(|found| says_the_same(installed, found)) {
+        if let Some(installed) = &installed
+            && self.needs_comparison(found.as_ref(), installed)?
+        {
+            if found.as_ref().is_none_or(|found| !says_the_same(installed, found)) {
                 self.file.remember_change()?;
             } else if self.file.was_changed() {
                 return self.repair_to(installed, "changed back, and is reloaded").await;
@@ -237,13 +247,26 @@ impl<'a> Installer<'a> {
 
     /// Why the file differs from the version, if the command leaves it so.
     pub(super) fn difference(&self) -> Option<&'static str> {
-        let Expected::Change { reason, .. } = self.expected else { return None };
-        Some(reason)
+        match self.expected {
+            _ if self.is_written_back => Some(RELOAD_CHANGES),
+            Expected::Change { reason, .. } => Some(reason),
+            Expected::Unknown | Expected::Content(_) | Expected::Missing => None,
+        }
     }
 
     /// Whether no reload has succeeded since the file was replaced or restored.
     pub(super) fn awaits_reload(&self) -> bool {
         self.file.awaits_reload()
+    }
+
+    /// False for content that the command has compared when it wrote or kept it.
+    fn needs_comparison(&mut self, found: Option<&Vec<u8>>, installed: &Vec<u8>) -> io::Result<bool> {
+        let Some(found) = found else { return Ok(true) };
+        Ok(match &self.expected {
+            Expected::Change { content, .. } if content == found => false,
+            _ if found == installed => true,
+            expected => expected.content() != Some(found) && self.file.edit()?.is_some(),
+        })
     }
 
     fn has_installed(&self, document: &[u8]) -> io::Result<bool> {
@@ -376,10 +399,4 @@ impl<'a> Installer<'a> {
     async fn check(&self, path: &Path) -> Result<(), String> {
         hook::run("check", self.args.check.as_deref(), path, self.args.check_timeout).await
     }
-}
-
-/// Other spacing or order does not change a JSON document.
-fn says_the_same(one: &[u8], other: &[u8]) -> bool {
-    let json = |text| serde_json::from_slice::<serde_json::Value>(text).ok();
-    one == other || json(one).is_some_and(|value| json(other) == Some(value))
 }

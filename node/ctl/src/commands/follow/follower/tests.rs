@@ -284,14 +284,14 @@ impl<'a> Life<'a> {
         if self.read("loaded").as_ref() != Some(&self.installed) {
             return;
         }
-        // The program would never see a bad version, which would then become the old file.
-        self.published.push(format!("\"good {}\"\n", self.edits.len() + self.published.len()));
+        Box::pin(self.take(Step::Publish, random)).await;
         let ending = random.choice([None, Some(SPACING), Some(ADDITION)]).unwrap();
         self.write("saves", &String::from_iter(ending));
-        self.process.pass(&self.served()).await.unwrap();
-        assert_eq!(self.process.counted(), None, "a false success: {}", self.story);
-        if let Some(version) = self.process.accepted() {
-            self.installed = self.document(version).clone();
+        for _ in 0..random.u8(1..=3) {
+            self.process.pass(&self.served()).await.unwrap();
+            assert_eq!(self.process.counted(), None, "a false success: {}", self.story);
+            let event = random.choice([Step::Delete, Step::Publish, Step::Restart, Step::Hangup]).unwrap();
+            Box::pin(self.take(event, random)).await;
         }
         // The operator mends the reload, and has the command try again.
         fs::remove_file(self.path("saves")).unwrap();

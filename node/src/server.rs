@@ -195,7 +195,7 @@ async fn run_with(
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
-    let roster = RosterFile::open(&config.data_dir, has_run_before, access.uptake.clients.clone()).await?;
+    let roster = RosterFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
     peer_activity::respond_to_peers(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
     let replica = access.replica.clone();

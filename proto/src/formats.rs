@@ -32,6 +32,9 @@ pub const HISTORY_STATE_VERSION: u32 = 6;
 /// The first [`STATE`] in which a stop knows how its flag was published, and a rollout knows the clients that it has lost.
 pub const RESUME_STATE_VERSION: u32 = 6;
 
+/// The first [`STATE`] in which a key knows the keys of several earlier rotations.
+pub const ROTATIONS_STATE_VERSION: u32 = 7;
+
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.
 pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;

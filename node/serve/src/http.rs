@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use matchit::Params;
+use meridian_proto::relay::denial::Asker;
 use meridian_ratelimit::request::Purpose;
 use percent_encoding::percent_decode_str;
 
@@ -20,7 +21,6 @@ use crate::listener::Protocol;
 use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
-use crate::reads::denials::Asker;
 
 pub mod bundle;
 pub mod caching;

@@ -12,6 +12,7 @@
 //! | `roster` | the clients of one key that were lost or refused |
 //! | `denied` | the clients whose credential is not valid |
 //! | `saved`, `roster_file` | the rosters across a restart |
+//! | `handover` | the rosters of an edge that stops |
 //! | `progress` | which clients of one key have a version |
 //! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
@@ -28,11 +29,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::FutureExt as _;
 use meridian_client::FreshnessProver;
 use meridian_model::{EnvironmentRef, KeyKind, Name};
 use meridian_proto::raft::{RolloutHold, UptakeRequest, UptakeResponse};
-use meridian_proto::relay::{NodeUptake, Rejection, ReportUptakeRequest, UptakeQuestion, VersionUptake};
+use meridian_proto::relay::{
+    NodeUptake, Rejection, ReportUptakeRequest, ReportUptakeResponse, UptakeQuestion, VersionUptake,
+};
 use meridian_replication::{Catalog, Handle, Replica};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -47,6 +51,7 @@ mod client_id;
 mod clients;
 mod denied;
 mod edges;
+mod handover;
 mod history;
 mod ledger;
 mod legacy;
@@ -110,6 +115,8 @@ pub struct Uptake {
     outbox: reports::Outbox,
     /// Tells this run of the node from others. Never 0.
     boot: u64,
+    /// An edge cancels it after its last report.
+    pub signed_off: CancellationToken,
 }
 
 impl Uptake {
@@ -126,6 +133,7 @@ impl Uptake {
             kept,
             outbox: Default::default(),
             boot,
+            signed_off: CancellationToken::new(),
         })
     }
 
@@ -198,6 +206,8 @@ impl Uptake {
             loop {
                 ticks.tick().await;
                 let staleness = replica.staleness();
+                // These come first, so that no sign-off is ahead of the rosters that it has brought.
+                let behind = self.edges.lock().ask(&questions);
                 let mut edges = vec![NodeUptake {
                     host: host.trim().to_owned(),
                     is_stale: !freshness.is_current(staleness),
@@ -206,14 +216,14 @@ impl Uptake {
                     ..self.own(id, &questions, Some(MAX_EDGE_ROSTER_BYTES))
                 }];
                 let mut bytes = 0;
-                edges.extend(self.edges.lock().ask(&questions));
+                edges.extend(behind);
                 edges.retain_mut(|edge| {
                     edges::make_room(edge, bytes, MAX_REPORTED_EDGE_BYTES);
                     bytes += edge.encoded_len();
                     bytes <= MAX_REPORTED_EDGE_BYTES
                 });
                 let names = self.names.take_changed();
-                let report = ReportUptakeRequest { edges, names: names.clone() };
+                let report = ReportUptakeRequest { edges, names: names.clone(), rosters: Bytes::new() };
                 match upstream.report_uptake(report, REPORT_TIMEOUT).await {
                     Some(response) => questions = response.questions,
                     None => self.names.restore_changed(names),
@@ -221,19 +231,25 @@ impl Uptake {
             }
         };
         stopping.run_until_cancelled(reporting).await;
-        let edges =
-            vec![NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[], None) }];
-        upstream.report_uptake(ReportUptakeRequest { edges, names: Vec::new() }, REPORT_TIMEOUT).await;
+        // An edge behind this one may have signed off since the last report.
+        let mut edges = self.edges.lock().save();
+        edges.retain(|edge| edge.has_stopped);
+        edges.push(NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[], None) });
+        let report = ReportUptakeRequest { edges, names: Vec::new(), rosters: self.clients.handover() };
+        if upstream.report_uptake(report, REPORT_TIMEOUT).await.is_some_and(|it| it.has_taken_rosters) {
+            self.clients.set_handed_over();
+        }
+        self.signed_off.cancel();
         Ok(())
     }
 
-    /// Keeps the report of an edge whose token has this scope, and returns the questions for its next one.
+    /// Keeps the report of an edge whose token has this scope.
     pub(crate) fn edge_reported(
         &self,
         report: ReportUptakeRequest,
         address: &str,
         scope: &[Name],
-    ) -> Vec<UptakeQuestion> {
+    ) -> ReportUptakeResponse {
         let scope: Vec<_> = scope.iter().map(Name::to_string).collect();
         let view = self.catalog.view();
         for used in report.names.into_iter().filter(|used| covers(&scope, &used.environment)) {
@@ -241,7 +257,10 @@ impl Uptake {
                 self.names.record(&used.environment, &used.id, &used.misses);
             }
         }
-        self.edges.lock().report(report.edges, address, &scope)
+        let has_taken_rosters =
+            !report.rosters.is_empty() && self.clients.take_over(&report.rosters, &scope, &view.directory);
+        let questions = self.edges.lock().report(report.edges, address, &scope);
+        ReportUptakeResponse { questions, has_taken_rosters }
     }
 
     fn respond(&self, id: u64, request: UptakeRequest) -> UptakeResponse {

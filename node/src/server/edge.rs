@@ -113,9 +113,8 @@ pub(super) async fn run_with(
     // An agent saves no roster, because its applications usually restart with it.
     if let Follower::Edge = follower {
         let has_run_before = access.replica.catalog().view().revision > 0;
-        let roster =
-            RosterFile::open(&config.data_dir, has_run_before, access.uptake.clients.clone()).await?;
-        tasks.spawn("roster", Policy::Dispensable, roster.close_on(stopping.clone()));
+        let roster = RosterFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
+        tasks.spawn("roster", Policy::Dispensable, roster.close_on(access.uptake.signed_off.clone()));
     }
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;

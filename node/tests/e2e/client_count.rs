@@ -100,6 +100,64 @@ fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
     until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
 }
 
+fn start_edge(cluster: &ManualCluster, number: usize, upstream: &str) -> Node {
+    let token = run(cluster, &format!("operator create edge-{number} --role edge")).ok();
+    let mut edge = cluster.edge(number, upstream, token.trim());
+    edge.start_ready();
+    edge
+}
+
+#[test]
+fn clients_of_edges_that_stop_are_missing_until_they_appear_elsewhere() {
+    let mut cluster = ManualCluster::seeded(1, ON);
+    let key = run(&cluster, "key create shop/live").ok();
+    let mut middle = start_edge(&cluster, 0, &cluster.endpoints());
+    let mut outer = start_edge(&cluster, 1, &middle.listen.grpc.to_string());
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app");
+    let endpoint = outer.listen.grpc.to_string();
+    let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", key.trim())];
+    let mut follow = Process::start_with(&variables, ["follow", "shop/live", path.to_str().unwrap()]);
+    follow.line().unwrap();
+    signal(follow.pid(), Signal::STOP);
+    // An address counts from its second poll at a node.
+    let poll_twice = |node: &Node| (0..2).for_each(|_| drop(fetch(node, &format!("{CONFIG}?since=1"), &key)));
+    poll_twice(&outer);
+
+    outer.stop();
+    middle.stop();
+    cluster.nodes[0].stop();
+    cluster.nodes[0].start_ready();
+    let late = stop_for_all(&cluster);
+    assert!(late.code == 11 && late.stderr.contains("0 of 2"), "{late:?}");
+    assert!(late.stdout.contains("it last polled") && !late.stdout.contains("edge "), "{late:?}");
+
+    poll_twice(&cluster.nodes[0]);
+    middle.start_ready();
+    outer.start_ready();
+    signal(follow.pid(), Signal::CONT);
+    run(&cluster, &format!("{STOP} --wait clients:100% --wait-for 50s")).says(&["2 of 2 clients"]);
+}
+
+#[test]
+fn edge_that_cannot_sign_off_holds_the_wait_and_keeps_its_roster() {
+    let mut cluster = ManualCluster::seeded(1, ON);
+    let key = run(&cluster, "key create shop/live").ok();
+    let mut edge = start_edge(&cluster, 0, &cluster.endpoints());
+    let mut agent = cluster.agent(1, &edge.listen.grpc.to_string(), key.trim());
+    agent.start_ready();
+    signal(agent.pid(), Signal::STOP);
+    until("the node knows the edge", || run(&cluster, "status").ok().contains("connected"));
+
+    cluster.nodes[0].stop();
+    edge.stop();
+    cluster.nodes[0].start_ready();
+    let late = stop_for_all(&cluster);
+    assert!(late.code == 11 && late.stdout.contains("edge "), "{late:?}");
+    edge.start_ready();
+    until("the agent is missing", || stop_for_all(&cluster).stdout.contains("is missing: it is an agent"));
+}
+
 #[test]
 fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
     let cluster = ManualCluster::seeded(1, ON);
@@ -128,8 +186,11 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
 fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
     let cluster = ManualCluster::seeded(1, ON);
     let old = run(&cluster, "key create shop/live").ok();
-    let new = run(&cluster, &format!("key rotate {}", id_of(&old))).ok();
-    run(&cluster, &format!("key revoke {}", id_of(&old))).ok();
+    let missed = run(&cluster, &format!("key rotate {}", id_of(&old))).ok();
+    let new = run(&cluster, &format!("key rotate {}", id_of(&missed))).ok();
+    for key in [&old, &missed] {
+        run(&cluster, &format!("key revoke {}", id_of(key))).ok();
+    }
     let key_file = file(&old);
     let mut agent = cluster.agent(0, &cluster.endpoints(), "");
     agent.arguments.push(format!("--token-file={}", key_file.path().display()));

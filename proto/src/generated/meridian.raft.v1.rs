@@ -1348,6 +1348,9 @@ pub struct KeyRow {
     /// From state version 7 on. An older edge or agent may ignore it, because it has no history.
     #[prost(bool, tag = "10")]
     pub no_history: bool,
+    /// From state version 7 on: the ids of the keys before `replaces` in its line of rotations, newest first.
+    #[prost(bytes = "bytes", repeated, tag = "11")]
+    pub earlier: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -119,11 +119,17 @@ pub struct ReportUptakeRequest {
     /// Those that changed since the last report.
     #[prost(message, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<NameUse>,
+    /// Only in the last report of an edge that stops in order, from 0.5.0 on: its rosters, as its roster file encodes them.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub rosters: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportUptakeResponse {
     #[prost(message, repeated, tag = "1")]
     pub questions: ::prost::alloc::vec::Vec<UptakeQuestion>,
+    /// The node has added the `rosters` to its own, so the edge must not list them again after a restart.
+    #[prost(bool, tag = "2")]
+    pub has_taken_rosters: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UptakeQuestion {
@@ -313,10 +319,53 @@ pub struct Denial {
     /// The time since its last request.
     #[prost(uint64, tag = "4")]
     pub ago_ms: u64,
-    #[prost(bool, tag = "5")]
-    pub is_edge: bool,
-    #[prost(bool, tag = "6")]
-    pub is_agent: bool,
+    #[prost(enumeration = "denial::Asker", tag = "5")]
+    pub asker: i32,
+}
+/// Nested message and enum types in `Denial`.
+pub mod denial {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Asker {
+        Unspecified = 0,
+        Client = 1,
+        Agent = 2,
+        Edge = 3,
+    }
+    impl Asker {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ASKER_UNSPECIFIED",
+                Self::Client => "ASKER_CLIENT",
+                Self::Agent => "ASKER_AGENT",
+                Self::Edge => "ASKER_EDGE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ASKER_UNSPECIFIED" => Some(Self::Unspecified),
+                "ASKER_CLIENT" => Some(Self::Client),
+                "ASKER_AGENT" => Some(Self::Agent),
+                "ASKER_EDGE" => Some(Self::Edge),
+                _ => None,
+            }
+        }
+    }
 }
 /// Which clients have come to a node, and which it has lost. A client is missing only if no other roster shows it later.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -335,7 +384,7 @@ pub struct Roster {
     /// It has no room for all pollers or refused clients.
     #[prost(bool, tag = "5")]
     pub is_crowded: bool,
-    /// It has restarted lately, and does not know all its earlier clients.
+    /// It has restarted lately without its saved rosters.
     #[prost(bool, tag = "6")]
     pub has_forgotten: bool,
 }
@@ -411,6 +460,8 @@ pub mod absence {
         PartlyRefused = 5,
         /// Only the member that joins the rosters sets it, for a `Denial`.
         Denied = 6,
+        /// Its last poll went to a node or an edge that has stopped since, and its next one is not overdue yet.
+        PollDue = 7,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -426,6 +477,7 @@ pub mod absence {
                 Self::NoPoll => "CAUSE_NO_POLL",
                 Self::PartlyRefused => "CAUSE_PARTLY_REFUSED",
                 Self::Denied => "CAUSE_DENIED",
+                Self::PollDue => "CAUSE_POLL_DUE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -438,6 +490,7 @@ pub mod absence {
                 "CAUSE_NO_POLL" => Some(Self::NoPoll),
                 "CAUSE_PARTLY_REFUSED" => Some(Self::PartlyRefused),
                 "CAUSE_DENIED" => Some(Self::Denied),
+                "CAUSE_POLL_DUE" => Some(Self::PollDue),
                 _ => None,
             }
         }

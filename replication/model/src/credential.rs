@@ -30,6 +30,8 @@ pub struct SdkKey {
     pub no_history: bool,
     /// The key from whose rotation it came, from state version 5 on.
     pub replaces: Option<KeyId>,
+    /// The keys before that one in its line of rotations, newest first. From state version 7 on.
+    pub earlier: Vec<KeyId>,
 }
 
 /// What the clients of a key are to a rollout. The numbers are stored.
@@ -60,6 +62,11 @@ impl KeyKind {
 }
 
 impl SdkKey {
+    /// The keys from whose rotations it came, newest first. They may be revoked.
+    pub fn predecessors(&self) -> impl Iterator<Item = KeyId> {
+        self.replaces.into_iter().chain(self.earlier.iter().copied())
+    }
+
     pub fn target_names(&self) -> &[String] {
         self.targets.as_ref().map_or(&[], Targets::names)
     }

@@ -224,6 +224,7 @@ impl State {
                     kind,
                     no_history,
                     replaces: None,
+                    earlier: Vec::new(),
                 };
                 self.create_key(key, changes)
             }

@@ -10,6 +10,7 @@ use meridian_model::rollout::duration_text;
 use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, SdkKey};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::relay::absence::Cause;
+use meridian_proto::relay::denial::Asker;
 use meridian_proto::relay::{Absence, Denial, VersionUptake};
 use meridian_serve::observability::diagnosis::Subject;
 use meridian_serve::uptake::{MISSING_MS, Missing, REFUSED_MS, SKEW_MS, address_hash, covers};
@@ -77,10 +78,12 @@ impl Denied {
             counts.then(|| Reads::Environment(key.environment.clone()))
         };
         let reads = match state {
-            KeyState::Revoked if denial.is_agent => environment_of(keys.successor(denial.key)?)?,
+            KeyState::Revoked if denial.asker() == Asker::Agent => {
+                environment_of(keys.successor(denial.key)?)?
+            }
             KeyState::Revoked => return None,
             KeyState::Lost => Reads::Projects(node.scope.clone()),
-            KeyState::Valid | KeyState::Expired if denial.is_edge => {
+            KeyState::Valid | KeyState::Expired if denial.asker() == Asker::Edge => {
                 let own =
                     Vec::from_iter(keys.directory.known_operator(id)?.projects.iter().map(Name::to_string));
                 let is_within = !own.is_empty() && own.iter().all(|project| covers(&node.scope, project));
@@ -89,7 +92,7 @@ impl Denied {
             KeyState::Valid | KeyState::Expired => environment_of(keys.directory.known_key(id)?)?,
         };
         let lasts_ms = match state {
-            _ if denial.is_edge => EDGE_DENIED_MS,
+            _ if denial.asker() == Asker::Edge => EDGE_DENIED_MS,
             // No roster shows the return of the clients that have found no room.
             KeyState::Valid if denial.address.is_empty() => REFUSED_MS,
             _ => MISSING_MS,
@@ -133,7 +136,7 @@ impl Denied {
                 "key {id} of an agent has ended after a rotation: give the agent the new key, or end the agent and wait \
                  15 minutes"
             ),
-            KeyState::Expired | KeyState::Lost if self.denial.is_edge => {
+            KeyState::Expired | KeyState::Lost if self.denial.asker() == Asker::Edge => {
                 format!("token {id} of an edge is not valid: give the edge a new one")
             }
             KeyState::Expired => format!(

@@ -4,7 +4,6 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::audit::{DONE, Record, action};
-use meridian_model::credential::ExpiredCredential;
 use meridian_model::state::Directory;
 use meridian_model::{KeyId, SdkKey};
 use meridian_proto::relay::{Absence, KeyRoster, VersionUptake};
@@ -46,7 +45,6 @@ pub(super) struct KeyStates<'a> {
     pub(super) is_restored: bool,
     /// The ids that this history has ended itself. Only the audit log remembers a revoked key.
     ended: OnceCell<BTreeSet<String>>,
-    /// The valid and expired keys that rotations have made, by the key that each has replaced.
     successors: OnceCell<BTreeMap<KeyId, &'a SdkKey>>,
 }
 
@@ -75,15 +73,9 @@ impl<'a> KeyStates<'a> {
         }
     }
 
-    /// An agent serves the applications of this key too, so the revocation of its own key does not give it up.
+    /// An agent's applications may have this key of a later rotation, so the revocation of its own key does not give it up.
     pub(super) fn successor(&self, key: u64) -> Option<&'a SdkKey> {
-        let successors = self.successors.get_or_init(|| {
-            let expired = self.directory.expired(None).filter_map(|credential| match credential {
-                ExpiredCredential::Key(key, _) => Some(key),
-                ExpiredCredential::Operator(_) => None,
-            });
-            expired.chain(self.directory.keys()).filter_map(|key| Some((key.replaces?, key))).collect()
-        });
+        let successors = self.successors.get_or_init(|| self.directory.successors());
         successors.get(&KeyId(key.to_be_bytes())).copied()
     }
 

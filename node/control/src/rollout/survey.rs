@@ -513,7 +513,7 @@ pub(super) fn absence_text(absence: &Absence) -> String {
         Cause::Refused => "was refused by a limit",
         Cause::PartlyRefused => "had some requests refused by a limit",
         Cause::Denied => "was denied",
-        Cause::NoPoll => "last polled",
+        Cause::NoPoll | Cause::PollDue => "last polled",
     };
     format!("{agent}{event} {} ago", duration_text(absence.ended_ago_ms / 1_000))
 }

@@ -14,6 +14,7 @@ use axum::http::{Request, Response};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use meridian_model::Role;
+use meridian_proto::relay::denial::Asker;
 use tonic::body::Body;
 use tonic::{Extensions, Status};
 use tower::ServiceExt as _;
@@ -30,7 +31,6 @@ use crate::grpc::{
     MAX_DOCUMENT_UPLOAD_BYTES, MAX_RESPONSE_BYTES, MAX_SDK_REQUEST_BYTES, MAX_UPLOAD_BYTES, status,
 };
 use crate::reads::access::Access;
-use crate::reads::denials::Asker;
 use crate::shares::{Holder, Share, Shares, holders};
 
 /// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.

@@ -16,6 +16,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use http_body_util::Either as EitherBody;
 use meridian_model::EnvironmentRef;
+use meridian_proto::relay::denial::Asker;
 use meridian_ratelimit::LimitError;
 use meridian_ratelimit::request::Purpose;
 use meridian_replication::Readiness;
@@ -36,7 +37,7 @@ use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
-use crate::reads::denials::{Asker, EndedKey};
+use crate::reads::denials::EndedKey;
 
 #[derive(Clone)]
 pub struct Calls(pub(super) Arc<CallContext>);

@@ -6,19 +6,13 @@ use axum::http::HeaderMap;
 use meridian_model::credential::parse_secret;
 use meridian_model::{EnvironmentRef, KeyKind};
 use meridian_proto::SIGN_IN_PREFIX;
+use meridian_proto::relay::denial::Asker;
 
 use super::access::Access;
 use crate::uptake::{ClientId, Counted, DeniedClient};
 
 /// How the credentials of pages and operators begin. Their clients never count.
 const UNCOUNTED_PREFIXES: [&str; 5] = ["public-", "client-", "op-", "operator-", SIGN_IN_PREFIX];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
-    Client,
-    Agent,
-    Edge,
-}
 
 /// A credential that is not valid here, and may have been.
 #[derive(Debug)]
@@ -55,8 +49,7 @@ impl Access {
             key: key.id,
             name: ClientId::of_session(headers).name,
             address: Some(from.ip()),
-            is_edge: key.asker == Asker::Edge,
-            is_agent: key.asker == Asker::Agent,
+            asker: key.asker,
         };
         let known = key.at.as_ref().map(|at| Counted { at, id: key.id, is_canary: key.is_canary });
         self.uptake.clients.denied(client, known);

@@ -194,9 +194,11 @@ impl Drop for TrackedAgent {
         let AgentRecord { visit, streams, .. } = self.record;
         let mut ledger = self.key.ledger.lock();
         ledger.agents.remove(&self.serial);
-        ledger
-            .roster
-            .closed(self.serial, Ended { agent_streams: Some(streams), ..Ended::new(visit, at, ending) });
+        ledger.roster.closed(
+            self.serial,
+            Ended { agent_streams: Some(streams), ..Ended::new(visit, at, ending) },
+            at,
+        );
         self.clients.note_change();
     }
 }

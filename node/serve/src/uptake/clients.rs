@@ -76,6 +76,7 @@ pub struct Clients {
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
     ignores_upstream: AtomicBool,
+    is_handed_over: AtomicBool,
 }
 
 #[derive(Default)]
@@ -185,6 +186,7 @@ impl Clients {
             denied: RwLock::default(),
             ended,
             ignores_upstream: AtomicBool::new(false),
+            is_handed_over: AtomicBool::new(false),
         }
     }
 

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use meridian_model::Name;
 use meridian_proto::relay::Denial;
+use meridian_proto::relay::denial::Asker;
 
 use super::roster::MISSING_MS;
 
@@ -28,8 +29,7 @@ pub struct DeniedClient {
     pub name: u64,
     /// `None` stands for the clients of the key that have found no room.
     pub address: Option<IpAddr>,
-    pub is_edge: bool,
-    pub is_agent: bool,
+    pub asker: Asker,
 }
 
 impl DeniedClient {
@@ -52,15 +52,18 @@ struct Entry {
 #[derive(prost::Message)]
 pub(super) struct SavedDenial {
     #[prost(message, required, tag = "1")]
-    denial: Denial,
+    pub(super) denial: Denial,
     #[prost(string, tag = "2")]
-    project: String,
+    pub(super) project: String,
 }
 
 impl Denied {
     /// Returns whether it has added an entry.
     pub(super) fn add(&mut self, client: DeniedClient, project: Option<Name>, now: u64) -> bool {
-        let until = now + MISSING_MS;
+        self.add_until(client, project, now + MISSING_MS)
+    }
+
+    fn add_until(&mut self, client: DeniedClient, project: Option<Name>, until: u64) -> bool {
         let first = DeniedClient { key: client.key, ..DeniedClient::default() };
         let of_key = self.0.range(first..).take_while(|(it, _)| it.key == client.key);
         let client = match self.0.contains_key(&client) || of_key.count() < MAX_PER_KEY {
@@ -68,7 +71,7 @@ impl Denied {
             false => client.among_others(),
         };
         if let Some(known) = self.0.get_mut(&client) {
-            known.until = until;
+            known.until = until.max(known.until);
             return false;
         }
         let of_project = || self.0.iter().filter(|(_, entry)| entry.project == project);
@@ -83,6 +86,13 @@ impl Denied {
 
     pub(super) fn contains(&self, client: &DeniedClient) -> bool {
         self.0.contains_key(client)
+    }
+
+    /// The entries of a key without a name at this address.
+    pub(super) fn nameless(&self, key: u64, address: IpAddr) -> Vec<DeniedClient> {
+        let first = DeniedClient { key, name: 0, address: Some(address), asker: Asker::Unspecified };
+        let last = DeniedClient { asker: Asker::Edge, ..first };
+        self.0.range(first..=last).map(|(client, _)| *client).collect()
     }
 
     pub(super) fn named(&self, name: u64) -> Vec<DeniedClient> {
@@ -112,16 +122,12 @@ impl Denied {
         saved.collect()
     }
 
-    /// `down_ms` is the time from the save to the node's start.
-    pub(super) fn restore(
-        &mut self,
-        SavedDenial { denial, project }: SavedDenial,
-        down_ms: u64,
-    ) -> DeniedClient {
-        let Denial { key, name, address, ago_ms, is_edge, is_agent } = denial;
-        let client = DeniedClient { key, name, address: address.parse().ok(), is_edge, is_agent };
-        let until = MISSING_MS.saturating_sub(ago_ms + down_ms);
-        self.0.entry(client).or_insert(Entry { until, project: project.parse().ok() });
+    /// `age_ms` is the time since the save.
+    pub(super) fn restore(&mut self, saved: &SavedDenial, age_ms: u64, now: u64) -> DeniedClient {
+        let Denial { key, name, ref address, ago_ms, .. } = saved.denial;
+        let client = DeniedClient { key, name, address: address.parse().ok(), asker: saved.denial.asker() };
+        let until = now + MISSING_MS.saturating_sub(ago_ms.saturating_add(age_ms));
+        self.add_until(client, saved.project.parse().ok(), until);
         client
     }
 }
@@ -133,8 +139,7 @@ impl Entry {
             name: client.name,
             address: client.address.map(|address| address.to_string()).unwrap_or_default(),
             ago_ms: (now + MISSING_MS).saturating_sub(self.until),
-            is_edge: client.is_edge,
-            is_agent: client.is_agent,
+            asker: client.asker.into(),
         }
     }
 }

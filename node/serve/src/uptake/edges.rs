@@ -52,6 +52,8 @@ pub struct Edges {
     questions: BTreeMap<(String, Version), (Instant, Option<TrialQuestion>)>,
     reports: BTreeMap<u64, Report>,
     bytes: usize,
+    /// Rises when an edge comes or signs off.
+    pub(super) changes: u64,
 }
 
 struct Report {
@@ -136,6 +138,30 @@ impl Edges {
         current.flat_map(|report| &report.edge.rejections).map(|it| u64::from(it.clients)).sum()
     }
 
+    /// The edges without their counts. After a restart they are silent until they report again.
+    pub(super) fn save(&self) -> Vec<NodeUptake> {
+        let saved = self.reports.values().map(|report| NodeUptake {
+            id: report.edge.id,
+            region: report.edge.region.clone(),
+            projects: report.edge.projects.clone(),
+            host: report.edge.host.clone(),
+            address: report.edge.address.clone(),
+            boot: report.edge.boot,
+            uptime_ms: report.edge.uptime_ms,
+            has_stopped: report.edge.has_stopped,
+            age_ms: report.age_ms(),
+            ..NodeUptake::default()
+        });
+        saved.collect()
+    }
+
+    /// `age_ms` is the time since the save.
+    pub(super) fn restore(&mut self, saved: Vec<NodeUptake>, age_ms: u64) {
+        for edge in saved {
+            self.keep(NodeUptake { age_ms: edge.age_ms.saturating_add(age_ms), ..edge });
+        }
+    }
+
     /// Forgets the edges that are beyond a bound or replaced, and returns the others.
     fn prune(&mut self) -> Vec<NodeUptake> {
         let mut reports = Vec::from_iter(self.reports.values());
@@ -169,6 +195,7 @@ impl Edges {
         if self.reports.get(&edge.id).is_some_and(is_newer) {
             return;
         }
+        self.changes += u64::from(edge.has_stopped || !self.reports.contains_key(&edge.id));
         self.remove(edge.id);
         make_room(&mut edge, self.bytes, MAX_BYTES);
         let bytes = ENTRY_BYTES + edge.encoded_len();
@@ -222,7 +249,7 @@ fn group(edge: &NodeUptake) -> String {
     edge.projects.iter().fold(edge.region.clone(), |group, project| group + "/" + project)
 }
 
-/// A row is a group, with the address of one edge. Without it, a restart would turn a region whose edges are
+/// A row is a group, with the address of one edge. Without it, a lost roster file would turn a region whose edges are
 /// silent into one without nodes, for which a rollout does not wait.
 impl Table for Arc<Mutex<Edges>> {
     fn name(&self) -> &'static str {

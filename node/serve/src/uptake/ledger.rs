@@ -117,7 +117,7 @@ impl Ledger {
         // An agent keeps the roster of its own streams.
         if let Origin::Direct { .. } = stream.origin {
             let has = if stream.reporting == Reporting::Always { stream.has() } else { 0 };
-            self.roster.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) });
+            self.roster.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) }, now);
         }
         let is_cut = ending == Ending::SentAway;
         let has_hung = stream.is_overdue(now);

@@ -11,7 +11,7 @@ use super::ledger::{Departed, Ledger};
 use super::legacy::Legacy;
 use super::poller::Polling;
 use super::record::{IGNORES_SERVED, Origin, Standing, Stream, UNKNOWN_VERSION};
-use super::roster::{Refusal, SinceRefusal, Visit};
+use super::roster::{REFUSED_MS, Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
 const MAX_LAGGARDS: usize = 5;
@@ -39,7 +39,6 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
         ledger.roster.list(&mut listed, now);
         roster.has_overflowed |= ledger.roster.has_overflowed(now);
         roster.is_crowded |= ledger.roster.is_crowded(now) || ledger.is_crowded(now);
-        roster.has_forgotten |= ledger.roster.has_forgotten(now);
         roster.keys.push(listed);
     }
 }
@@ -109,7 +108,7 @@ impl Count<'_> {
             if poller.state == Polling::Present {
                 self.add_sent(visit, has);
             } else if lags {
-                self.list_absent(visit, Cause::NoPoll, has);
+                self.list_absent(visit.absence(Cause::NoPoll, has, self.now));
                 continue;
             }
             self.list(Sighting { is_poll: true, lags, ..visit.sighting(self.now) });
@@ -125,15 +124,16 @@ impl Count<'_> {
         let streams = ledger.streams.values().filter_map(|(_, it)| it.lock().record.address);
         let known =
             BTreeSet::from_iter(streams.chain(ledger.pollers.values().filter_map(|it| it.record.address)));
-        for (address, Refusal { at, has, had, since }) in ledger.roster.refusals(now) {
-            let visit = Visit { name: 0, address: Some(address), began: at };
+        for (address, Refusal { until, has, had, since }) in ledger.roster.refusals(now) {
+            let visit = Visit { name: 0, address: Some(address), began: until };
+            let absence = |cause| visit.absence(cause, has, now + REFUSED_MS);
             let is_poller = pollers.contains(&address);
             if since == SinceRefusal::Nothing && has < version {
-                self.list_absent(visit, if is_poller { Cause::PartlyRefused } else { Cause::Refused }, has);
+                self.list_absent(absence(if is_poller { Cause::PartlyRefused } else { Cause::Refused }));
                 continue;
             }
             if had >= version {
-                self.list_absent(visit, Cause::PartlyRefused, has);
+                self.list_absent(absence(Cause::PartlyRefused));
             }
             if since != SinceRefusal::OpenedStream && !known.contains(&address) {
                 self.add_sent(visit, has);
@@ -183,9 +183,9 @@ impl Count<'_> {
         }
     }
 
-    fn list_absent(&mut self, visit: Visit, cause: Cause, has: Version) {
+    fn list_absent(&mut self, absence: Absence) {
         if self.sum.roster.is_some() {
-            self.listed.absences.push(visit.absence(cause, has, self.now));
+            self.listed.absences.push(absence);
         }
     }
 }

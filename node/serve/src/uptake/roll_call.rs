@@ -33,9 +33,12 @@ impl Missing {
     pub fn client_count(&self) -> u32 {
         match self.absence.cause() {
             Cause::NoPoll | Cause::PartlyRefused => 0,
-            Cause::SentAway | Cause::Silent | Cause::Refused | Cause::Denied | Cause::Unspecified => {
-                self.absence.agent_streams.unwrap_or(0).max(1)
-            }
+            Cause::SentAway
+            | Cause::Silent
+            | Cause::Refused
+            | Cause::Denied
+            | Cause::PollDue
+            | Cause::Unspecified => self.absence.agent_streams.unwrap_or(0).max(1),
         }
     }
 
@@ -162,7 +165,7 @@ fn not_replaced(mut absent: Vec<Missing>, seen: &[Seen]) -> Vec<Missing> {
     absent
 }
 
-/// Keeps the last refusal of each key and address, unless another node has served it since, or it is missing anyway.
+/// Keeps the last refusal of each key and address, unless a node has served it since, or it is missing anyway.
 fn still_refused(mut refused: Vec<Missing>, seen: &[Seen], missing: &[Missing]) -> Vec<Missing> {
     refused.sort_by_key(|it| Reverse(it.absence.ended_ago_ms));
     let mut last = HashMap::from_iter(refused.into_iter().map(|it| (it.place(), it)));
@@ -171,8 +174,10 @@ fn still_refused(mut refused: Vec<Missing>, seen: &[Seen], missing: &[Missing]) 
     }
     for Seen { answer, key, sighting } in seen {
         let place = (*key, sighting.address_hash);
-        let is_over = |it: &Missing| {
-            it.answer != *answer && sighting.ago_ms < it.absence.ended_ago_ms.saturating_add(SKEW_MS)
+        let is_over = |it: &Missing| match it.answer == *answer {
+            // The node has taken this refusal from an edge, after the client had come.
+            true => it.client_count() > 0 && sighting.ago_ms < it.absence.ended_ago_ms,
+            false => sighting.ago_ms < it.absence.ended_ago_ms.saturating_add(SKEW_MS),
         };
         if last.get(&place).is_some_and(is_over) {
             last.remove(&place);

@@ -12,6 +12,8 @@ use meridian_model::Version;
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{Absence, KeyRoster, Sighting};
 
+use super::history::WINDOW_MS;
+
 /// A lost stream or agent is missing for this long. It outlasts the pauses of SDKs, and the default time of a wait.
 pub const MISSING_MS: u64 = 15 * 60_000;
 
@@ -24,7 +26,7 @@ const KEPT_MS: u64 = MISSING_MS + 120_000;
 /// The entries of a node. They take about 10 MB.
 pub(super) const MAX_ENTRIES: usize = 65_536;
 
-/// Refused clients and those that have left get no room above this, so that they cannot crowd out lost streams.
+/// Pollers, refused clients and those that have left get no room above this, so that they cannot crowd out lost streams.
 const MAX_LESSER_ENTRIES: usize = MAX_ENTRIES / 2;
 
 /// One key that is used from many addresses leaves room for the other keys of its project.
@@ -32,15 +34,20 @@ pub(super) const MAX_REFUSED_PER_KEY: usize = 1_000;
 
 #[derive(Default)]
 pub(super) struct Roster {
-    /// By name, and for clients without one by serial number.
-    ended: BTreeMap<(u64, u64), (Ended, Place)>,
+    ended: BTreeMap<EndedId, (Ended, Place)>,
     /// A refused client is an address, as it is for the limits.
     refused: BTreeMap<IpAddr, (Refusal, Place)>,
     room: Arc<Room>,
     pub(super) overflowed_until: u64,
-    crowded_until: u64,
-    /// Until when pollers and refused clients of an earlier run may be unknown.
-    pub(super) forgotten_until: u64,
+    pub(super) crowded_until: u64,
+}
+
+/// A client may have a stream and poll under the same name.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum EndedId {
+    Named(u64),
+    Serial(u64),
+    Poller(u64),
 }
 
 /// How a stream has ended.
@@ -50,6 +57,8 @@ pub(super) enum Ending {
     SentAway = 1,
     /// The client has closed it.
     Left = 2,
+    /// It was a poller of an earlier run, or of an edge that has stopped. It ends when its next poll is overdue.
+    Polled = 3,
 }
 
 /// Who has opened a stream, and when.
@@ -64,7 +73,7 @@ pub(super) struct Visit {
 pub(super) struct Ended {
     pub(super) visit: Visit,
     pub(super) at: u64,
-    /// A stream of an earlier run has its own clock, which is ahead of the node's by this.
+    /// A restored stream has its own clock, which is ahead of the node's by this.
     pub(super) ahead_ms: u64,
     pub(super) ending: Ending,
     /// What it has reported. A version that was only sent may have been lost with the connection.
@@ -82,7 +91,8 @@ pub enum Refused {
 
 #[derive(Clone, Copy)]
 pub(super) struct Refusal {
-    pub(super) at: u64,
+    /// [`REFUSED_MS`] after the refusal, which may be earlier than the node's start.
+    pub(super) until: u64,
     /// The version that the node served when it last admitted the address. 0: unknown.
     pub(super) has: Version,
     /// The same at the last refusal.
@@ -133,40 +143,52 @@ impl Roster {
 
     pub(super) fn opened(&mut self, visit: Visit) {
         if visit.name != 0 {
-            self.ended.remove(&(visit.name, 0));
+            self.ended.remove(&EndedId::Named(visit.name));
         }
         if let Some((refusal, _)) = visit.address.and_then(|address| self.refused.get_mut(&address)) {
             refusal.since = SinceRefusal::OpenedStream;
         }
     }
 
-    pub(super) fn closed(&mut self, serial: u64, ended: Ended) {
-        let id = if ended.visit.name == 0 { (0, serial) } else { (ended.visit.name, 0) };
-        let has_left = ended.ending == Ending::Left;
-        let now = ended.at.saturating_sub(ended.ahead_ms);
+    pub(super) fn closed(&mut self, serial: u64, ended: Ended, now: u64) {
+        let ending = ended.ending;
+        let id = match ended.visit.name {
+            0 => EndedId::Serial(serial),
+            name if ending == Ending::Polled => EndedId::Poller(name),
+            name => EndedId::Named(name),
+        };
         if let Some((known, _)) = self.ended.get_mut(&id) {
-            if known.visit.began <= ended.visit.began {
+            if known.visit.began + ended.ahead_ms <= ended.visit.began + known.ahead_ms {
                 *known = ended;
             }
         } else if ended.is_needed(now) {
-            match self.room.take(if has_left { MAX_LESSER_ENTRIES } else { MAX_ENTRIES }) {
+            match self.room.take(if ending.is_loss() { MAX_ENTRIES } else { MAX_LESSER_ENTRIES }) {
                 Some(place) => drop(self.ended.insert(id, (ended, place))),
-                None if has_left => {}
-                None => self.overflowed_until = now + MISSING_MS,
+                None if ending.is_loss() => self.overflowed_until = now + MISSING_MS,
+                None if ending == Ending::Polled => self.crowded_until = now + REFUSED_MS,
+                None => {}
             }
         }
     }
 
     pub(super) fn refused(&mut self, address: IpAddr, what: Refused, now: u64) {
-        let refusal = |has| Refusal { at: now, has, had: has, since: SinceRefusal::Nothing };
+        let known = self.refused.get(&address).filter(|_| what == Refused::Request);
+        self.add_refusal(address, known.map_or(0, |(known, _)| known.has), now + REFUSED_MS);
+    }
+
+    /// Keeps a later refusal of the address.
+    pub(super) fn add_refusal(&mut self, address: IpAddr, has: Version, until: u64) {
+        let refusal = Refusal { until, has, had: has, since: SinceRefusal::Nothing };
         if let Some((known, _)) = self.refused.get_mut(&address) {
-            *known = refusal(if what == Refused::Stream { 0 } else { known.has });
+            if known.until <= until {
+                *known = refusal;
+            }
         } else if self.refused.len() < MAX_REFUSED_PER_KEY
             && let Some(place) = self.room.take(MAX_LESSER_ENTRIES)
         {
-            self.refused.insert(address, (refusal(0), place));
+            self.refused.insert(address, (refusal, place));
         } else {
-            self.crowded_until = now + REFUSED_MS;
+            self.crowded_until = self.crowded_until.max(until);
         }
     }
 
@@ -179,15 +201,11 @@ impl Roster {
 
     pub(super) fn expire(&mut self, now: u64) {
         self.ended.retain(|_, (ended, _)| ended.is_needed(now));
-        self.refused.retain(|_, (refusal, _)| now < refusal.at + REFUSED_MS);
+        self.refused.retain(|_, (refusal, _)| now < refusal.until);
     }
 
     pub(super) fn is_empty(&self, now: u64) -> bool {
-        self.ended.is_empty()
-            && self.refused.is_empty()
-            && !self.has_overflowed(now)
-            && !self.is_crowded(now)
-            && !self.has_forgotten(now)
+        self.ended.is_empty() && self.refused.is_empty() && !self.has_overflowed(now) && !self.is_crowded(now)
     }
 
     pub(super) fn has_overflowed(&self, now: u64) -> bool {
@@ -198,13 +216,9 @@ impl Roster {
         now < self.crowded_until
     }
 
-    pub(super) fn has_forgotten(&self, now: u64) -> bool {
-        now < self.forgotten_until
-    }
-
     pub(super) fn refusals(&self, now: u64) -> impl Iterator<Item = (IpAddr, Refusal)> {
         let all = self.refused.iter().map(|(address, (refusal, _))| (*address, *refusal));
-        all.filter(move |(_, refusal)| now < refusal.at + REFUSED_MS)
+        all.filter(move |(_, refusal)| now < refusal.until)
     }
 
     pub(super) fn ended(&self) -> impl Iterator<Item = &Ended> {
@@ -220,14 +234,22 @@ impl Roster {
             if visit.is_recent(now) && (ending == Ending::Left || visit.name == 0) {
                 to.sightings.push(visit.sighting(now));
             }
-            let cause = match ending {
-                Ending::Left => continue,
-                Ending::SentAway => Cause::SentAway,
-                Ending::Silent => Cause::Silent,
-            };
             let ended_ago_ms = now.saturating_sub(at);
-            to.absences.push(Absence { ended_ago_ms, agent_streams, ..visit.absence(cause, has, now) });
+            let lost = |cause| Absence { ended_ago_ms, agent_streams, ..visit.absence(cause, has, now) };
+            to.absences.push(match ending {
+                Ending::Left => continue,
+                Ending::SentAway => lost(Cause::SentAway),
+                Ending::Silent => lost(Cause::Silent),
+                Ending::Polled if now < at => visit.absence(Cause::PollDue, has, now),
+                Ending::Polled => visit.absence(Cause::NoPoll, has, now),
+            });
         }
+    }
+}
+
+impl Ending {
+    pub(super) fn is_loss(self) -> bool {
+        matches!(self, Self::Silent | Self::SentAway)
     }
 }
 
@@ -238,7 +260,11 @@ impl Ended {
 
     fn is_needed(&self, now: u64) -> bool {
         let now = now + self.ahead_ms;
-        if self.ending == Ending::Left { self.visit.is_recent(now) } else { now < self.at + KEPT_MS }
+        match self.ending {
+            Ending::Left => self.visit.is_recent(now),
+            Ending::Silent | Ending::SentAway => now < self.at + KEPT_MS,
+            Ending::Polled => now < self.at.max(self.visit.began + WINDOW_MS),
+        }
     }
 }
 

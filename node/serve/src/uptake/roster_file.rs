@@ -1,4 +1,5 @@
-//! Keeps the rosters of a member or an edge in `<data_dir>/roster`, so that a restart hides no missing client.
+//! Keeps the rosters of a member or an edge in `<data_dir>/roster`, so that a restart hides no missing client
+//! and no silent edge.
 //!
 //! ```text
 //! checksum of the rest   Unix milliseconds u64, big-endian   SavedRosters
@@ -15,12 +16,15 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use meridian_model::checksum;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::Uptake;
 use super::clients::Clients;
+use super::edges::Edges;
 use super::saved::SavedRosters;
 use crate::now_ms;
 
@@ -41,7 +45,7 @@ pub struct RosterFile {
 
 impl RosterFile {
     /// Restores the rosters, and saves them from then on. A node that has never run misses no file.
-    pub async fn open(data_dir: &Path, has_run_before: bool, clients: Arc<Clients>) -> io::Result<Self> {
+    pub async fn open(data_dir: &Path, has_run_before: bool, uptake: &Uptake) -> io::Result<Self> {
         let (stop, stop_requested) = mpsc::channel();
         let (running, ended) = oneshot::channel();
         // A real thread would make simulated runs differ.
@@ -49,9 +53,13 @@ impl RosterFile {
             return Ok(Self { stop, ended });
         }
         if has_run_before {
-            clients.restore(SavedRosters::lost(), 0);
+            uptake.clients.restore(SavedRosters::lost(), 0);
         }
-        let keeper = Keeper { path: data_dir.join("roster"), clients };
+        let keeper = Keeper {
+            path: data_dir.join("roster"),
+            clients: uptake.clients.clone(),
+            edges: uptake.edges.clone(),
+        };
         let (restoring, restored) = oneshot::channel::<()>();
         std::thread::Builder::new().name("roster".to_owned()).spawn(move || {
             keeper.restore();
@@ -79,14 +87,20 @@ impl RosterFile {
 struct Keeper {
     path: PathBuf,
     clients: Arc<Clients>,
+    edges: Arc<Mutex<Edges>>,
 }
 
 impl Keeper {
     fn restore(&self) {
-        if let Some((saved_at_ms, saved)) = fs::read(&self.path).ok().and_then(|bytes| unseal(&bytes)) {
-            let started_at_ms = now_ms().saturating_sub(self.clients.uptime_ms());
-            self.clients.restore(saved, started_at_ms.saturating_sub(saved_at_ms));
+        if let Some((saved_at_ms, mut saved)) = fs::read(&self.path).ok().and_then(|bytes| unseal(&bytes)) {
+            let age_ms = now_ms().saturating_sub(saved_at_ms);
+            self.edges.lock().restore(std::mem::take(&mut saved.edges), age_ms);
+            self.clients.restore(saved, age_ms);
         }
+    }
+
+    fn changes(&self) -> u64 {
+        self.clients.changes() + self.edges.lock().changes
     }
 
     /// `sleep` returns false as soon as the node stops.
@@ -94,7 +108,7 @@ impl Keeper {
         let mut last = LastSave::default();
         self.save(&mut last);
         while sleep(Duration::from_secs(1 + (last.bytes.unwrap_or(0) / BYTES_PER_S) as u64)) {
-            if self.clients.changes() != last.changes || self.clients.uptime_ms() >= last.at + REFRESH_MS {
+            if self.changes() != last.changes || self.clients.uptime_ms() >= last.at + REFRESH_MS {
                 self.save(&mut last);
             }
         }
@@ -102,10 +116,11 @@ impl Keeper {
     }
 
     fn save(&self, last: &mut LastSave) {
-        last.changes = self.clients.changes();
+        last.changes = self.changes();
         last.at = self.clients.uptime_ms();
         let saved_at_ms = now_ms();
-        let rosters = self.clients.save().encode_to_vec();
+        let edges = self.edges.lock().save();
+        let rosters = SavedRosters { edges, ..self.clients.save() }.encode_to_vec();
         if rosters.is_empty() && last.bytes == Some(0) {
             return;
         }
@@ -163,7 +178,8 @@ mod tests {
     fn roster_file_keeps_an_open_stream_until_it_is_old_and_admits_damage() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("roster");
-        let start = || Keeper { path: path.clone(), clients: Arc::new(Clients::new(|| 0)) };
+        let start =
+            || Keeper { path: path.clone(), clients: Arc::new(Clients::new(|| 0)), edges: Arc::default() };
         let at = &parse("shop/live").unwrap();
         let first = start();
         let _open = first.clients.open(Counted { at, id: 7, is_canary: false }, None, ClientId::default(), 1);

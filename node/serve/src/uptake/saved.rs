@@ -1,15 +1,20 @@
-//! The rosters in the form that outlasts a restart. An open stream is saved as one that has just fallen silent.
+//! The rosters in the form that outlasts a run. An open stream is saved as one that has just fallen silent.
 //!
 //! All times are relative to the moment of the save. The tags and the numbers of [`Ending`] are stored.
-
-use std::cmp::Reverse;
+//! An edge sends this form to its upstream, so a restore trusts no number.
 
 use meridian_model::EnvironmentRef;
+use meridian_proto::relay::NodeUptake;
+use prost::Message as _;
 
 use super::denied::SavedDenial;
 use super::ledger::Ledger;
+use super::poller::Polling;
 use super::record::Origin;
-use super::roster::{Ended, Ending, MISSING_MS, Roster, Visit};
+use super::roster::{Ended, Ending, MISSING_MS, REFUSED_MS, Roster, SinceRefusal, Visit};
+
+/// About 35 years. No sum of such times overflows.
+const MAX_AGE_MS: u64 = 1 << 40;
 
 #[derive(prost::Message)]
 pub struct SavedRosters {
@@ -20,6 +25,9 @@ pub struct SavedRosters {
     pub(super) forgotten_for_ms: u64,
     #[prost(message, repeated, tag = "3")]
     pub(super) denials: Vec<SavedDenial>,
+    /// Only the file has them.
+    #[prost(message, repeated, tag = "4")]
+    pub(super) edges: Vec<NodeUptake>,
 }
 
 #[derive(prost::Message)]
@@ -32,17 +40,19 @@ pub(super) struct SavedKey {
     pub(super) id: u64,
     #[prost(bool, tag = "4")]
     pub(super) is_canary: bool,
+    /// Streams, agents and pollers.
     #[prost(message, repeated, tag = "5")]
-    streams: Vec<SavedStream>,
+    visits: Vec<SavedVisit>,
     #[prost(uint64, tag = "6")]
     overflowed_for_ms: u64,
-    /// It stands for the pollers and the refused clients, because they come again by themselves.
     #[prost(uint64, tag = "7")]
-    forgotten_for_ms: u64,
+    crowded_for_ms: u64,
+    #[prost(message, repeated, tag = "8")]
+    refusals: Vec<SavedRefusal>,
 }
 
 #[derive(prost::Message)]
-struct SavedStream {
+struct SavedVisit {
     #[prost(fixed64, tag = "1")]
     name: u64,
     #[prost(string, tag = "2")]
@@ -59,10 +69,32 @@ struct SavedStream {
     agent_streams: Option<u32>,
 }
 
+#[derive(prost::Message)]
+struct SavedRefusal {
+    #[prost(string, tag = "1")]
+    address: String,
+    #[prost(uint64, tag = "2")]
+    refused_for_ms: u64,
+    #[prost(uint64, tag = "3")]
+    has: u64,
+}
+
 impl SavedRosters {
     /// Stands in for rosters that an earlier run has not left behind.
     pub fn lost() -> Self {
         Self { forgotten_for_ms: MISSING_MS, ..Self::default() }
+    }
+
+    /// Cuts the lists to about `max_bytes`. The smallest come first, so that a large fleet cuts only its own list.
+    pub(super) fn fit(&mut self, max_bytes: usize) {
+        let mut bytes_left = max_bytes;
+        self.keys.sort_by_cached_key(SavedKey::encoded_len);
+        for key in &mut self.keys {
+            if key.encoded_len() > bytes_left {
+                key.cut(bytes_left);
+            }
+            bytes_left = bytes_left.saturating_sub(key.encoded_len());
+        }
     }
 }
 
@@ -70,48 +102,76 @@ impl SavedKey {
     pub(super) fn new(at: &EnvironmentRef, id: u64, ledger: &Ledger, now: u64) -> Self {
         let roster = &ledger.roster;
         let silent = |visit| Ended::new(visit, now, Ending::Silent);
-        let mut streams = Vec::from_iter(roster.ended().map(|ended| SavedStream::new(ended, now)));
+        let mut visits = Vec::from_iter(roster.ended().map(|ended| SavedVisit::new(ended, now)));
         for (_, stream) in ledger.streams.values() {
             let stream = stream.lock();
             // An agent keeps the roster of its own streams.
             if let Origin::Direct { .. } = stream.origin {
-                streams.push(SavedStream::new(&silent(stream.visit()), now));
+                visits.push(SavedVisit::new(&silent(stream.visit()), now));
             }
         }
         for agent in ledger.agents.values() {
             let ended = Ended { agent_streams: Some(agent.streams), ..silent(agent.visit) };
-            streams.push(SavedStream::new(&ended, now));
+            visits.push(SavedVisit::new(&ended, now));
         }
-        let has_others =
-            !ledger.pollers.is_empty() || roster.refusals(now).next().is_some() || roster.is_crowded(now);
+        for (session, poller) in &ledger.pollers {
+            let visit = Visit { name: *session, address: poller.record.address, began: poller.heard };
+            let due_at = if poller.state == Polling::Present { poller.ends_at() } else { poller.heard };
+            let ended = Ended { has: poller.record.sent, ..Ended::new(visit, due_at, Ending::Polled) };
+            visits.push(SavedVisit::new(&ended, now));
+        }
+        let refused = roster.refusals(now).filter(|(_, refusal)| refusal.since == SinceRefusal::Nothing);
+        let refusals = refused.map(|(address, refusal)| SavedRefusal {
+            address: address.to_string(),
+            refused_for_ms: refusal.until - now,
+            has: refusal.has,
+        });
         Self {
             project: at.project.to_string(),
             environment: at.environment.to_string(),
             id,
             is_canary: ledger.is_canary,
-            streams,
+            visits,
             overflowed_for_ms: roster.overflowed_until.saturating_sub(now),
-            forgotten_for_ms: if has_others {
-                MISSING_MS
-            } else {
-                roster.forgotten_until.saturating_sub(now)
+            crowded_for_ms: match ledger.is_crowded(now) {
+                true => REFUSED_MS,
+                false => roster.crowded_until.saturating_sub(now),
             },
+            refusals: refusals.collect(),
         }
     }
 
-    /// `down_ms` is the time from the save to the node's start.
-    pub(super) fn restore(mut self, roster: &mut Roster, down_ms: u64, next_serial: impl Fn() -> u64) {
-        roster.overflowed_until = roster.overflowed_until.max(self.overflowed_for_ms.saturating_sub(down_ms));
-        roster.forgotten_until = roster.forgotten_until.max(self.forgotten_for_ms.saturating_sub(down_ms));
-        // The newest stream of a name comes last, so that it replaces the others.
-        self.streams.sort_by_key(|stream| Reverse(stream.began_ago_ms));
-        for stream in &self.streams {
-            roster.closed(next_serial(), stream.ended(down_ms));
+    /// Lost streams stay longest.
+    fn cut(&mut self, mut bytes_left: usize) {
+        self.refusals.clear();
+        self.crowded_for_ms = REFUSED_MS;
+        self.visits.sort_by_key(|visit| !visit.ending().is_loss());
+        self.visits.retain(|visit| {
+            bytes_left = bytes_left.saturating_sub(prost::encoding::message::encoded_len(1, visit));
+            if bytes_left == 0 && visit.ending().is_loss() {
+                self.overflowed_for_ms = MISSING_MS;
+            }
+            bytes_left > 0
+        });
+    }
+
+    /// `age_ms` is the time since the save.
+    pub(super) fn restore(self, roster: &mut Roster, age_ms: u64, now: u64, next_serial: impl Fn() -> u64) {
+        let until = |for_ms: u64| now + for_ms.min(MISSING_MS).saturating_sub(age_ms);
+        roster.overflowed_until = roster.overflowed_until.max(until(self.overflowed_for_ms));
+        roster.crowded_until = roster.crowded_until.max(until(self.crowded_for_ms));
+        for visit in &self.visits {
+            roster.closed(next_serial(), visit.ended(age_ms, now), now);
+        }
+        for SavedRefusal { address, refused_for_ms, has } in self.refusals {
+            if let Ok(address) = address.parse() {
+                roster.add_refusal(address, has, until(refused_for_ms.min(REFUSED_MS)));
+            }
         }
     }
 }
 
-impl SavedStream {
+impl SavedVisit {
     fn new(ended: &Ended, now: u64) -> Self {
         Self {
             name: ended.visit.name,
@@ -124,11 +184,12 @@ impl SavedStream {
         }
     }
 
-    fn ended(&self, down_ms: u64) -> Ended {
+    fn ended(&self, age_ms: u64, now: u64) -> Ended {
+        let began_ago_ms = self.began_ago_ms.min(MAX_AGE_MS);
         Ended {
-            visit: Visit { name: self.name, address: self.address.parse().ok(), began: 0 },
-            at: self.lasted_ms,
-            ahead_ms: self.began_ago_ms + down_ms,
+            visit: Visit { name: self.name, address: self.address.parse().ok(), began: now },
+            at: now + self.lasted_ms.min(began_ago_ms + MISSING_MS),
+            ahead_ms: began_ago_ms + age_ms,
             ending: self.ending(),
             has: self.has,
             agent_streams: self.agent_streams,

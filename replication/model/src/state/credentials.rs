@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_proto::formats::STOPS_STATE_VERSION;
+use meridian_proto::formats::{ROTATIONS_STATE_VERSION, STOPS_STATE_VERSION};
 
 use super::expiry::Credential;
 use super::{Changes, State, within};
@@ -13,6 +13,9 @@ use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
 use crate::share::Shared;
+
+/// With the replaced key, a key knows two years of monthly rotations.
+const MAX_EARLIER_KEYS: usize = 23;
 
 /// The new credential of a rotation.
 pub(super) struct Successor {
@@ -71,12 +74,17 @@ impl State {
                 self.require_quota_capacity(&old)?;
             }
         }
+        let earlier = match self.directory.state_version() >= ROTATIONS_STATE_VERSION {
+            true => old.predecessors().take(MAX_EARLIER_KEYS).collect(),
+            false => Vec::new(),
+        };
         let new = SdkKey {
             hash: successor.hash,
             expires_at_ms: successor.expires_at_ms(),
             prefix: successor.prefix,
             created_at_ms: successor.time_ms,
             replaces: (self.directory.state_version() >= STOPS_STATE_VERSION).then_some(id),
+            earlier,
             ..old.as_ref().clone()
         };
         match ends_at_ms {

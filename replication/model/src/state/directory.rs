@@ -1,6 +1,7 @@
 //! The part of the state that readers see. Its maps are persistent, so a view costs a few reference counts
 //! and can be held for any time.
 
+use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -257,6 +258,15 @@ impl Directory {
     pub fn known_key(&self, id: KeyId) -> Option<&SdkKey> {
         let Some(ExpiredCredential::Key(key, _)) = self.expired_by_id(id) else { return self.key_by_id(id) };
         Some(key)
+    }
+
+    /// The valid and expired keys that rotations have made, by each of their predecessors. It visits all keys.
+    pub fn successors(&self) -> BTreeMap<KeyId, &SdkKey> {
+        let expired = self.expired(None).filter_map(|credential| match credential {
+            ExpiredCredential::Key(key, _) => Some(key),
+            ExpiredCredential::Operator(_) => None,
+        });
+        expired.chain(self.keys()).flat_map(|key| key.predecessors().map(move |id| (id, key))).collect()
     }
 
     /// A valid or expired token. Never authenticate with it.

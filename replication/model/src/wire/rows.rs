@@ -158,12 +158,14 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
         kind: key.kind as u32,
         no_history: key.no_history,
         replaces: super::facts::optional_bytes(key.replaces.map(|id| id.0)),
+        earlier: key.earlier.iter().map(|id| id.0.to_vec().into()).collect(),
     }
     .encode_to_vec()
 }
 
 pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeError> {
     let row = pb::KeyRow::decode(row)?;
+    let earlier = row.earlier.iter().map(|id| array(id, "earlier").map(KeyId));
     Ok(SdkKey {
         hash,
         environment: EnvironmentRef::parse(&row.project, &row.environment)?,
@@ -172,7 +174,8 @@ pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeEr
         targets: targets_from_proto(row.targets)?,
         kind: super::rollouts::nth(&KeyKind::ALL, row.kind, "kind")?,
         no_history: row.no_history,
-        replaces: super::facts::optional_array(&row.replaces, "replaces")?.map(crate::ids::KeyId),
+        replaces: super::facts::optional_array(&row.replaces, "replaces")?.map(KeyId),
+        earlier: earlier.collect::<Result<_, _>>()?,
         created_at_ms: row.created_at_ms,
         expires_at_ms: row.expires_at_ms,
     })

@@ -51,6 +51,7 @@ const FEATURES: &[Feature] = &[
     }),
     (7, "state version 7", |it| it.state_version() >= 7),
     (7, "a key without history", |it| it.keys().any(|key| key.no_history)),
+    (7, "a key of a second rotation", |it| it.keys().any(|key| !key.earlier.is_empty())),
     (7, "a policy whose stops skip the stages", |it| it.policies().any(|(_, policy)| policy.stops_now)),
 ];
 

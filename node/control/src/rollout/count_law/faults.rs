@@ -37,6 +37,7 @@ impl World {
     }
 
     /// A node crashes or stops in order, and starts with what it has saved. A hung client does not notice that.
+    /// An edge that has handed its rosters over starts empty, so that also stands for one that never returns.
     pub(super) fn restart_node(&mut self) {
         let node = self.random.usize(..NODES);
         let is_crash = self.random.bool();
@@ -49,6 +50,10 @@ impl World {
             }
             if is_alive && !is_crash { connection.tracked.send_away() } else { open.push(connection) }
         }
+        if node == EDGE && !is_crash {
+            self.hand_over();
+        }
+        self.delay_clients();
         let saved = match self.bug {
             Some(Bug::RestartLosesRoster) => SavedRosters::lost(),
             _ => self.servers[node].clients.save(),
@@ -58,6 +63,31 @@ impl World {
         self.now_s.fetch_add(down_s, Relaxed);
         self.servers[node].clients = self.boot();
         self.servers[node].clients.restore(saved, down_s * 1_000);
+        self.publish();
+    }
+
+    fn hand_over(&mut self) {
+        let upstream = &self.servers[self.random.usize(..EDGE)].clients;
+        let edge = &self.servers[EDGE].clients;
+        if self.bug != Some(Bug::EdgeTakesRostersAlong) {
+            assert!(upstream.take_over(&edge.handover(), &[], &self.keys.directory()));
+        }
+        if self.bug != Some(Bug::EdgeKeepsHandedRosters) {
+            edge.set_handed_over();
+        }
+    }
+
+    /// Some clients without a stream are slow to ask again, as pollers and refused clients are.
+    fn delay_clients(&mut self) {
+        for number in 0..self.clients.len() {
+            let has_stream = self.connection_of(number).is_some();
+            let client = &mut self.clients[number];
+            let may_pause = matches!(client.fault, None | Some(Fault::Refused)) && client.holds > 0;
+            if may_pause && !has_stream && client.agent.is_none() && self.random.bool() {
+                client.fault = Some(Fault::Away);
+                client.fault_until_s = self.now_s.load(Relaxed) + 15;
+            }
+        }
     }
 
     /// An operator ends a faulty client. An agent or `follow` starts again in the same place.
@@ -140,7 +170,11 @@ impl World {
             if seconds * 1_000 < KEY_CHANGE_MS && self.random.bool() {
                 client.fault = Some(Fault::Away);
             }
-            return self.keys.rotate_and_revoke(client.key, self.random.u64(1..), &mut self.random);
+            let mut key = client.key;
+            for _ in 0..self.random.u8(1..=3) {
+                key = self.keys.rotate_and_revoke(key, &mut self.random);
+            }
+            return;
         }
         // A poller stays in the count until its polls are overdue, and the applications of an agent run on.
         if matches!(client.kind, Kind::Poller | Kind::Agent(_)) || self.random.u8(..3) > 0 {

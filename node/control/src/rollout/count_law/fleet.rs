@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use fastrand::Rng;
 use meridian_model::{EnvironmentRef, Version};
+use meridian_proto::relay::denial::Asker;
 use meridian_serve::uptake::{
     self, ClientId, Clients, Counted, Delivery, DeniedClient, Holds, Poll, REFUSED_MS, Refused, Report,
     SavedRosters, TrackedAgent, TrackedStream, UNKNOWN_VERSION,
@@ -23,6 +24,9 @@ const NOTICE_S: [u64; 2] = [45, 10];
 
 /// A denied client asks again after this time.
 const RETRY_S: u64 = 5;
+
+/// A poller holds a wait for at least this long after a poll.
+const POLL_DUE_S: u64 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
@@ -77,6 +81,8 @@ pub(super) struct Client {
     pub(super) key: u64,
     /// Until when a roster may list its address as refused.
     refused_until_s: u64,
+    /// Until when a node expects its next poll.
+    pub(super) poll_due_s: u64,
     /// The server of its agent.
     pub(super) agent: Option<usize>,
     pub(super) holds: Version,
@@ -201,6 +207,7 @@ impl World {
         self.clients.push(Client {
             key,
             refused_until_s: 0,
+            poll_due_s: 0,
             kind,
             id,
             name: id,
@@ -298,10 +305,11 @@ impl World {
             };
             if now_s.is_multiple_of(RETRY_S) && self.bug != Some(hiding) {
                 let name = if client.kind == Kind::Nameless { 0 } else { name };
-                let is_agent =
-                    matches!(client.kind, Kind::Agent(_)) && self.bug != Some(Bug::AgentAsksAsClient);
-                let denied = DeniedClient { key, name, address: Some(address), is_edge: false, is_agent };
-                clients.denied(denied, None);
+                let asker = match client.kind {
+                    Kind::Agent(_) if self.bug != Some(Bug::AgentAsksAsClient) => Asker::Agent,
+                    _ => Asker::Client,
+                };
+                clients.denied(DeniedClient { key, name, address: Some(address), asker }, None);
             }
             return;
         }
@@ -322,6 +330,9 @@ impl World {
                     address: Some(address),
                     version: counted_version(*version, client.holds, self.bug),
                 };
+                if client.holds > 0 && client.agent.is_none() {
+                    client.poll_due_s = now_s + POLL_DUE_S;
+                }
                 client.holds = client.holds.max(*version);
                 return clients.poll(at, key, || Some(counted), poll, || delivery(poll.version));
             }

@@ -1,5 +1,7 @@
 //! Takes the count as a member does, and compares it with what each client holds.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use meridian_api::views::ClientCount;
 use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
 use meridian_serve::uptake::MISSING_MS;
@@ -65,7 +67,7 @@ impl World {
         let is_overlooked = |client: &&Client| match client.kind {
             _ if client.fault == Some(Fault::OtherFounding) => true,
             _ if client.has_ended || client.holds == self.version => false,
-            Kind::Poller => count.is_certain(),
+            Kind::Poller => count.is_certain() || self.now_s.load(Relaxed) < client.poll_due_s,
             // Its applications count instead.
             Kind::Agent(own) if self.clients.iter().any(|it| it.agent == Some(own)) => false,
             _ => says_all_have || client.excused != self.version,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 use meridian_model::state::Directory;
 use meridian_model::{Command, EnvironmentRef, KeyHash, KeyKind, Mutation, Outcome, State};
+use meridian_proto::formats::ROTATIONS_STATE_VERSION;
 
 use super::bugs::Bug;
 use crate::rollout::ended_keys::KeyState;
@@ -32,7 +33,8 @@ impl Keys {
             states: BTreeMap::new(),
             now_ms: 1_800_000_000_000,
         };
-        keys.apply(Mutation::RaiseStateVersion { version: 6 });
+        let version = ROTATIONS_STATE_VERSION - u32::from(bug == Some(Bug::KeyKnowsOneRotation));
+        keys.apply(Mutation::RaiseStateVersion { version });
         keys.apply(Mutation::CreateProject { project: at.project.clone() });
         keys.apply(Mutation::CreateEnvironment { environment: at.clone() });
         keys.create(SHARED_KEY);
@@ -61,8 +63,9 @@ impl Keys {
         self.apply(Mutation::RevokeKey { id: hash(key).id() });
     }
 
-    /// The old key ends at once, within its overlap, or after that.
-    pub(super) fn rotate_and_revoke(&mut self, old: u64, new: u64, random: &mut Rng) {
+    /// The old key ends at once, within its overlap, or after that. Returns the new key.
+    pub(super) fn rotate_and_revoke(&mut self, old: u64, random: &mut Rng) -> u64 {
+        let new = random.u64(1..);
         let overlap_ms = random.choice([0, 1, 60_000]).unwrap();
         self.states.extend([(old, KeyState::Revoked), (new, KeyState::Valid)]);
         self.apply(Mutation::RotateKey {
@@ -76,9 +79,7 @@ impl Keys {
         if overlap_ms > 0 {
             self.revoke(old);
         }
-        if self.bug == Some(Bug::RotationLeavesNoTrace) {
-            self.revoke(new);
-        }
+        new
     }
 
     pub(super) fn expire(&mut self, key: u64) {

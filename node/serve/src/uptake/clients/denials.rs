@@ -53,11 +53,9 @@ impl Clients {
 
     /// Skips a list that is being written, because a flood of invented keys must not delay a valid request.
     pub(super) fn end_denial(&self, key: u64, address: IpAddr) {
-        for is_agent in [false, true] {
-            let client = DeniedClient { key, address: Some(address), is_agent, ..DeniedClient::default() };
-            if self.denied.try_read().is_some_and(|denied| denied.contains(&client)) {
-                self.denied.write().remove(&client);
-            }
+        let nameless = self.denied.try_read().map(|denied| denied.nameless(key, address));
+        for client in nameless.into_iter().flatten() {
+            self.denied.write().remove(&client);
         }
     }
 }

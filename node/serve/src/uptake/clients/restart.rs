@@ -4,11 +4,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use meridian_model::EnvironmentRef;
 
-use super::{Clients, Counted};
+use super::{Clients, Counted, MAX_KEYS};
+use crate::uptake::REFUSED_MS;
 use crate::uptake::saved::{SavedKey, SavedRosters};
 
 impl Clients {
     pub fn save(&self) -> SavedRosters {
+        let forgotten_for_ms = self.forgotten_until.load(Relaxed).saturating_sub(self.uptime_ms());
+        let empty = SavedRosters { forgotten_for_ms, ..SavedRosters::default() };
+        if self.is_handed_over.load(Relaxed) {
+            return empty;
+        }
         let mut keys = Vec::new();
         for (at, environment) in &self.index.read().environments {
             for (id, key) in &environment.keys {
@@ -19,24 +25,42 @@ impl Clients {
                 }
             }
         }
-        SavedRosters {
-            keys,
-            denials: self.denied.read().save(self.uptime_ms()),
-            forgotten_for_ms: self.forgotten_until.load(Relaxed).saturating_sub(self.uptime_ms()),
-        }
+        SavedRosters { keys, denials: self.denied.read().save(self.uptime_ms()), ..empty }
     }
 
-    /// `down_ms` is the time from the save to the node's start.
-    pub fn restore(&self, saved: SavedRosters, down_ms: u64) {
+    /// Adds the saved clients to the rosters. `age_ms` is the time since the save.
+    pub fn restore(&self, saved: SavedRosters, age_ms: u64) {
+        let now = self.uptime_ms();
+        self.forgotten_until.store(now + saved.forgotten_for_ms.saturating_sub(age_ms), Relaxed);
+        self.add_saved(saved, age_ms);
+    }
+
+    pub(in crate::uptake) fn add_saved(&self, saved: SavedRosters, age_ms: u64) {
+        let now = self.uptime_ms();
         for listed in saved.keys {
             let Ok(at) = EnvironmentRef::parse(&listed.project, &listed.environment) else { continue };
-            let key = self.key(Counted { at: &at, id: listed.id, is_canary: listed.is_canary });
-            listed.restore(&mut key.ledger.lock().roster, down_ms, || self.next_serial());
+            let id = listed.id;
+            let key = self.key(Counted { at: &at, id, is_canary: listed.is_canary });
+            let roster = &mut key.ledger.lock().roster;
+            listed.restore(roster, age_ms, now, || self.next_serial());
+            if roster.refusals(now).next().is_some() {
+                self.refusal_slot(id).fetch_max(now + REFUSED_MS, Relaxed);
+            }
         }
-        for denial in saved.denials {
-            self.await_admission(self.denied.write().restore(denial, down_ms));
+        for denial in &saved.denials {
+            self.await_admission(self.denied.write().restore(denial, age_ms, now));
         }
-        self.forgotten_until.store(saved.forgotten_for_ms.saturating_sub(down_ms), Relaxed);
+        self.note_change();
+    }
+
+    /// Empties each later save, because a stream without a name would be missing twice if two nodes listed it.
+    pub fn set_handed_over(&self) {
+        self.is_handed_over.store(true, Relaxed);
+    }
+
+    /// Whether the ledgers of further keys fit.
+    pub(in crate::uptake) fn has_room_for_keys(&self) -> bool {
+        self.index.read().keys.len() < MAX_KEYS
     }
 
     pub(in crate::uptake) fn note_change(&self) {

@@ -223,6 +223,9 @@ async fn client_is_missing_for_the_stated_time_and_a_poller_holds_no_wait() {
         let mut counts = node.0.roster(key.at, 2);
         roll_call(&mut [(0, &mut counts)], 2);
         assert_eq!((&missing(&node, 2)[..], counts.clients), (expected, awaited));
+        let restarted = Node::default();
+        restarted.0.restore(node.0.save(), 0);
+        assert_eq!(missing(&restarted, 2), expected);
     }
     assert!(!node.0.may_have_refused(7));
 }

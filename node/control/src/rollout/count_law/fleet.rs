@@ -287,7 +287,9 @@ impl World {
             client.key = self.keys.create(key);
         }
         let Client { id, name, key, .. } = *client;
-        let server = client.agent.unwrap_or_else(|| self.random.usize(..NODES));
+        // Only one node knows a poller without a balancer.
+        let only_node = (client.kind == Kind::Poller && id.is_multiple_of(2)).then_some(id as usize % NODES);
+        let server = client.agent.or(only_node).unwrap_or_else(|| self.random.usize(..NODES));
         let Server { clients, serves: version } = &self.servers[server];
         let is_misfiled = has_moved(key) && self.bug == Some(Bug::KeyKeepsEnvironment);
         let at = if is_misfiled { &self.former } else { &self.at };

@@ -460,7 +460,7 @@ pub mod absence {
         PartlyRefused = 5,
         /// Only the member that joins the rosters sets it, for a `Denial`.
         Denied = 6,
-        /// Its last poll went to a node or an edge that has stopped since, and its next one is not overdue yet.
+        /// Its next poll is not overdue yet. It has polled only once, or at a node or an edge that has stopped since.
         PollDue = 7,
     }
     impl Cause {

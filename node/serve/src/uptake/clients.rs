@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use meridian_model::{EnvironmentRef, Name, Version};
+use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{
     self, LocalStream, Rejection, ReportClientsRequest, TrialCounts, TrialQuestion, VersionUptake,
 };
@@ -429,7 +430,9 @@ impl Clients {
         // An agent's keys are one key and its rotations, so a client that is back with another one is not missing.
         counts.roster.iter_mut().flat_map(|roster| &mut roster.keys).for_each(|listed| listed.key = 0);
         let missing = roll_call(&mut [(0, &mut counts)], serves);
-        report.has_unlisted_laggard |= missing.iter().any(|client| client.client_count() > 0)
+        // The upstream knows the pollers from the report.
+        let mut unlisted = missing.iter().filter(|client| client.absence.cause() != Cause::PollDue);
+        report.has_unlisted_laggard |= unlisted.any(|client| client.client_count() > 0)
             || counts.roster.is_some_and(|roster| roster.has_overflowed);
         report.has_unlisted |= report.has_unlisted_laggard;
         if self.ignores_upstream.load(Relaxed) {

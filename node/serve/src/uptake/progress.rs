@@ -108,7 +108,9 @@ impl Count<'_> {
             if poller.state == Polling::Present {
                 self.add_sent(visit, has);
             } else if lags {
-                self.list_absent(visit.absence(Cause::NoPoll, has, self.now));
+                // A process that has polled once may well run on.
+                let cause = if self.now < poller.ends_at() { Cause::PollDue } else { Cause::NoPoll };
+                self.list_absent(visit.absence(cause, has, self.now));
                 continue;
             }
             self.list(Sighting { is_poll: true, lags, ..visit.sighting(self.now) });

@@ -9,7 +9,6 @@ use prost::Message as _;
 
 use super::denied::SavedDenial;
 use super::ledger::Ledger;
-use super::poller::Polling;
 use super::record::Origin;
 use super::roster::{Ended, Ending, MISSING_MS, REFUSED_MS, Roster, SinceRefusal, Visit};
 
@@ -116,8 +115,8 @@ impl SavedKey {
         }
         for (session, poller) in &ledger.pollers {
             let visit = Visit { name: *session, address: poller.record.address, began: poller.heard };
-            let due_at = if poller.state == Polling::Present { poller.ends_at() } else { poller.heard };
-            let ended = Ended { has: poller.record.sent, ..Ended::new(visit, due_at, Ending::Polled) };
+            let ended =
+                Ended { has: poller.record.sent, ..Ended::new(visit, poller.ends_at(), Ending::Polled) };
             visits.push(SavedVisit::new(&ended, now));
         }
         let refused = roster.refusals(now).filter(|(_, refusal)| refusal.since == SinceRefusal::Nothing);

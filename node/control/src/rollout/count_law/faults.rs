@@ -6,7 +6,7 @@ use meridian_model::Version;
 use meridian_serve::uptake::SavedRosters;
 
 use super::bugs::Bug;
-use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, Tracked, World};
+use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, POLL_INTERVAL_S, Tracked, World};
 use super::keys::SHARED_KEY;
 use crate::rollout::ended_keys::KEY_CHANGE_MS;
 
@@ -85,7 +85,7 @@ impl World {
             let may_pause = matches!(client.fault, None | Some(Fault::Refused)) && client.holds > 0;
             if may_pause && !has_stream && client.agent.is_none() && self.random.bool() {
                 client.fault = Some(Fault::Away);
-                client.fault_until_s = self.now_s.load(Relaxed) + 15;
+                client.fault_until_s = self.now_s.load(Relaxed) + POLL_INTERVAL_S;
             }
         }
     }

@@ -28,6 +28,9 @@ const RETRY_S: u64 = 5;
 /// A poller holds a wait for at least this long after a poll.
 const POLL_DUE_S: u64 = 60;
 
+/// That of a slow poller. The others poll each second.
+pub(super) const POLL_INTERVAL_S: u64 = 15;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
     Reporter,
@@ -332,8 +335,12 @@ impl World {
                     address: Some(address),
                     version: counted_version(*version, client.holds, self.bug),
                 };
-                if client.holds > 0 && client.agent.is_none() {
+                if client.agent.is_none() {
                     client.poll_due_s = now_s + POLL_DUE_S;
+                }
+                if client.holds == 0 && client.agent.is_none() && self.random.bool() {
+                    client.fault = Some(Fault::Away);
+                    client.fault_until_s = now_s + POLL_INTERVAL_S;
                 }
                 client.holds = client.holds.max(*version);
                 return clients.poll(at, key, || Some(counted), poll, || delivery(poll.version));

@@ -55,7 +55,7 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
     use std::sync::Arc;
 

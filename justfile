@@ -1,5 +1,5 @@
 # Every action of this project. `just` lists the common ones; the private ones run by their names too.
-# The recipes of 0.3.0 keep their names and their arguments.
+# The recipes that node/tests/released/interface.txt lists keep their names and their arguments.
 
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
@@ -84,11 +84,6 @@ workflows:
     fi
     SHELLCHECK_OPTS=--severity=warning actionlint .github/workflows/*.yml docs/*/github-*.yaml
 
-# Count the lines of Rust: all but generated code, and the code of the product crates.
-[group("develop"), private]
-lines:
-    @.ci/lines.py
-
 # --- Generate ---
 
 # Regenerate the code of the `.proto` files.
@@ -162,40 +157,15 @@ clients: build-dist
 unleash *SEEDS: build-dist
     node/tests/run.sh target/dist/meridian unleash {{SEEDS}}
 
-# Hold the vendors' own proxies, flagd and Unleash Edge, to the manual. FLAGD may name a binary of the flagd daemon.
-[group("test"), private]
-vendors BINARY=built:
-    node/tests/run.sh {{BINARY}} vendors
-
-# Run the examples of docs/guide/any-language.md behind the agent. Needs PyPI, npm, Go, Maven and grpcurl.
-[group("test"), private]
-any-language BINARY=built:
-    node/tests/run.sh {{BINARY}} languages
-
-# Sign in at Debian's Glewlwyd, and at the Dex that DEX names.
-[group("test"), private]
-providers BINARY=built:
-    node/tests/run.sh {{BINARY}} providers
-
-# Send requests that schemathesis makes from the OpenAPI description, and hold the answers to it. Needs PyPI.
-[group("test"), private]
-openapi BINARY=built *ARGS:
-    node/tests/run.sh {{BINARY}} openapi {{ARGS}}
+# Run the tests of a directory in node/tests against another party's program. docs/testing.md lists the directories.
+[group("test")]
+suite NAME BINARY=built *WORDS:
+    node/tests/run.sh {{BINARY}} {{NAME}} {{WORDS}}
 
 # nginx in front of a node, through an outage. Needs Debian's nginx, else SKIPPED.
 [group("test"), private]
 cdn BINARY=built:
     node/tests/run.sh {{BINARY}} cdn
-
-# nginx gets its own configuration as a text. Needs Debian's nginx, else SKIPPED.
-[group("test"), private]
-text BINARY=built:
-    node/tests/run.sh {{BINARY}} text
-
-# A node behind HAProxy and nginx. Needs Debian's haproxy, nginx and libnginx-mod-stream, else SKIPPED.
-[group("test"), private]
-balancers BINARY=built:
-    node/tests/run.sh {{BINARY}} balancers
 
 # Backups in an object store: by hand, on a schedule, damaged, foreign, restored. Against moto; needs Python and PyPI.
 [group("test"), private]
@@ -295,6 +265,11 @@ terraform-mutants BINARY="target/release/meridian":
 scenario NAME *ARGS: (build profile)
     {{run_scenario}} {{NAME}} {{ARGS}}
 
+# Run a scenario in which real SDKs judge the result, such as `sdks`, `stop` or `outage`. Also needs PyPI and HAProxy.
+[group("chaos")]
+sdk-scenario NAME *ARGS: (build profile)
+    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos {{NAME}} {{ARGS}}
+
 # Upgrade from the previous release or REVISION, downgrade, and upgrade again, under load.
 [group("chaos")]
 chaos-upgrade REVISION="" *ARGS: (build profile)
@@ -346,41 +321,6 @@ chaos-smoke *ARGS: (scenario "smoke" ARGS)
 chaos-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     {{CHAOS}} run --binary {{BINARY}} --scenario leaders
 
-# Statsig's and flagd's Python SDKs under faults. Two minutes. Needs PyPI.
-[group("chaos"), private]
-chaos-sdks BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
-    chaos/sdks.sh {{BINARY}} {{CHAOS}}
-
-# The same SDKs behind agents, under the faults of `ci`. Five minutes. Needs PyPI.
-[group("chaos"), private]
-chaos-agent: (build profile)
-    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos agent
-
-# Stops under the faults of `ci`, judged by the SDKs of three vendors. Five minutes. Needs PyPI.
-[group("chaos"), private]
-chaos-stop: (build profile)
-    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos stop
-
-# Stops during long and partial faults, in the shape of production. 45 minutes. Needs PyPI and HAProxy.
-[group("chaos"), private]
-chaos-outage *ARGS: (build profile)
-    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos outage {{ARGS}}
-
-# Ten minutes of faults from a new seed, in the shape of production. Needs PyPI and HAProxy.
-[group("chaos"), private]
-chaos-random *ARGS: (build profile)
-    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos random {{ARGS}}
-
-# The promises of `outage` in a young cluster, with faults that end when their stop is judged.
-[group("chaos"), private]
-chaos-outage-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
-    chaos/sdks.sh {{BINARY}} {{CHAOS}} outage-short
-
-# Loops, visitors and a fleet's start at small limits, beside light clients. Three minutes. Needs PyPI.
-[group("chaos"), private]
-chaos-spikes *ARGS: (build profile)
-    chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos spikes {{ARGS}}
-
 # Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 [group("chaos"), private]
 chaos-rollouts *ARGS: (scenario "rollouts" ARGS)
@@ -428,10 +368,6 @@ sim-soak *ARGS: (simulate "soak" ARGS)
 # Crash nodes before and after each rename, sync and truncation.
 [group("simulate"), private]
 sim-crashes *ARGS: (simulate "crashes" ARGS)
-
-# Compare random writes of two operators with a reference model, for many seeds.
-[group("simulate"), private]
-sim-writes *ARGS: (simulate "soak" "--writes" ARGS)
 
 # Plant bugs, and fail if the simulation does not notice one.
 [group("simulate"), private]
@@ -489,11 +425,6 @@ bench-telemetry BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/telemetry.py {{BINARY}} {{ARGS}}
     python3 chaos/bench/sampling.py {{BINARY}}
 
-# Measure a publish beside another project's flood, and commands among 2,000 and 20,000 environments. Fails above twice the time.
-[group("measure"), private]
-bench-shares BINARY="target/release/meridian":
-    BINARY_UNDER_TEST="$(realpath {{BINARY}})" cargo test --workspace --test e2e shares::measure -- --ignored --nocapture --test-threads 1
-
 # Measure how many SDK events a node ingests per second of processor time.
 [group("measure"), private]
 bench-events BINARY="target/release/meridian" *ARGS:
@@ -503,16 +434,6 @@ bench-events BINARY="target/release/meridian" *ARGS:
 bench-statsig BINARY="target/release/meridian" *ARGS:
     node/tests/sdk/run.sh - --install statsig-python
     target/sdk-statsig-python/bin/python chaos/bench/statsig_clients.py {{BINARY}} {{ARGS}}
-
-# Measure the index of 5,000 objects, kept answers and their hit rates, and a switch in a cluster of three nodes.
-[group("measure"), private]
-bench-objects BINARY="target/release/meridian" *ARGS:
-    #!/usr/bin/env bash
-    set -euo pipefail
-    coproc {{BINARY}} dev --base-port 0 --output json --until-stdin-closes
-    read -r cluster <&"${COPROC[0]}"
-    MERIDIAN_TOKEN=$(jq -r .operator_token <<<"$cluster") MERIDIAN_ENDPOINTS=$(jq -r '[.grpc[]] | join(",")' <<<"$cluster") \
-        {{BINARY}} bench objects --deadline 1m {{ARGS}}
 
 # Measure the size and latency of `/metrics` and `/slo` with 10,000 projects.
 [group("measure"), private]

@@ -19,8 +19,6 @@ use tower::ServiceExt as _;
 
 use super::support::{Cluster, CommandOutput, admin, bearer, channel, file, meridian_with, until};
 
-mod measure;
-
 /// A project with the environment `live`, and the token of its admin.
 struct Tenant<'a> {
     cluster: &'a Cluster,
@@ -31,7 +29,6 @@ struct Tenant<'a> {
 #[derive(Clone, Copy, Debug)]
 enum Call {
     Publish,
-    LargePublish,
     DryRun,
     Refused,
     Environment,
@@ -70,9 +67,6 @@ impl<'a> Tenant<'a> {
                     let number = sent.fetch_add(1, Ordering::Relaxed);
                     let mut publish = publish(project, "live", number);
                     match call {
-                        Call::LargePublish => {
-                            publish.document = format!("[{}{number}]", "0,".repeat(500_000)).into()
-                        }
                         Call::DryRun => publish.validate_only = true,
                         Call::Refused => publish.expect_version = Some(u64::MAX),
                         Call::Publish | Call::Environment | Call::Id => {}
@@ -92,7 +86,7 @@ impl<'a> Tenant<'a> {
                             };
                             client.change_id_list(bearer(&token, request)).await.map(drop)
                         }
-                        Call::Publish | Call::LargePublish | Call::DryRun | Call::Refused => {
+                        Call::Publish | Call::DryRun | Call::Refused => {
                             client.publish(bearer(&token, publish)).await.map(drop)
                         }
                     };

@@ -1,4 +1,4 @@
-//! The OpenAPI description and the routes of the HTTP listener agree. `just openapi` also checks the bodies.
+//! The OpenAPI description and the routes of the HTTP listener agree. `just suite openapi` also checks the bodies.
 
 use std::collections::BTreeSet;
 

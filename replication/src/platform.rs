@@ -33,7 +33,12 @@ pub async fn offload<T: Send + 'static>(
     #[cfg(feature = "simulation")]
     return Ok(work());
     #[cfg(not(feature = "simulation"))]
-    tokio::task::spawn_blocking(work).await
+    {
+        // The types are erased, because tokio would otherwise compile a whole task for each caller.
+        let work: Box<dyn FnOnce() -> Box<dyn std::any::Any + Send> + Send> = Box::new(|| Box::new(work()));
+        let result = tokio::task::spawn_blocking(work).await?;
+        Ok(*result.downcast().expect("it is the result of `work`"))
+    }
 }
 
 /// Drops a value whose drop may block on another thread, if the caller belongs to a runtime.

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
@@ -133,6 +134,10 @@ impl Admin {
     }
 }
 
+/// A running call. Each is boxed in a plain function, and not directly in its method, because the lifetime bounds that
+/// `async_trait` adds keep the compiler from reusing its proofs that a future is `Send`.
+type Call<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
+
 /// Implements the service. Each call authorizes its caller, and then runs the handler on its line.
 macro_rules! calls {
     (
@@ -146,15 +151,26 @@ macro_rules! calls {
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
             $(async fn $write(&self, request: Request<$written>) -> Result<Response<$receipt>, Status> {
-                let headers = WriteHeaders::parse(request.metadata())?;
-                let (caller, asked) = self.admit(request).await?;
-                writes::$write(&caller, asked, headers).await.map(Into::into).map_err(|status| self.explain(status))
+                fn handle(admin: &Admin, request: Request<$written>) -> Call<'_, $receipt> {
+                    Box::pin(async move {
+                        let headers = WriteHeaders::parse(request.metadata())?;
+                        let (caller, asked) = admin.admit(request).await?;
+                        let written = writes::$write(&caller, asked, headers).await;
+                        written.map(Into::into).map_err(|status| admin.explain(status))
+                    })
+                }
+                handle(self, request).await
             })*
 
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
-                #[allow(unused_variables, reason = "some requests have no fields")]
-                let ($caller, $asked) = self.admit(request).await?;
-                $answer.map(Response::new).map_err(|status| self.explain(status))
+                fn handle(admin: &Admin, request: Request<$request>) -> Call<'_, $response> {
+                    Box::pin(async move {
+                        #[allow(unused_variables, reason = "some requests have no fields")]
+                        let ($caller, $asked) = admin.admit(request).await?;
+                        $answer.map(Response::new).map_err(|status| admin.explain(status))
+                    })
+                }
+                handle(self, request).await
             })*
         }
     };

@@ -5,7 +5,7 @@ use meridian_proto::admin_v2::*;
 use tonic::{Request, Response, Status};
 
 use super::caller::Caller;
-use super::{Admin, fleet, keys, rollout};
+use super::{Admin, Call, fleet, keys, rollout};
 use crate::status;
 
 mod changes;
@@ -30,9 +30,14 @@ macro_rules! calls {
         #[tonic::async_trait]
         impl AdminService for Admin {
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
-                check_revision(request.get_ref().needs)?;
-                let (caller, asked) = self.admit(request).await?;
-                $handler(&caller, asked).await.map(Response::new).map_err(|status| self.explain(status))
+                fn handle(admin: &Admin, request: Request<$request>) -> Call<'_, $response> {
+                    Box::pin(async move {
+                        check_revision(request.get_ref().needs)?;
+                        let (caller, asked) = admin.admit(request).await?;
+                        $handler(&caller, asked).await.map(Response::new).map_err(|status| admin.explain(status))
+                    })
+                }
+                handle(self, request).await
             })*
         }
     };

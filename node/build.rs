@@ -14,6 +14,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let commit = git(&["log", "-1", "--format=%h of %cs"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=MERIDIAN_COMMIT={commit}");
     println!("cargo::rustc-env=MERIDIAN_OPT_LEVEL={}", env::var("OPT_LEVEL")?);
+    // The unoptimised program has 465,000 addresses to relocate, which takes a large part of each command's time.
+    // Optimised builds stay position-independent, because address randomisation needs that.
+    if env::var("PROFILE")? == "debug" && env::var("TARGET")?.ends_with("-linux-gnu") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
     embed_pages()
 }
 

@@ -19,13 +19,14 @@ pub(crate) fn parse() -> Result<Cli, ExitCode> {
     let definition = Cli::command();
     restart_with_tidy_variables(&definition);
     let mut words = Vec::from_iter(env::args_os());
-    let path = tidy_words(&definition, &mut words);
+    let names = tidy_words(&definition, &mut words);
+    let path = Vec::from_iter(names.iter().map(String::as_str));
     let is_local = help::is_local(&path);
     let is_ignored = |argument: &Arg| {
         let is_empty = argument.get_env().and_then(env::var_os).is_some_and(|value| value.is_empty());
         is_empty || is_local && help::is_connection_option(argument)
     };
-    let mut program = without_variables(definition.clone(), &is_ignored);
+    let mut program = without_variables(definition, &is_ignored);
     let matches = program.try_get_matches_from_mut(&words);
     let parsed =
         matches.and_then(|it| Cli::from_arg_matches(&it).map_err(|error| error.format(&mut program)));
@@ -35,7 +36,7 @@ pub(crate) fn parse() -> Result<Cli, ExitCode> {
             ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         ) {
             let depth = help::Depth::asked_by(&words);
-            let program = help::for_terminal(without_variables(definition.clone(), &is_ignored), depth);
+            let program = help::for_terminal(without_variables(Cli::command(), &is_ignored), depth);
             help::print(program.try_get_matches_from(&words).as_ref().err().unwrap_or(&error));
         } else {
             tips::add(&mut error, &program, &path);
@@ -73,7 +74,7 @@ fn restart_with_tidy_variables(program: &Command) {
 }
 
 /// Tidies the lists among the words, and returns the names of the command, such as `member` and `add`.
-fn tidy_words<'a>(program: &'a Command, words: &mut [OsString]) -> Vec<&'a str> {
+fn tidy_words(program: &Command, words: &mut [OsString]) -> Vec<String> {
     let mut command = program;
     let mut path = Vec::new();
     let mut awaits_value: Option<&Arg> = None;
@@ -90,7 +91,7 @@ fn tidy_words<'a>(program: &'a Command, words: &mut [OsString]) -> Vec<&'a str> 
             (String::new(), &*text, Some(option))
         } else if let Some(subcommand) = command.find_subcommand(&text) {
             command = subcommand;
-            path.push(command.get_name());
+            path.push(command.get_name().to_owned());
             positionals = command.get_positionals();
             continue;
         } else {

@@ -8,7 +8,7 @@
 //!    `None`, in `protocols.rs`.
 //! 4. List the engine that evaluates its flags, or `None`, in `node/evaluation/src/engine.rs`.
 //!
-//! No other code names a format, which `node/tests/e2e/tidy.rs` checks.
+//! No other code names a format, which `node/tests/tidy.rs` checks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -338,43 +338,5 @@ impl Type {
     pub fn split(id: &str) -> Option<(Self, &str)> {
         let (prefix, name) = id.split_once('/')?;
         Some((Self::NAMED.into_iter().find(|of_type| of_type.as_str() == prefix)?, name))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{config, formats};
-
-    #[test]
-    fn formats_round_trip_and_agree_with_the_contract() {
-        for (position, format) in Format::KNOWN.iter().copied().enumerate() {
-            assert_eq!(format as usize, position);
-            assert_eq!(Format::from_proto(format.number()), Some(format));
-            assert_eq!(Format::from_name(format.as_str()), Some(format));
-            let file = format!("eu.west{}", format.file_ending());
-            assert_eq!(Format::split_file_name(&file), Some(("eu.west", format)));
-            match config::Format::try_from(format.number()) {
-                Ok(named) => assert_eq!(named.as_str_name().to_lowercase(), format!("format_{format}")),
-                Err(_) => assert!((4..=formats::STATE).contains(&format.state_version()), "{format}"),
-            }
-        }
-        assert_eq!([0, 99].map(Format::from_proto), [None, None]);
-    }
-
-    #[test]
-    fn type_belongs_to_at_most_one_format() {
-        for (position, of_type) in Type::NAMED.into_iter().enumerate() {
-            assert_eq!(of_type as usize, position);
-            assert!(Format::ALL.iter().filter(|format| format.types().contains(&of_type)).count() <= 1);
-        }
-        assert_eq!(Type::Rest as usize, Type::NAMED.len());
-    }
-
-    #[test]
-    fn console_knows_every_switch() {
-        let is_unusual = |of_type: &Type| of_type.switch().is_some_and(|it| Some(it) != Type::Entry.switch());
-        let unusual = Vec::from_iter(Type::NAMED.into_iter().filter(is_unusual));
-        assert_eq!(unusual, [Type::Flag], "add the switch to node/control/page/flags/text.js");
     }
 }

@@ -158,19 +158,3 @@ impl fmt::Display for DocumentFormat {
         f.write_str(self.as_str())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn table_has_every_format_of_the_contract() {
-        for number in (1..).take_while(|number| config::Format::try_from(*number).is_ok()) {
-            let format = DocumentFormat::from_proto(number).expect("`ALL` lists every format");
-            assert_eq!(DocumentFormat::from_name(format.as_str()), Some(format));
-            let file = format!("eu.west{}", format.file_ending());
-            assert_eq!(DocumentFormat::split_file_name(&file), Some(("eu.west", format)));
-        }
-        assert_eq!([0, 99].map(DocumentFormat::from_proto), [None, None]);
-    }
-}

@@ -94,18 +94,3 @@ reasons! {
 pub fn is_decided_by_log(reason: &str) -> bool {
     !reason.is_empty() && decided_by(reason) != Some(DecidedBy::Node)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refusal_before_the_log_settles_no_earlier_attempt() {
-        for reason in ["", "in-use", "mirrored", "not-mirrored", "object-conflict"] {
-            assert!(!is_decided_by_log(reason), "{reason}");
-        }
-        for reason in ["version-conflict", "exists", "of-a-newer-release"] {
-            assert!(is_decided_by_log(reason), "{reason}");
-        }
-    }
-}

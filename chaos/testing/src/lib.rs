@@ -6,6 +6,7 @@ mod clock;
 mod port;
 
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
@@ -38,4 +39,15 @@ pub fn skip(reason: &str) {
     let line = format!("\nSKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
     // libtest hides what a passing test prints with `eprintln!`. One write keeps the line whole beside other tests.
     io::stderr().write_all(line.as_bytes()).expect("stderr is open");
+}
+
+/// Spreads the seeds of a long test over all cores, so that the test does not run on alone after the others have ended.
+pub fn for_each_seed(seeds: Range<u64>, check: impl Fn(u64) + Sync) {
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        for first in 0..threads {
+            let (seeds, check) = (seeds.clone(), &check);
+            scope.spawn(move || seeds.skip(first).step_by(threads).for_each(check));
+        }
+    });
 }

@@ -5,3 +5,4 @@ mod application;
 mod contract;
 mod exhaustive;
 mod releases;
+mod tables;

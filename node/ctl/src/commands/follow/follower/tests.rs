@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use meridian_client::proto::config::Release;
+use meridian_testing::for_each_seed;
 use tempfile::TempDir;
 
 use super::*;
@@ -390,29 +391,32 @@ async fn appearance(file: &Path) {
     }
 }
 
-#[tokio::test]
-async fn follow_saves_each_edit_and_takes_none_for_a_version() {
+#[test]
+fn follow_saves_each_edit_and_takes_none_for_a_version() {
     let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("CI_SEED", 0);
-    for seed in first..first + number("MERIDIAN_TEST_SEQUENCES", 60) {
-        let directory = TempDir::new().unwrap();
-        let args = Follow { keep_edits: seed % 2 == 0, ..arguments(&directory) };
-        let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
-        let ending = if seed % 12 < 6 { SPACING } else { ADDITION };
-        if seed % 3 == 0 {
-            life.write("formats", &ending.to_string());
-        }
-        if seed % 9 == 0 {
-            // Release 0.4.0 leaves the formatted file, and no record.
-            life.write("app", &format!("\"good 0\"{ending}\n"));
-        }
-        life.look().await;
-        let mut random = Rng::with_seed(seed);
-        for _ in 0..STEPS {
-            life.take(random.choice(CHOICES).unwrap(), &mut random).await;
-        }
-        life.heal().await;
+    for_each_seed(first..first + number("MERIDIAN_TEST_SEQUENCES", 60), run_life);
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn run_life(seed: u64) {
+    let directory = TempDir::new().unwrap();
+    let args = Follow { keep_edits: seed.is_multiple_of(2), ..arguments(&directory) };
+    let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
+    let ending = if seed % 12 < 6 { SPACING } else { ADDITION };
+    if seed.is_multiple_of(3) {
+        life.write("formats", &ending.to_string());
     }
+    if seed.is_multiple_of(9) {
+        // Release 0.4.0 leaves the formatted file, and no record.
+        life.write("app", &format!("\"good 0\"{ending}\n"));
+    }
+    life.look().await;
+    let mut random = Rng::with_seed(seed);
+    for _ in 0..STEPS {
+        life.take(random.choice(CHOICES).unwrap(), &mut random).await;
+    }
+    life.heal().await;
 }
 
 #[tokio::test]

@@ -23,6 +23,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = ROOT / "target/flaky"
 SUITE = ["cargo", "test", "--workspace", "--locked", "--no-fail-fast"]
+# The pattern also names the programs that the default suite leaves out.
+ALL_PROGRAMS = ["--lib", "--bins", "--test", "*"]
 MAX_GAP_S = 1.0
 # The nodes of a test that runs alone, or that freezes them itself, have this variable.
 NO_PAUSES = b"FLAKY_NO_PAUSES=1"
@@ -95,7 +97,7 @@ def main() -> int:
     args = parser.parse_args()
     if args.times < 1 or args.max_pause < 0:
         parser.error("--times must be at least 1, and --max-pause at least 0")
-    command = [*SUITE, "--test", args.test] if args.test else SUITE
+    command = [*SUITE, "--test", args.test] if args.test else [*SUITE, *ALL_PROGRAMS]
     if code := subprocess.call([*command, "--no-run", "--quiet"], cwd=ROOT):
         return code
     LOGS.mkdir(parents=True, exist_ok=True)

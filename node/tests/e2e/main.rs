@@ -1,9 +1,11 @@
 //! End-to-end tests of the `meridian` binary, with real processes, disks and loopback ports.
 //!
-//! Each command is tested once here. Rules are tested in `replication`, and status codes in `tests/services`.
+//! They take too long for the default suite, so run them with `cargo test --workspace --test e2e`. CI always does.
+//! Each command is tested once, here or in `tests/journeys`. Rules are tested in `replication`, and status codes in
+//! `tests/services`.
 //!
-//! All tests are in one program, because each test program links the whole daemon. They run in parallel and
-//! share only [`support::shared`]. Those of [`wall_clock`] run alone.
+//! All tests are in one program, because each test program links the whole daemon. They run in parallel, and some
+//! share a cluster. Those of [`wall_clock`] run alone.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
@@ -54,7 +56,6 @@ mod messages;
 mod mirrors;
 mod objects;
 mod pins;
-mod publish_and_read;
 mod publish_checks;
 mod queue;
 mod ramps;
@@ -81,10 +82,10 @@ mod staleness;
 mod statsig;
 mod statsig_clients;
 mod stops;
+#[path = "../support/mod.rs"]
 mod support;
 mod systemd;
 mod text;
-mod tidy;
 mod traces;
 mod traffic;
 mod unleash;

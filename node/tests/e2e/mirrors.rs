@@ -3,17 +3,15 @@
 
 mod flagd_daemon;
 mod sources;
-pub(crate) mod stand_in;
 
 use std::fs;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use self::stand_in::StandIn;
-use super::support::{Cluster, CommandOutput, Process, gates, http_get, until};
+use super::support::{Cluster, CommandOutput, Fixture, Process, gates, http_get, until};
+use crate::support::stand_in::StandIn;
 
 const KEY: &str = "secret-of-the-stand-in-0123456789";
 
@@ -28,14 +26,7 @@ struct Mirrored {
 
 impl Mirrored {
     fn new(project: &'static str) -> Self {
-        static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-        let cluster = CLUSTER.get_or_init(|| {
-            let cluster = Cluster::start(&["--regions", "solo"]);
-            // A slow machine misses its service levels.
-            let policy = "rollout policy set slow --stages solo --bake 1h --guard service-level=off";
-            cluster.meridian(&Vec::from_iter(policy.split(' '))).ok();
-            cluster
-        });
+        let cluster = Fixture::cluster();
         cluster.meridian(&["project", "create", project]).ok();
         Self { cluster, project, source: String::new(), directory: TempDir::new().unwrap() }
     }
@@ -198,7 +189,7 @@ fn mirror_copies_changes_and_only_changes() {
 
 #[test]
 fn mirror_copies_id_lists_and_keeps_ids_that_were_added_by_hand() {
-    let it = Mirrored::of_cluster("listed", "statsig", &project(1, &[]).to_string());
+    let it = Mirrored::of_cluster("mirror-listed", "statsig", &project(1, &[]).to_string());
     let ids = |line: &str, ids: &str| {
         it.write("ids", ids);
         it.run(&line.replace("IDS", "DIR/ids")).ok();
@@ -210,8 +201,8 @@ fn mirror_copies_id_lists_and_keeps_ids_that_were_added_by_hand() {
     named["condition_map"]["everyone"] =
         json!({"type": "unit_id", "idType": "userID", "operator": "in_segment_list", "targetValue": "staff"});
     it.publish("statsig", &named.to_string(), "");
-    it.once().says(&["published listed/live version 2", "changed lists: staff"]);
-    let audit = it.run("audit tail --project listed").ok();
+    it.once().says(&["published mirror-listed/live version 2", "changed lists: staff"]);
+    let audit = it.run("audit tail --project mirror-listed").ok();
     assert!(audit.rfind("change-id-list") < audit.rfind("publish"), "{audit}");
 
     ids("list add ENV staff IDS", "u9\n");
@@ -223,7 +214,7 @@ fn mirror_copies_id_lists_and_keeps_ids_that_were_added_by_hand() {
     assert_eq!(it.pins(), [""; 0]);
 
     ids("list set VENDOR staff IDS --accept removed", "u2\n");
-    it.is_held(5, "mirror resume listed/live --accept removed");
+    it.is_held(5, "mirror resume mirror-listed/live --accept removed");
     it.run("mirror resume ENV --accept removed").ok();
     it.once().ok();
     assert_eq!(["u2", "u3"].map(has), [true, false]);
@@ -238,7 +229,7 @@ fn mirror_copies_id_lists_and_keeps_ids_that_were_added_by_hand() {
 
 #[test]
 fn off_wins_on_either_side_unless_the_mirror_is_paused() {
-    let (it, vendor) = Mirrored::of_stand_in("killed", "statsig");
+    let (it, vendor) = Mirrored::of_stand_in("mirror-killed", "statsig");
     it.run("mirror add ENV SOURCE --import-key").ok();
     it.run("mirror add ENV SOURCE --import-key").ok();
     it.run("pin mode warn ENV").ok();
@@ -252,7 +243,7 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
 
     vendor.respond("503 Service Unavailable\r\ncontent-length: 0\r\n\r\n");
     it.is_held(7, "answers 503");
-    it.run("rollback ENV").fails(1, &["keeps gate/b off", "mirror pause killed/live"]);
+    it.run("rollback ENV").fails(1, &["keeps gate/b off", "mirror pause mirror-killed/live"]);
     it.run("flag enable ENV b").fails(1, &["keeps gate/b off"]);
     it.run("flag disable ENV b").ok();
     it.run("flag enable ENV b").fails(1, &["keeps gate/b off", "pin remove"]);
@@ -279,7 +270,7 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     it.run("flag enable ENV b").ok();
     vendor.serve(project(4, &["b", "c"]));
     it.is_held(4, "paused the mirror: wrong");
-    it.run("status").says(&["MIRROR: killed/live"]);
+    it.run("status").says(&["MIRROR: mirror-killed/live"]);
     assert_eq!(["b", "c"].map(|gate| it.is_on(gate)), [true, true]);
     it.run("mirror resume ENV").ok();
     it.once().ok();
@@ -500,7 +491,7 @@ fn source_deletes_a_flag_that_was_edited_here() {
 
 #[test]
 fn stop_counts_as_off() {
-    let (it, vendor) = Mirrored::of_stand_in("stopped", "flagd");
+    let (it, vendor) = Mirrored::of_stand_in("mirror-stopped", "flagd");
     let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
     let mut flags = json!({"flags": {"a": flag, "b": flag}});
     vendor.serve(&flags);

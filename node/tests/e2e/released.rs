@@ -1,23 +1,16 @@
 //! Compatibility: this build still offers every line of `released/interface.txt`.
 
+mod backups;
 mod changes;
-mod data;
-mod library;
 mod metadata;
-mod named_issuer;
-mod record;
 mod scenario;
-mod since_0_2_0;
-mod since_0_3_0;
-mod since_0_4_0;
-mod since_0_5_0;
-mod workbench;
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
 
+use super::support::released::workbench::COMMON_FLAGS;
 use super::support::{
     Cluster, CommandOutput, JOIN_TOKEN, ManualCluster, SOON, eventually, http_exchange, http_get,
     http_get_with, http_post_with, is_alive, meridian,
@@ -90,9 +83,6 @@ const COMMANDS: [&str; 55] = [
     "bench watch --streams 3 --connections 1 --publishes 1",
     "bench publish --clients 1 --seconds 1",
 ];
-
-/// The deadline allows for a slow election on a busy machine.
-const COMMON_FLAGS: [&str; 4] = ["--output", "json", "--deadline", "1m"];
 
 /// Labels whose values are user data or numbers.
 const OPEN_LABELS: [&str; 9] =

@@ -9,14 +9,12 @@ use meridian_proto::admin_v2::SignInRequest;
 use meridian_proto::admin_v2::sign_in_service_client::SignInServiceClient;
 use serde_json::{Value, json};
 
+use crate::support::issuer::{AUDIENCE, Issuer, JOB_SECRET, encode, now_s, parameter};
 use crate::support::{
     Cluster, CommandOutput, Process, channel, gates, http_exchange, meridian_with, shared, until,
 };
 
-pub(crate) mod issuer;
 mod people;
-
-use issuer::{AUDIENCE, Issuer, JOB_SECRET, encode, now_s, parameter};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::Interface;
-use super::workbench::{Workbench, statsig_project};
+use crate::support::released::workbench::{Workbench, statsig_project};
 use crate::support::{OPERATOR_TOKEN, SOON, eventually, http_get_with, http_post_with, until};
 
 const KEY: &str = "secret-of-the-released-interface-0001";

@@ -1,6 +1,6 @@
 //! Records a release: fills a cluster, keeps its files, and notes what users see in it.
 //!
-//! `data.rs` runs the same steps on the records of all releases, so add to the scenario and change nothing in it.
+//! The tests of released data run the same steps on the records of all releases, so add to the scenario and change nothing in it.
 //! Nothing here may depend on the clock: no credential expires, and the rollouts wait for an operator.
 
 use std::fs;
@@ -8,9 +8,11 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::record::{Answer, PROJECTS, Question, Record, Setup, copy_tree, key, start_edge, wait_for_edge};
-use super::workbench::{Workbench, statsig_project};
-use super::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0};
+use crate::support::released::record::{
+    Answer, PROJECTS, Question, Record, Setup, copy_tree, key, start_edge, wait_for_edge,
+};
+use crate::support::released::workbench::{Workbench, statsig_project, token};
+use crate::support::released::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0};
 use crate::support::{OPERATOR_TOKEN, http_get_with, until};
 
 #[test]
@@ -81,10 +83,6 @@ fn write_the_data_of_this_version() {
     bench.run("backup {dir}/record/backup").ok();
     // Last, so that a failed run leaves no record.
     copy_tree(&bench.path("record"), &record.directory, &<[u8]>::to_vec);
-}
-
-pub(super) fn token(bench: &Workbench, line: &str) -> String {
-    bench.run(line).json()["token"].as_str().unwrap().to_owned()
 }
 
 /// Fills the project, and returns the questions that show its content.

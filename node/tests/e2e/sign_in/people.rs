@@ -5,8 +5,8 @@ use meridian_proto::admin_v2::SignInRequest;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::issuer::{AUDIENCE, Issuer, SUBJECT, encode, parameter};
 use super::{Browser, FROM_THE_PAGE, PAGE, login, own_cluster, trust, with_token, words};
+use crate::support::issuer::{AUDIENCE, Issuer, SUBJECT, encode, parameter};
 use crate::support::{
     Cluster, ManualCluster, Process, SOON, eventually, http_get, meridian_with, patient_client, until,
 };

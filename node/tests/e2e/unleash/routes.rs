@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{cluster, document, publish, run};
-use crate::mirrors::stand_in::StandIn;
+use crate::support::stand_in::StandIn;
 use crate::support::{Node, OPERATOR_TOKEN, file, http_exchange, until};
 
 /// The status and the body. Null stands for no body.

@@ -37,14 +37,7 @@ impl Fixture {
 
     /// Has no release and no policy.
     pub(crate) fn empty(project: &str) -> Self {
-        static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-        let cluster = CLUSTER.get_or_init(|| {
-            let cluster = Cluster::start(&["--regions", "solo"]);
-            // A slow machine misses its service levels.
-            let policy = "rollout policy set slow --stages solo --bake 1h --guard service-level=off";
-            cluster.meridian(&Vec::from_iter(policy.split(' '))).ok();
-            cluster
-        });
+        let cluster = Self::cluster();
         let environment = cluster.environment(project);
         let directory = TempDir::new().unwrap();
         fs::create_dir(directory.path().join(project)).unwrap();
@@ -55,6 +48,18 @@ impl Fixture {
             directory: directory.path().to_str().unwrap().to_owned(),
         };
         Self { cluster, environment, admin, directory }
+    }
+
+    /// The node that all fixtures share. It has the policy `slow`.
+    pub(crate) fn cluster() -> &'static Cluster {
+        static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+        CLUSTER.get_or_init(|| {
+            let cluster = Cluster::start(&["--regions", "solo"]);
+            // A slow machine misses its service levels.
+            let policy = "rollout policy set slow --stages solo --bake 1h --guard service-level=off";
+            cluster.meridian(&Vec::from_iter(policy.split(' '))).ok();
+            cluster
+        })
     }
 
     /// A further operator, from the arguments of `operator create`.

@@ -15,13 +15,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio_rustls::TlsAcceptor;
 
-use crate::sign_in::issuer::Issuer;
 use crate::support::file;
+use crate::support::issuer::Issuer;
 
-pub(super) const URL: &str = "https://issuer.test";
+pub(crate) const URL: &str = "https://issuer.test";
 
 /// Listens until it is dropped.
-pub(super) struct NamedIssuer {
+pub(crate) struct NamedIssuer {
     issuer: Issuer,
     proxy_url: String,
     certificate: NamedTempFile,
@@ -29,7 +29,7 @@ pub(super) struct NamedIssuer {
 }
 
 impl NamedIssuer {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let issuer = Issuer::named(|_| URL.to_owned());
         let made = rcgen::generate_simple_self_signed([URL.replace("https://", "")]).unwrap();
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -51,13 +51,13 @@ impl NamedIssuer {
     }
 
     /// The environment in which a node reaches and trusts this issuer.
-    pub(super) fn variables(&self) -> [(&str, &str); 3] {
+    pub(crate) fn variables(&self) -> [(&str, &str); 3] {
         let certificate = self.certificate.path().to_str().unwrap();
         [("HTTPS_PROXY", &self.proxy_url), ("NO_PROXY", "127.0.0.1"), ("SSL_CERT_FILE", certificate)]
     }
 
     /// The identity token of a push to the main branch of acme/configs, with other claims over it.
-    pub(super) fn token(&self, other: &Value) -> String {
+    pub(crate) fn token(&self, other: &Value) -> String {
         self.issuer.signer.token(other)
     }
 }

@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
-pub(super) const AUDIENCE: &str = "meridian-test";
-pub(super) const SUBJECT: &str = "repo:acme/configs:ref:refs/heads/main";
-pub(super) const JOB_SECRET: &str = "secret-of-the-job";
+pub(crate) const AUDIENCE: &str = "meridian-test";
+pub(crate) const SUBJECT: &str = "repo:acme/configs:ref:refs/heads/main";
+pub(crate) const JOB_SECRET: &str = "secret-of-the-job";
 
 /// Listens until it is dropped.
 pub(crate) struct Issuer {
@@ -28,29 +28,29 @@ pub(crate) struct Issuer {
 
 #[derive(Default)]
 pub(crate) struct Signer {
-    pub(super) url: String,
+    pub(crate) url: String,
     /// The last one is published, under its index.
     keys: Mutex<Vec<EcdsaKeyPair>>,
     key_fetches: Mutex<usize>,
-    pub(super) redemptions: Mutex<usize>,
+    pub(crate) redemptions: Mutex<usize>,
     /// A test holds this lock to make the endpoint slow.
-    pub(super) user_info: tokio::sync::Mutex<Value>,
+    pub(crate) user_info: tokio::sync::Mutex<Value>,
 }
 
-pub(super) fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     UNIX_EPOCH.elapsed().unwrap().as_secs()
 }
 
-pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
+pub(crate) fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-pub(super) fn parameter(form: &str, name: &str) -> String {
+pub(crate) fn parameter(form: &str, name: &str) -> String {
     form_urlencoded::parse(form.as_bytes()).find(|(key, _)| key == name).unwrap().1.into_owned()
 }
 
 impl Issuer {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::named(|address| format!("http://{address}"))
     }
 
@@ -112,19 +112,19 @@ async fn job(
 }
 
 impl Signer {
-    pub(super) fn rotate(&self) {
+    pub(crate) fn rotate(&self) {
         self.keys.lock().unwrap().push(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap());
     }
 
-    pub(super) fn key_id(&self) -> String {
+    pub(crate) fn key_id(&self) -> String {
         self.keys.lock().unwrap().len().to_string()
     }
 
-    pub(super) fn public_key(&self) -> Vec<u8> {
+    pub(crate) fn public_key(&self) -> Vec<u8> {
         self.keys.lock().unwrap().last().unwrap().public_key().as_ref().to_vec()
     }
 
-    pub(super) fn key_fetches(&self) -> usize {
+    pub(crate) fn key_fetches(&self) -> usize {
         *self.key_fetches.lock().unwrap()
     }
 
@@ -133,7 +133,7 @@ impl Signer {
         self.sign(&self.unsigned(&json!({ "alg": "ES256", "kid": self.key_id() }), other))
     }
 
-    pub(super) fn unsigned(&self, header: &Value, other: &Value) -> String {
+    pub(crate) fn unsigned(&self, header: &Value, other: &Value) -> String {
         let mut claims = json!({
             "iss": self.url, "aud": AUDIENCE, "iat": now_s(), "nbf": now_s(), "exp": now_s() + 600,
             "sub": SUBJECT, "repository": "acme/configs", "ref": "refs/heads/main",
@@ -144,7 +144,7 @@ impl Signer {
         format!("{}.{}", encode(header.to_string()), encode(claims.to_string()))
     }
 
-    pub(super) fn sign(&self, unsigned: &str) -> String {
+    pub(crate) fn sign(&self, unsigned: &str) -> String {
         let signature =
             self.keys.lock().unwrap().last().unwrap().sign(&SystemRandom::new(), unsigned.as_bytes());
         format!("{unsigned}.{}", encode(signature.unwrap()))

@@ -13,10 +13,10 @@ use flate2::read::GzEncoder;
 pub(crate) struct StandIn {
     response: Arc<Mutex<Vec<u8>>>,
     /// Other paths give 404.
-    pub(super) path_prefix: Arc<Mutex<&'static str>>,
+    pub(crate) path_prefix: Arc<Mutex<&'static str>>,
     lists: Arc<Mutex<Option<String>>>,
     /// The heads of all requests, in lower case.
-    pub(super) requests: Arc<Mutex<Vec<String>>>,
+    pub(crate) requests: Arc<Mutex<Vec<String>>>,
     pub(crate) bodies: Arc<Mutex<Vec<String>>>,
 }
 
@@ -26,19 +26,19 @@ impl StandIn {
         self.respond(&format!("200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()));
     }
 
-    pub(super) fn serve_gzip(&self, body: &str) {
+    pub(crate) fn serve_gzip(&self, body: &str) {
         self.respond("200 OK\r\nconnection: close\r\ncontent-encoding: gzip\r\n\r\n");
         GzEncoder::new(body.as_bytes(), Compression::fast())
             .read_to_end(&mut self.response.lock().unwrap())
             .unwrap();
     }
 
-    pub(super) fn serve_lists(&self, index: impl ToString) {
+    pub(crate) fn serve_lists(&self, index: impl ToString) {
         *self.lists.lock().unwrap() = Some(index.to_string());
     }
 
     /// `response` begins with the status.
-    pub(super) fn respond(&self, response: &str) {
+    pub(crate) fn respond(&self, response: &str) {
         *self.response.lock().unwrap() = format!("HTTP/1.1 {response}").into();
     }
 

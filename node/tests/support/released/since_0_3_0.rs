@@ -9,7 +9,7 @@ use super::workbench::Workbench;
 use crate::support::{CommandOutput, Node, OPERATOR_TOKEN};
 
 /// Projects with the same content.
-pub(super) const PROJECTS: [&str; 2] = ["bank", "mail"];
+pub(crate) const PROJECTS: [&str; 2] = ["bank", "mail"];
 
 /// Each environment, its format, and the value that its stop gives.
 const STOPS: [(&str, &str, bool); 5] = [
@@ -21,7 +21,7 @@ const STOPS: [(&str, &str, bool); 5] = [
 ];
 
 /// Fills the project, and returns the questions that show its content.
-pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
+pub(crate) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     bench.run(&format!("project create {project}")).ok();
     let mut questions = Vec::new();
     for it in Stopped::all(bench, project) {
@@ -42,7 +42,7 @@ pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
 /// Checks that each recorded stop outlasts writes until its lift, and that a new stop does the same.
 ///
 /// The author of the stops makes the writes, because the pin of a mere kill switch would not bind that operator.
-pub(super) fn go_on(bench: &Workbench, edge: &Node) {
+pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
     for it in PROJECTS.into_iter().flat_map(|project| Stopped::all(bench, project)) {
         it.run("rollback {at} --to 1").says(&["pin/kept"]);
         it.assert_stopped(edge);
@@ -58,7 +58,7 @@ pub(super) fn go_on(bench: &Workbench, edge: &Node) {
     }
 }
 
-pub(super) fn stops_outlast_a_publish(bench: &Workbench, edge: &Node) {
+pub(crate) fn stops_outlast_a_publish(bench: &Workbench, edge: &Node) {
     for it in Stopped::all(bench, PROJECTS[0]) {
         it.publish(&["cart", "banner", "footer", "header"]);
         it.assert_stopped(edge);

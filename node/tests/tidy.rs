@@ -1,5 +1,7 @@
 //! Checks of the source tree: module layering, test names in the docs, and wording.
 
+#![allow(clippy::unwrap_used)]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};

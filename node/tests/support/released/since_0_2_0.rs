@@ -9,16 +9,15 @@ use serde_json::{Value, json};
 
 use super::named_issuer;
 use super::record::{Answer, Question, key, wait_for_edge};
-use super::scenario::token;
-use super::workbench::Workbench;
-use crate::mirrors::stand_in::StandIn;
+use super::workbench::{Workbench, token};
+use crate::support::stand_in::StandIn;
 use crate::support::{CommandOutput, Node, OPERATOR_TOKEN, http_post_with, until};
 
 /// Projects with the same content.
-pub(super) const PROJECTS: [&str; 2] = ["games", "maps"];
+pub(crate) const PROJECTS: [&str; 2] = ["games", "maps"];
 
 /// Fills the project, and returns the questions that show its content.
-pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
+pub(crate) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     let it = Project::new(bench, project);
     let run = |line: &str| it.run(line).json();
     run("project create {project}");
@@ -109,7 +108,7 @@ pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
 }
 
 /// Checks that a restore has paused what would change flags by itself, and lets that go on.
-pub(super) fn resume(bench: &Workbench) {
+pub(crate) fn resume(bench: &Workbench) {
     for project in PROJECTS {
         let it = Project::new(bench, project);
         assert_eq!(it.run("queue list {project}/queued").json()["queue"][0]["paused"], true);
@@ -121,7 +120,7 @@ pub(super) fn resume(bench: &Workbench) {
 }
 
 /// Checks that each recorded thing still does its work.
-pub(super) fn go_on(bench: &Workbench, edge: &Node) {
+pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
     for project in PROJECTS {
         let it = Project::new(bench, project);
         it.pins_stop_a_publish();

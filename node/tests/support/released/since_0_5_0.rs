@@ -9,12 +9,12 @@ use super::workbench::Workbench;
 use crate::support::{Node, OPERATOR_TOKEN, http_get_with};
 
 /// Projects with the same content.
-pub(super) const PROJECTS: [&str; 2] = ["boats", "kites"];
+pub(crate) const PROJECTS: [&str; 2] = ["boats", "kites"];
 
 const TEXTS: [&str; 2] = ["\u{feff}# Grüße\r\npool: 1\r\n", "pool: 2"];
 
 /// Fills the project, and returns the questions that show its content.
-pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
+pub(crate) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     let expand = |line: &str| line.replace("{project}", project);
     let run = |line: &str| bench.run(&expand(line)).ok();
     run("project create {project}");
@@ -44,7 +44,7 @@ pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     commands.chain(ask_for_flags(project)).collect()
 }
 
-pub(super) fn go_on(bench: &Workbench, edge: &Node) {
+pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
     for project in PROJECTS {
         key_reads_only_the_served_text(bench, edge, project);
         stop_skips_the_stages(bench, edge, project);

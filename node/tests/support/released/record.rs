@@ -18,7 +18,7 @@ use super::workbench::Workbench;
 use crate::support::{Node, http_get, http_get_with, meridian_with, until};
 
 /// Projects with the same content.
-pub(super) const PROJECTS: [&str; 2] = ["shop", "blog"];
+pub(crate) const PROJECTS: [&str; 2] = ["shop", "blog"];
 
 const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 
@@ -44,16 +44,16 @@ const PASSING: &[&str] = &[
 /// Fields of a mirror that describe its last look, which only the leader's memory has.
 const OF_LOOK: &[&str] = &["changed_at_ms", "look_age_ms", "overdue", "problem", "state"];
 
-pub(super) struct Record {
-    pub(super) directory: PathBuf,
+pub(crate) struct Record {
+    pub(crate) directory: PathBuf,
 }
 
 impl Record {
-    pub(super) fn of(release: &str) -> Self {
+    pub(crate) fn of(release: &str) -> Self {
         Self { directory: Path::new(RECORDS).join(release) }
     }
 
-    pub(super) fn all() -> Vec<Self> {
+    pub(crate) fn all() -> Vec<Self> {
         let paths = fs::read_dir(RECORDS).unwrap().map(|entry| entry.unwrap().path());
         let records = Vec::from_iter(paths.filter(|path| path.is_dir()).map(|directory| Self { directory }));
         assert!(!records.is_empty(), "{RECORDS} has no record");
@@ -61,16 +61,16 @@ impl Record {
     }
 
     /// Whether the record is of this release or a later one.
-    pub(super) fn is_since(&self, release: [u32; 3]) -> bool {
+    pub(crate) fn is_since(&self, release: [u32; 3]) -> bool {
         let name = self.directory.file_name().unwrap().to_str().unwrap();
         name.split('.').map(|number| number.parse::<u32>().unwrap()).ge(release)
     }
 
-    pub(super) fn answers(&self) -> Vec<Answer> {
+    pub(crate) fn answers(&self) -> Vec<Answer> {
         Vec::from_iter(self.text("answers.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()))
     }
 
-    pub(super) fn setup(&self) -> Setup {
+    pub(crate) fn setup(&self) -> Setup {
         serde_json::from_str(&self.text("setup.json")).unwrap()
     }
 
@@ -78,28 +78,28 @@ impl Record {
         fs::read_to_string(self.directory.join(name)).unwrap()
     }
 
-    pub(super) fn unpack(&self, name: &str, to: &Path) {
+    pub(crate) fn unpack(&self, name: &str, to: &Path) {
         copy_tree(&self.directory.join(name), to, &|bytes| zstd::decode_all(bytes).unwrap());
     }
 }
 
 /// The settings that the recorded directories belong to.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Setup {
-    pub(super) edge_token: String,
-    pub(super) grpc_address: String,
-    pub(super) peer_address: String,
+pub(crate) struct Setup {
+    pub(crate) edge_token: String,
+    pub(crate) grpc_address: String,
+    pub(crate) peer_address: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Question {
-    pub(super) ask: Ask,
+pub(crate) struct Question {
+    pub(crate) ask: Ask,
     credential: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Ask {
+pub(crate) enum Ask {
     /// A line for [`Workbench::run`].
     Command(String),
     /// The path of an HTTP request.
@@ -108,27 +108,27 @@ pub(super) enum Ask {
 }
 
 impl Question {
-    pub(super) fn command(token: &str, line: &str) -> Self {
+    pub(crate) fn command(token: &str, line: &str) -> Self {
         Self { ask: Ask::Command(line.to_owned()), credential: token.to_owned() }
     }
 
-    pub(super) fn in_both_regions(key: &str, path: &str) -> [Self; 2] {
+    pub(crate) fn in_both_regions(key: &str, path: &str) -> [Self; 2] {
         [Ask::Node, Ask::Edge].map(|ask| Self { ask: ask(path.to_owned()), credential: key.to_owned() })
     }
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Answer {
+pub(crate) struct Answer {
     #[serde(flatten)]
-    pub(super) question: Question,
+    pub(crate) question: Question,
     /// The exit code or the HTTP status.
-    pub(super) status: i32,
+    pub(crate) status: i32,
     /// The JSON values of a success, without the [`PASSING`] fields.
-    pub(super) values: Vec<Value>,
+    pub(crate) values: Vec<Value>,
 }
 
 impl Answer {
-    pub(super) fn to(question: Question, bench: &Workbench, edge: &Node) -> Self {
+    pub(crate) fn to(question: Question, bench: &Workbench, edge: &Node) -> Self {
         let credential = &question.credential;
         let (status, mut values) = match &question.ask {
             Ask::Command(line) => {
@@ -182,7 +182,7 @@ fn hashes(file: &str) -> BTreeSet<&str> {
     hashes
 }
 
-pub(super) fn remove_fields(value: &mut Value, names: &[&str]) {
+pub(crate) fn remove_fields(value: &mut Value, names: &[&str]) {
     match value {
         Value::Object(fields) => {
             fields.retain(|name, _| !names.contains(&name.as_str()));
@@ -194,7 +194,7 @@ pub(super) fn remove_fields(value: &mut Value, names: &[&str]) {
 }
 
 /// Starts an edge in region `r2`, on the recorded directory or else on an empty one.
-pub(super) fn start_edge(bench: &Workbench, token: &str, record: Option<&Record>) -> Node {
+pub(crate) fn start_edge(bench: &Workbench, token: &str, record: Option<&Record>) -> Node {
     let mut edge = bench.cluster.edge(0, &bench.cluster.endpoints(), token);
     if let Some(record) = record {
         record.unpack("edge", &edge.data_dir);
@@ -205,7 +205,7 @@ pub(super) fn start_edge(bench: &Workbench, token: &str, record: Option<&Record>
 }
 
 /// Waits until the edge has all that the node has now.
-pub(super) fn wait_for_edge(edge: &Node) {
+pub(crate) fn wait_for_edge(edge: &Node) {
     let endpoint = edge.listen.grpc.to_string();
     let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", &*key("shop", "all"))];
     until("the edge has caught up", || {
@@ -214,11 +214,11 @@ pub(super) fn wait_for_edge(edge: &Node) {
 }
 
 /// The secret of the SDK key with this label.
-pub(super) fn key(project: &str, label: &str) -> String {
+pub(crate) fn key(project: &str, label: &str) -> String {
     format!("secret-of-the-released-data-{project}-{label}")
 }
 
-pub(super) fn copy_tree(from: &Path, to: &Path, convert: &dyn Fn(&[u8]) -> Vec<u8>) {
+pub(crate) fn copy_tree(from: &Path, to: &Path, convert: &dyn Fn(&[u8]) -> Vec<u8>) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());

@@ -1,5 +1,5 @@
-//! Tests the binary, from a directory outside the checkout. This test also makes `cargo test` build it for the
-//! scenarios of CI. Tests that need root or the daemon print SKIPPED without them.
+//! Tests the binary, from a directory outside the checkout. Building these tests also builds it for the scenarios of CI.
+//! Tests that need root or the daemon print SKIPPED without them.
 #![allow(clippy::unwrap_used)]
 
 use std::fs;

@@ -1,8 +1,9 @@
-//! Test support: processes, commands, and waiting with a deadline.
+//! What `journeys` and `e2e` share: processes, commands, stand-ins for other servers, and waiting with a deadline.
 //!
 //! No daemon outlives the test program, because each one stops when its stdin closes.
 
 mod addresses;
+pub(crate) mod agent;
 mod cluster;
 mod collector;
 mod command;
@@ -10,10 +11,14 @@ mod cut;
 mod documents;
 mod fixture;
 mod grpc;
+pub(crate) mod issuer;
 mod manual_cluster;
 mod ports;
 mod process;
+pub(crate) mod released;
+pub(crate) mod rollouts;
 mod settings;
+pub(crate) mod stand_in;
 mod team;
 mod turn;
 mod wait;

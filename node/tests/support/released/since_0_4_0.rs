@@ -2,24 +2,22 @@
 //!
 //! [`go_on`] runs on the records of all releases from 0.4.0 on, so add to [`fill`] and change nothing in it.
 
-use std::fs;
-
 use meridian_model::Digest;
 use serde_json::{Value, json};
 
-use super::record::{Answer, Question, Record, key, wait_for_edge};
+use super::record::{Answer, Question, key, wait_for_edge};
 use super::workbench::Workbench;
 use crate::support::{Node, OPERATOR_TOKEN, gates, http_post_with};
 
 /// Projects with the same content, except for the documents of their histories.
-pub(super) const PROJECTS: [&str; 2] = ["cars", "toys"];
+pub(crate) const PROJECTS: [&str; 2] = ["cars", "toys"];
 
 /// The versions that the environment `history` keeps.
-const OLDEST: u64 = 3;
-const NEWEST: u64 = 6;
+pub(crate) const OLDEST: u64 = 3;
+pub(crate) const NEWEST: u64 = 6;
 
 /// Fills the project, and returns the questions that show its content.
-pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
+pub(crate) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     let it = Project { bench, name: project };
     it.run("project create {project}");
     for (environment, option) in [("nested", ""), ("history", ""), ("pages", " --public")] {
@@ -64,7 +62,7 @@ pub(super) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
     commands.chain(it.ask_for_config("nested")).collect()
 }
 
-pub(super) fn go_on(bench: &Workbench, edge: &Node) {
+pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
     for name in PROJECTS {
         let it = Project { bench, name };
         it.nested_stops_hold_until_their_resume(edge);
@@ -73,31 +71,8 @@ pub(super) fn go_on(bench: &Workbench, edge: &Node) {
     }
 }
 
-/// A node stores a document whole if a patch saves too little, and the record would then prove nothing about patches.
-#[test]
-fn records_hold_old_releases_as_patches() {
-    /// The kind of a snapshot's record that is followed by a patch's digest and by that of its base.
-    const PATCH: u8 = 4;
-    let records = Vec::from_iter(Record::all().into_iter().filter(|record| record.is_since([0, 4, 0])));
-    assert!(!records.is_empty(), "0.4.0 has no record");
-    for record in records {
-        let snapshots = fs::read_dir(record.directory.join("node/group-1/snapshots")).unwrap();
-        let snapshots = snapshots.map(|entry| fs::File::open(entry.unwrap().path()).unwrap());
-        let snapshots = Vec::from_iter(snapshots.flat_map(|file| zstd::decode_all(file).unwrap()));
-        let backup = fs::read(record.directory.join("backup")).unwrap();
-        for (file, project) in [(&snapshots, PROJECTS[0]), (&backup, PROJECTS[0]), (&backup, PROJECTS[1])] {
-            let digest = |version| Digest::of(document(project, version).to_string().as_bytes()).0;
-            for version in OLDEST..NEWEST {
-                let head = [&[PATCH][..], &digest(version), &digest(version + 1)].concat();
-                let is_patch = file.windows(head.len()).any(|bytes| bytes == head);
-                assert!(is_patch, "{}: version {version} of {project}", record.directory.display());
-            }
-        }
-    }
-}
-
 /// Its filling compresses badly, so a patch is much smaller than the document.
-fn document(project: &str, version: u64) -> Value {
+pub(crate) fn document(project: &str, version: u64) -> Value {
     let filling = String::from_iter((0..32).map(|n| hex::encode(Digest::of(&[n]).0)));
     json!({"filling": filling, "project": project, "version": version})
 }

@@ -1,107 +1,16 @@
-//! This build opens what each release stored, shows users the same content, and goes on from it.
+//! Checks that this build shows what a release has stored, and that it continues from there.
 
 use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use super::record::{
-    Answer, Ask, PROJECTS, Question, Record, Setup, key, remove_fields, start_edge, wait_for_edge,
-};
+use super::record::{Answer, Ask, PROJECTS, Question, Record, key, remove_fields, wait_for_edge};
+use super::since_0_3_0;
 use super::workbench::Workbench;
-use super::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0};
 use crate::support::Node;
 
-/// A restore begins a new file for each ID list, and pauses each queue.
-const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "paused", "size"];
-
-#[test]
-fn data_directories_of_each_release_open_whole() {
-    with_each_record(|record| {
-        let mut bench = workbench(&record);
-        record.unpack("node", &bench.node().data_dir);
-        bench.run("audit verify --data-dir {data}").ok();
-
-        // The node is down, so these answers come from the edge's own disk.
-        let setup = record.setup();
-        let edge = start_edge(&bench, &setup.edge_token, Some(&record));
-        for recorded in record.answers() {
-            let is_for_edge = matches!(recorded.question.ask, Ask::Edge(_));
-            // An edge denies a key only after its upstream has confirmed that.
-            if is_for_edge && recorded.status == 200 {
-                check(recorded, &bench, &edge, &[]);
-            }
-        }
-
-        advertise_recorded_addresses(bench.node(), &setup);
-        bench.start(&[]);
-        wait_for_edge(&edge);
-        // A node sets aside a snapshot that it cannot read, and might then find everything in the log.
-        for file in fs::read_dir(record.directory.join("node/group-1/snapshots")).unwrap() {
-            let snapshot = bench.node().data_dir.join("group-1/snapshots").join(file.unwrap().file_name());
-            assert!(snapshot.exists(), "the node has dropped {}", snapshot.display());
-        }
-        record.answers().into_iter().for_each(|recorded| check(recorded, &bench, &edge, &[]));
-        go_on(&bench, &edge);
-        if record.is_since([0, 2, 0]) {
-            since_0_2_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 4, 0]) {
-            since_0_4_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 5, 0]) {
-            since_0_5_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 3, 0]) {
-            since_0_3_0::go_on(&bench, &edge);
-            finish_upgrade(&record, &bench, &edge);
-        }
-        convert(&bench);
-        assert!(bench.node().stop().success());
-        bench.run("audit verify --data-dir {data}").ok();
-    });
-}
-
-#[test]
-fn backup_of_each_release_restores_whole() {
-    with_each_record(|record| {
-        let mut bench = workbench(&record);
-        bench.run("backup verify {dir}/backup").ok();
-        bench.run("restore {dir}/backup --config {config}").ok();
-        bench.start(&[]);
-        let edge = start_edge(&bench, &record.setup().edge_token, None);
-        wait_for_edge(&edge);
-        for mut recorded in record.answers() {
-            recorded.values.iter_mut().for_each(pause_rollouts);
-            check(recorded, &bench, &edge, CHANGED_BY_RESTORE);
-        }
-        bench
-            .cluster
-            .meridian(&["status", "--check"])
-            .says(&["PAUSED: restore paused the rollout of shop/live"]);
-        let doctor = bench.cluster.meridian(&["doctor"]).stdout;
-        assert!(doctor.contains("`meridian rollout resume shop/live --reason TEXT`"), "{doctor}");
-        go_on(&bench, &edge);
-        if record.is_since([0, 2, 0]) {
-            since_0_2_0::resume(&bench);
-            since_0_2_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 4, 0]) {
-            since_0_4_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 5, 0]) {
-            since_0_5_0::go_on(&bench, &edge);
-        }
-        if record.is_since([0, 3, 0]) {
-            since_0_3_0::go_on(&bench, &edge);
-            finish_upgrade(&record, &bench, &edge);
-        }
-        convert(&bench);
-        bench.run("audit verify").ok();
-    });
-}
-
 /// Checks the records side by side, because the suite would otherwise end later with each release.
-fn with_each_record(check: impl Fn(Record) + Sync) {
+pub(crate) fn with_each_record(check: impl Fn(Record) + Sync) {
     thread::scope(|scope| {
         for record in Record::all() {
             let thread = thread::Builder::new().name(record.directory.display().to_string());
@@ -111,7 +20,7 @@ fn with_each_record(check: impl Fn(Record) + Sync) {
 }
 
 /// Checks that no write has closed the way back to the release, and that its stops outlast the rise.
-fn finish_upgrade(record: &Record, bench: &Workbench, edge: &Node) {
+pub(crate) fn finish_upgrade(record: &Record, bench: &Workbench, edge: &Node) {
     let answers = record.answers();
     let mut values = answers.iter().flat_map(|answer| &answer.values);
     let recorded =
@@ -123,7 +32,7 @@ fn finish_upgrade(record: &Record, bench: &Workbench, edge: &Node) {
 }
 
 /// Checks that a snapshot with patches has all documents. A backup compares each with the digest in its release.
-fn convert(bench: &Workbench) {
+pub(crate) fn convert(bench: &Workbench) {
     bench.run("upgrade finish").ok();
     bench.run("backup {dir}/converted").ok();
     assert_eq!(
@@ -132,17 +41,7 @@ fn convert(bench: &Workbench) {
     );
 }
 
-/// Changes a recorded `rollout status` as a restore changes the running rollouts.
-fn pause_rollouts(answer: &mut Value) {
-    let rollouts = answer.get_mut("rollouts").and_then(Value::as_array_mut).into_iter().flatten();
-    for rollout in rollouts.filter(|rollout| rollout["state"] == "baking") {
-        rollout["state"] = json!("paused");
-        rollout["operator"] = json!("restore");
-        remove_fields(rollout, &["reason"]);
-    }
-}
-
-fn workbench(record: &Record) -> Workbench {
+pub(crate) fn workbench(record: &Record) -> Workbench {
     let bench = Workbench::new();
     for name in ["backup", "bundle"] {
         fs::copy(record.directory.join(name), bench.path(name)).unwrap();
@@ -150,18 +49,8 @@ fn workbench(record: &Record) -> Workbench {
     bench
 }
 
-/// The node still listens on free ports. A node whose advertised address has changed calls its old port, which may
-/// now belong to another program.
-fn advertise_recorded_addresses(node: &Node, setup: &Setup) {
-    let config = fs::read_to_string(&node.config).unwrap();
-    let (settings, founder) = config.split_once("[[founders]]").unwrap();
-    let founder = founder.replace(&node.listen.grpc.to_string(), &setup.grpc_address);
-    let founder = founder.replace(&node.listen.peer.to_string(), &setup.peer_address);
-    fs::write(&node.config, format!("{settings}[[founders]]{founder}")).unwrap();
-}
-
 /// Asks the question again, and compares all but the `ignored` fields.
-fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignored: &[&str]) {
+pub(crate) fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignored: &[&str]) {
     let today = Answer::to(recorded.question, bench, edge);
     let ask = &today.question.ask;
     assert_eq!(today.status, recorded.status, "{ask:?}");
@@ -210,7 +99,7 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
 }
 
 /// Checks that the release's emergency changes still protect, and that the cluster takes new changes.
-fn go_on(bench: &Workbench, edge: &Node) {
+pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
     for project in PROJECTS {
         let run = |line: &str| bench.run(&line.replace("{project}", project));
         let document = |environment: &str, version: u64| {

@@ -9,15 +9,18 @@ use tempfile::TempDir;
 use super::named_issuer::NamedIssuer;
 use crate::support::{CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, gates, meridian_with};
 
-pub(super) struct Workbench {
-    pub(super) cluster: ManualCluster,
-    pub(super) issuer: NamedIssuer,
+/// The deadline allows for a slow election on a busy machine.
+pub(crate) const COMMON_FLAGS: [&str; 4] = ["--output", "json", "--deadline", "1m"];
+
+pub(crate) struct Workbench {
+    pub(crate) cluster: ManualCluster,
+    pub(crate) issuer: NamedIssuer,
     directory: TempDir,
 }
 
 impl Workbench {
     /// The node is not started.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             cluster: ManualCluster::new(1),
             issuer: NamedIssuer::start(),
@@ -25,42 +28,42 @@ impl Workbench {
         }
     }
 
-    pub(super) fn node(&mut self) -> &mut Node {
+    pub(crate) fn node(&mut self) -> &mut Node {
         &mut self.cluster.nodes[0]
     }
 
     /// Starts the node with these settings, and waits until it is ready.
-    pub(super) fn start(&mut self, variables: &[(&str, &str)]) {
+    pub(crate) fn start(&mut self, variables: &[(&str, &str)]) {
         self.cluster.nodes[0].start_with(&[variables, &self.issuer.variables()].concat());
         self.node().wait_ready();
     }
 
     /// Signs in as a pipeline that has these claims, or else those of the main branch of acme/configs.
-    pub(super) fn login(&self, claims: &Value) -> CommandOutput {
+    pub(crate) fn login(&self, claims: &Value) -> CommandOutput {
         let variables = [
             ("MERIDIAN_ENDPOINTS", &*self.cluster.endpoints()),
             ("MERIDIAN_JWT", &*self.issuer.token(claims)),
         ];
-        meridian_with(&variables, &[&["login", "--jwt", "--print-token"][..], &super::COMMON_FLAGS].concat())
+        meridian_with(&variables, &[&["login", "--jwt", "--print-token"][..], &COMMON_FLAGS].concat())
     }
 
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    pub(super) fn write(&self, name: &str, content: impl ToString) {
+    pub(crate) fn write(&self, name: &str, content: impl ToString) {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content.to_string()).unwrap();
     }
 
     /// Runs a line of words as the first operator, with JSON output.
-    pub(super) fn run(&self, line: &str) -> CommandOutput {
+    pub(crate) fn run(&self, line: &str) -> CommandOutput {
         self.run_as(OPERATOR_TOKEN, line)
     }
 
     /// `{dir}` is the directory, `{config}` the node's configuration, and `{data}` its data directory.
-    pub(super) fn run_as(&self, token: &str, line: &str) -> CommandOutput {
+    pub(crate) fn run_as(&self, token: &str, line: &str) -> CommandOutput {
         let node = &self.cluster.nodes[0];
         let paths =
             [("{dir}", self.directory.path()), ("{config}", &node.config), ("{data}", &node.data_dir)];
@@ -70,14 +73,14 @@ impl Workbench {
                 .fold(word.to_owned(), |word, (name, path)| word.replace(name, path.to_str().unwrap()))
         };
         let words = Vec::from_iter(line.split(' ').map(expand));
-        let words = Vec::from_iter(words.iter().map(String::as_str).chain(super::COMMON_FLAGS));
+        let words = Vec::from_iter(words.iter().map(String::as_str).chain(COMMON_FLAGS));
         meridian_with(&[("MERIDIAN_ENDPOINTS", &self.cluster.endpoints()), ("MERIDIAN_TOKEN", token)], &words)
     }
 }
 
 /// A Statsig project. The target `web` has `checkout`, which needs the segment `staff`, which reads the ID list
 /// `beta`. The gates `banner` and `search` are for `ios`. Only `banner` differs between the projects.
-pub(super) fn statsig_project(banner_percent: u32) -> Value {
+pub(crate) fn statsig_project(banner_percent: u32) -> Value {
     let names = ["banner", "checkout", "search", "staff"].map(|name| (name, true));
     let mut project: Value = serde_json::from_str(&gates(&names)).unwrap();
     project["condition_map"]["is_staff"] =
@@ -93,4 +96,8 @@ pub(super) fn statsig_project(banner_percent: u32) -> Value {
         gates[gate]["targetAppIDs"] = json!([target]);
     }
     project
+}
+
+pub(crate) fn token(bench: &Workbench, line: &str) -> String {
+    bench.run(line).json()["token"].as_str().unwrap().to_owned()
 }

@@ -18,7 +18,7 @@ pub const SNAPSHOT: u32 = 2;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 7;
+pub const STATE: u32 = 8;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
@@ -34,6 +34,9 @@ pub const RESUME_STATE_VERSION: u32 = 6;
 
 /// The first [`STATE`] in which a key knows the keys of several earlier rotations.
 pub const ROTATIONS_STATE_VERSION: u32 = 7;
+
+/// The first [`STATE`] in which a release records the flags that it has stopped or resumed, and whether it began a rollout.
+pub const ACTIONS_STATE_VERSION: u32 = 8;
 
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.

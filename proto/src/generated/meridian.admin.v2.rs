@@ -368,9 +368,13 @@ pub struct WriteResponse {
     /// With EFFECT_UNCHANGED: why the leader has ignored an abort with `unless_retreat`.
     #[prost(string, tag = "23")]
     pub ignored: ::prost::alloc::string::String,
-    /// In MODE_DRY_RUN of a document that replaces another: as in `Consequence` for the first 20 changed objects, then a count.
+    /// For a rollback, and in MODE_DRY_RUN of a document that replaces another: as in `Consequence` for the first 20 changed
+    /// objects, then a count.
     #[prost(string, repeated, tag = "24")]
     pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// ORIGIN_APPLY or ORIGIN_MIRROR if the environment follows the files of such a source.
+    #[prost(enumeration = "Origin", tag = "25")]
+    pub source: i32,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -564,6 +568,12 @@ pub struct HistoryEntry {
     /// As in `Consequence`: of the named object, or of the first five of `changed`.
     #[prost(string, repeated, tag = "11")]
     pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The release began a staged rollout, so it did not reach all regions at once. Known from state version 8 on.
+    #[prost(bool, tag = "12")]
+    pub is_staged: bool,
+    /// If the request names an object: `stopped`, `resumed`, or empty for any other change. Known from state version 8 on.
+    #[prost(string, tag = "13")]
+    pub action: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1245,6 +1255,15 @@ pub struct ProgressAdditions {
     /// `clients` may lack those of a member or an edge that has lately fallen silent, is denied, or was lost before a restore.
     #[prost(bool, tag = "6")]
     pub has_silent_node: bool,
+    /// The clients that reject the version. Nodes before 0.6.0 send neither this field nor the later ones.
+    #[prost(uint64, tag = "7")]
+    pub rejecting_clients: u64,
+    /// The version has no rollout, and so many clients reject it that a rollout would be reverted.
+    #[prost(bool, tag = "8")]
+    pub is_rejected: bool,
+    /// The regions in which no member answers. They hold each wait until they are drained.
+    #[prost(string, repeated, tag = "9")]
+    pub unreachable_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

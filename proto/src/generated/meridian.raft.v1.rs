@@ -1283,6 +1283,13 @@ pub struct ReleaseRow {
     pub undid: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "13")]
     pub reason: ::prost::alloc::string::String,
+    /// From state version 8 on.
+    #[prost(string, repeated, tag = "14")]
+    pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "15")]
+    pub resumed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "16")]
+    pub is_staged: bool,
 }
 /// See `model::pin::Pinning`, also for the numbers of modes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -291,6 +291,22 @@ pub struct VersionUptake {
     /// Absent before 0.5.0, and unless it was asked for.
     #[prost(message, optional, tag = "13")]
     pub roster: ::core::option::Option<Roster>,
+    /// One for each key that has clients. Absent before 0.6.0, and unless the roster was asked for.
+    #[prost(message, repeated, tag = "14")]
+    pub reports: ::prost::alloc::vec::Vec<KeyReports>,
+}
+/// What the clients of one SDK key say about a version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyReports {
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    #[prost(uint32, tag = "2")]
+    pub clients: u32,
+    /// The clients that reject the version, and those of them that accepted the version before it.
+    #[prost(uint32, tag = "3")]
+    pub rejecting: u32,
+    #[prost(uint32, tag = "4")]
+    pub turned: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rejection {

@@ -128,6 +128,32 @@ pub struct Provenance {
     pub changed: Option<Arc<ChangedIds>>,
     /// The first warnings about the pins that it undid. The retry of a write whose answer was lost gets them.
     pub undid: Vec<String>,
+    /// The first flags that it stopped or resumed. From state version 8 on, as is the next field.
+    pub actions: Vec<(Id, Action)>,
+    /// It began a staged rollout.
+    pub is_staged: bool,
+}
+
+impl Provenance {
+    pub fn action(&self, id: &str) -> Option<Action> {
+        self.actions.iter().find(|(flag, _)| **flag == *id).map(|(_, action)| *action)
+    }
+}
+
+/// What an operator did to a flag. The documents do not show it, because a stop can look like any other edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Action {
+    Stop,
+    Resume,
+}
+
+impl Action {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Stop => "stopped",
+            Self::Resume => "resumed",
+        }
+    }
 }
 
 /// The first objects that differ between two documents.

@@ -1,14 +1,39 @@
 //! Takes the facts of a write into the state, after the mutation itself was decided.
 
+use meridian_proto::documents::Id;
 use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::fleet::By;
-use super::{Changes, State};
+use super::{Changes, Directory, State};
 use crate::command::{Amendment, Command, Mutation};
-use crate::facts::{Facts, Origin};
+use crate::facts::{Action, Facts, Origin};
 use crate::ids::{EnvironmentRef, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::rollout::RolloutState;
+
+/// A release records this many stops and resumes, which is as many as an answer describes.
+const MAX_ACTIONS: usize = 20;
+
+impl Directory {
+    /// The first flags that a write stops, and then those that it resumes. Call it before the write is applied.
+    pub fn actions(&self, at: &EnvironmentRef, facts: &Facts) -> Vec<(Id, Action)> {
+        // A whole document also ends a stop when its file takes that over, and nothing is resumed then.
+        if !matches!(facts.origin, Origin::Objects | Origin::Queue) {
+            return Vec::new();
+        }
+        let new_stops = facts.new_pins.iter().filter(|pin| pin.stop.is_some());
+        let mut actions: Vec<_> =
+            new_stops.take(MAX_ACTIONS).map(|pin| (pin.id.clone(), Action::Stop)).collect();
+        let ended = facts.ended_pins.iter().filter_map(|number| self.pins.get(&(at.clone(), *number)));
+        for pin in ended.filter(|pin| pin.stop.is_some()) {
+            // A stop with another value replaces the earlier one.
+            if actions.len() < MAX_ACTIONS && actions.iter().all(|(id, _)| *id != pin.id) {
+                actions.push((pin.id.clone(), Action::Resume));
+            }
+        }
+        actions
+    }
+}
 
 impl State {
     /// Whether the leader has checked a write against a state that has changed in a way that matters.

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use meridian_proto::formats::ACTIONS_STATE_VERSION;
+
 use super::fleet::By;
 use super::{Changes, Directory, State, within};
 use crate::audit::truncate;
@@ -135,6 +137,10 @@ impl Directory {
 }
 
 impl State {
+    fn records_actions(&self) -> bool {
+        self.directory.state_version() >= ACTIONS_STATE_VERSION
+    }
+
     pub(super) fn edit<'a>(
         &self,
         at: EnvironmentRef,
@@ -152,6 +158,11 @@ impl State {
             twin: None,
             changed: changed.cloned().map(Arc::new),
             undid: facts.map(|facts| facts.undid.clone()).unwrap_or_default(),
+            actions: match facts {
+                Some(facts) if self.records_actions() => self.directory.actions(&at, facts),
+                _ => Vec::new(),
+            },
+            is_staged: false,
         };
         Ok(Edit { head, at, by, provenance, follows: None, changes })
     }
@@ -202,6 +213,7 @@ impl State {
         }
         if let Some((name, policy)) = plan.policy {
             self.begin_rollout(&mut edit, name, policy, digest);
+            edit.provenance.is_staged = self.records_actions();
         }
         let outcome = self.add_document(&mut edit, document, message, Lineage::Next);
         self.store_head(edit);

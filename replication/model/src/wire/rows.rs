@@ -18,7 +18,7 @@ use super::{
 };
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, KeyKind, Operator, SdkKey};
-use crate::facts::Provenance;
+use crate::facts::{Action, Provenance};
 use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
@@ -106,6 +106,10 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
 }
 
 pub(crate) fn release_row(release: &Release) -> Vec<u8> {
+    let ids = |wanted: Action| {
+        let actions = release.provenance.actions.iter().filter(|(_, action)| *action == wanted);
+        actions.map(|(id, _)| id.to_string()).collect()
+    };
     pb::ReleaseRow {
         digest: Bytes::copy_from_slice(&release.digest.0),
         format: release.format.number(),
@@ -120,12 +124,17 @@ pub(crate) fn release_row(release: &Release) -> Vec<u8> {
         twin: release.provenance.twin,
         changed: release.provenance.changed.as_deref().map(changed_to_proto),
         undid: release.provenance.undid.clone(),
+        stopped: ids(Action::Stop),
+        resumed: ids(Action::Resume),
+        is_staged: release.provenance.is_staged,
     }
     .encode_to_vec()
 }
 
 pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, DecodeError> {
     let row = pb::ReleaseRow::decode(row)?;
+    let stopped = row.stopped.into_iter().map(|id| (id.into(), Action::Stop));
+    let resumed = row.resumed.into_iter().map(|id| (id.into(), Action::Resume));
     Ok(Release {
         version,
         digest: Digest(array(&row.digest, "digest")?),
@@ -142,6 +151,8 @@ pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, 
             twin: row.twin,
             changed: row.changed.map(changed_from_proto).transpose()?.map(Arc::new),
             undid: row.undid,
+            actions: stopped.chain(resumed).collect(),
+            is_staged: row.is_staged,
         },
     })
 }

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use meridian_model::facts::Provenance;
 use meridian_model::queue::ObjectChange;
 use meridian_model::state::{Directory, State, Tally};
 use meridian_model::{KeyKind, RequestId, wire};
@@ -53,7 +54,14 @@ const FEATURES: &[Feature] = &[
     (7, "a key without history", |it| it.keys().any(|key| key.no_history)),
     (7, "a key of a second rotation", |it| it.keys().any(|key| !key.earlier.is_empty())),
     (7, "a policy whose stops skip the stages", |it| it.policies().any(|(_, policy)| policy.stops_now)),
+    (8, "a release that records a stop", |it| has_release(it, |made| !made.actions.is_empty())),
+    (8, "a release that records its stages", |it| has_release(it, |made| made.is_staged)),
 ];
+
+fn has_release(directory: &Directory, applies: fn(&Provenance) -> bool) -> bool {
+    let mut newest = directory.environments().filter_map(|(at, it)| directory.release(at, it.head));
+    newest.any(|release| applies(&release.provenance))
+}
 
 /// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.
 fn replay(version: u32, mut log: &[u8]) -> Tally {

@@ -162,3 +162,37 @@ fn text_reaches_edges_and_agents_and_outlasts_their_restart() {
     cluster.nodes[0].kill();
     restart_and_read();
 }
+
+#[test]
+fn apply_keeps_a_rollback_or_an_emergency_change_of_a_text_through_other_edits() {
+    let at = Fixture::empty("text-blocks");
+    let text = |title: &str, pool: u32, end: &str| {
+        format!("title: {title}\nport: 80\npool: {pool}\nlog: info\n{end}")
+    };
+    let commit = |text: String, options: &str| {
+        at.write("ENV.text.yaml", text);
+        at.run(&format!("apply DIR {options}"))
+    };
+    let publish_now = |text: String| {
+        at.cluster.publish(&at.environment, "text", text, &["--now", "--reason", "INC-1"]).ok()
+    };
+    commit(text("Shop", 10, ""), "").ok();
+    commit(text("Shop", 0, ""), "").ok();
+    at.run("rollback ENV").ok();
+    commit(text("Our shop", 0, ""), "").fails(5, &["--again"]);
+    commit(text("Our shop", 20, ""), "").ok();
+
+    publish_now(text("Our shop", 20, "limit: 5\n"));
+    commit(text("The shop", 20, ""), "").fails(4, &["INC-1", "--over rest"]);
+    let adopted = commit(text("The shop", 20, "limit: 5\n"), "").ok();
+    assert!(!adopted.contains("warning"), "{adopted}");
+
+    for (title, prepare, options) in
+        [("A shop", "pin list ENV", "--over rest"), ("My shop", "pin mode warn ENV", "")]
+    {
+        publish_now(text("The shop", 30, "limit: 5\n"));
+        at.run(prepare).ok();
+        commit(text(title, 20, "limit: 5\n"), options).ok();
+        assert_eq!(at.run("get ENV").ok(), text(title, 20, "limit: 5\n"));
+    }
+}

@@ -2,12 +2,14 @@
 //!
 //! A document that cannot be read or indexed gives a warning, and never holds up an emergency change.
 
+mod text;
 pub(super) mod warnings;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use meridian_flags::formats::Finding;
-use meridian_flags::objects::Id;
+use meridian_flags::objects::{Id, REST};
 use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
 use meridian_model::pin::{self, Cause, Numbered};
@@ -16,6 +18,7 @@ use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Version};
 use meridian_proto::formats::{PINS_STATE_VERSION, RESUME_STATE_VERSION, STOPS_STATE_VERSION};
 use meridian_replication::failpoint::planted;
+use meridian_serve::objects;
 
 use super::documents::Documents;
 use super::{Author, Conflict, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
@@ -23,6 +26,9 @@ pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
 const MAX_RECORDED_WARNINGS: usize = 8;
+
+/// Unrelated texts take quadratic time to compare.
+const TEXT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a write does to pins.
 #[derive(Default)]
@@ -92,6 +98,37 @@ impl Pins<'_> {
         // A mirror's check also finds a document that changes nothing, and a flag that is off at the source.
         if has_pins || may_pin || origin.is_source() {
             Box::pin(self.check_document(self.writer(origin), makes, document, 0, pin_check)).await?;
+        }
+        if origin == Origin::Apply && document.format.is_opaque() {
+            Box::pin(self.check_text(document, &mut pin_check.ruling)).await?;
+        }
+        Ok(())
+    }
+
+    /// Holds a text against the lines that each pinned change has touched. The pin itself knows only the digest of a whole text,
+    /// so any other edit of the file would pass for a correction.
+    async fn check_text(&self, document: &Document, ruling: &mut Ruling) -> Result<(), WriteError> {
+        let at = &self.write.at;
+        let writer = self.writer(Origin::Apply);
+        let is_served = self.directory.settled(at).is_some_and(|served| served.digest == document.digest);
+        for hit in ruling.hits.iter_mut().filter(|hit| &*hit.pin.id == REST && hit.effect != Effect::Stops) {
+            let after = self.directory.release(at, hit.pin.version);
+            let is_undone = match after.and_then(|after| self.directory.replaced_by(at, after)).zip(after) {
+                _ if is_served => false,
+                Some((before, after)) => {
+                    let before = self.documents.index_of(before).await?.map_err(objects::Error::from)?;
+                    let after = self.documents.index_of(after).await?.map_err(objects::Error::from)?;
+                    let next = self.documents.index(document).await?.map_err(objects::Error::from)?;
+                    let undoes = move || {
+                        let deadline = Instant::now() + TEXT_TIMEOUT;
+                        Ok(text::undoes(before.document(), after.document(), next.document(), deadline))
+                    };
+                    self.documents.run(undoes).await?
+                }
+                // The history no longer tells what the change was.
+                None => true,
+            };
+            hit.effect = if is_undone { writer.with_return(&hit.pin, true) } else { Effect::Adopted };
         }
         Ok(())
     }

@@ -217,7 +217,7 @@ impl Writer {
     }
 
     /// For a write that brings the pinned value back.
-    fn with_return(&self, pin: &Pin, is_whole: bool) -> Effect {
+    pub fn with_return(&self, pin: &Pin, is_whole: bool) -> Effect {
         if self.overrides(pin) {
             return Effect::Overridden;
         }

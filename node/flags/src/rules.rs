@@ -12,6 +12,9 @@ mod types;
 mod warnings;
 pub(crate) mod words;
 
+use std::cell::LazyCell;
+use std::collections::HashMap;
+
 use bytes::Bytes;
 use serde::Serialize;
 
@@ -90,8 +93,12 @@ pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfte
     (before.is_some() || after.is_some()).then_some(BeforeAfter { before, after })
 }
 
-/// The users for which an object is on, without the values of its conditions, apart from countries. `None` if it has other values
-/// than on and off.
+/// Whether an object has rules, and no other values than on and off.
+pub(crate) fn is_on_or_off(index: &Index, id: &str) -> bool {
+    stored(index, id).is_some_and(|flag| flag.value_type == ValueType::Boolean)
+}
+
+/// Which users get what from an object, without its values, and without those of its conditions, apart from countries.
 pub(crate) fn audience(index: &Index, id: &str) -> Option<String> {
     audience_of(index, stored(index, id)?)
 }
@@ -103,10 +110,6 @@ pub(crate) fn dormant_audience(index: &Index, id: &str) -> Option<String> {
 }
 
 fn audience_of(index: &Index, mut flag: Flag) -> Option<String> {
-    let mut values = flag.variants.iter().map(|variant| &variant.value).chain(&flag.facts.stop_value);
-    if !values.all(|value| value.parse::<bool>().is_ok()) {
-        return None;
-    }
     for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
         condition.sentence.clear();
         if let Test::Attribute { attribute, values, .. } = &mut condition.test
@@ -115,7 +118,7 @@ fn audience_of(index: &Index, mut flag: Flag) -> Option<String> {
             *values = vec!["...".to_owned()];
         }
     }
-    Some(Words::short(index, dialect(index.format()).rules?, &flag).summary().0)
+    Some(Words::short(index, dialect(index.format()).rules?, &flag).without_values().summary().0)
 }
 
 /// A new flag or segment for [`write`]. It is active, and has no rules.
@@ -177,7 +180,9 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
     let own = without_record(&flag.id, &text);
     let old = parse(index, &flag.id, &own, max_derived_bytes(text.len()));
     let old = old.ok_or_else(|| no_rules(&flag.id))?;
-    let new = (grammar.restate)(&old, check::tidy(flag));
+    let mut new = check::tidy(flag);
+    resolve_segments(index, grammar, &mut new);
+    let new = (grammar.restate)(&old, new);
     if existing.is_some() && new.is_unchanged(&old) {
         return Ok(text.into());
     }
@@ -190,6 +195,28 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
         }
         None => written.into(),
     })
+}
+
+/// Replaces the plain name of a segment with its id. The check refuses a name that no segment has, or several.
+fn resolve_segments(index: &Index, grammar: &Grammar, flag: &mut Flag) {
+    // Built on demand, because it reads each segment of the document.
+    let ids = LazyCell::new(|| {
+        let mut ids = HashMap::<String, Vec<&str>>::new();
+        for object in index.objects() {
+            if let Some((Kind::Segment, name)) = (grammar.segment)(index, &object.id) {
+                ids.entry(name).or_default().push(&object.id);
+            }
+        }
+        ids
+    });
+    for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
+        if let Test::Segment { segment, .. } = &mut condition.test
+            && Type::split(segment).is_none()
+            && let Some([id]) = ids.get(segment.as_str()).map(Vec::as_slice)
+        {
+            *segment = (*id).to_owned();
+        }
+    }
 }
 
 fn grammar(index: &Index) -> Result<&'static Grammar, Refused> {

@@ -85,7 +85,7 @@ struct Inner {
     /// All ids that differ between an old and a new document.
     changes: Table<changes::Key, Arc<ChangedIds>>,
     explanations: Table<(changes::Key, Id), Arc<changes::Explanation>>,
-    descriptions: Table<(changes::Key, Id), Arc<str>>,
+    descriptions: Table<changes::DescriptionKey, Arc<str>>,
     working: Arc<Semaphore>,
     waiting: Semaphore,
     /// By [`Query`] and [`Source`].

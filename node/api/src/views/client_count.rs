@@ -53,12 +53,14 @@ impl ClientCount {
     }
 
     fn sentence_with(&self, what: &str, share: &str) -> Option<String> {
-        let Self { clients, updated_clients: updated, .. } = *self;
-        let count = match self.is_certain() {
-            true if clients == 0 => return None,
-            true => format!("{updated} of {clients} clients{share}"),
-            false => format!("{updated} of {clients} counted clients"),
-        };
+        // The nodes cannot tell a client that was cut off from one that was replaced, so the count makes no claim about either.
+        let connected = self.clients.saturating_sub(self.missing_clients.unwrap_or(0));
+        let updated = self.updated_clients;
+        if self.is_certain() && self.clients == 0 {
+            return None;
+        }
+        let share = if self.is_certain() { share } else { "" };
+        let count = format!("{updated} of {connected} connected clients{share}");
         let count = match self.reported_clients.unwrap_or(0) {
             reported if reported >= updated => format!("{count} have {what}"),
             0 => format!("{what} was sent to {count}"),
@@ -78,10 +80,16 @@ mod tests {
     fn only_reporters_have_a_version_and_a_doubt_takes_the_percentage_away() {
         for (clients, updated_clients, reported, doubt, expected) in [
             (0, 0, 0, None, None),
-            (3, 2, 2, None, Some("2 of 3 clients (66.6 %) have it")),
-            (3, 3, 0, None, Some("it was sent to 3 of 3 clients (100.0 %)")),
-            (3, 3, 1, None, Some("it was sent to 3 of 3 clients (100.0 %), and confirmed by 1 of them")),
-            (3, 3, 3, Some("a doubt"), Some("3 of 3 counted clients have it; a doubt")),
+            (3, 2, 2, None, Some("2 of 3 connected clients (66.6 %) have it")),
+            (3, 3, 0, None, Some("it was sent to 3 of 3 connected clients (100.0 %)")),
+            (
+                3,
+                3,
+                1,
+                None,
+                Some("it was sent to 3 of 3 connected clients (100.0 %), and confirmed by 1 of them"),
+            ),
+            (3, 3, 3, Some("a doubt"), Some("3 of 3 connected clients have it; a doubt")),
         ] {
             let mut additions = ProgressAdditions::default();
             additions.reported_clients = reported;

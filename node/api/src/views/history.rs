@@ -5,6 +5,9 @@ use meridian_proto::config;
 use meridian_proto::documents::Format;
 use serde::Serialize;
 
+/// Tells that a change has not reached all regions just because it is published.
+pub const STAGED: &str = "begins a staged rollout";
+
 #[derive(Serialize)]
 pub struct Release {
     pub version: u64,
@@ -50,6 +53,12 @@ pub struct Entry {
     /// What the release did with the one object.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub change: String,
+    /// `stopped` or `resumed`, if the release did that to the one object.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub action: String,
+    /// The release began a staged rollout.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
     /// Why the write has overridden a check or the policy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
@@ -66,13 +75,17 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The descriptions in one line, with the number of the other changed objects.
+    /// The descriptions in one line, with the number of the other changed objects. Empty if there are none.
     pub fn changes(&self) -> String {
-        let named = self.descriptions.join(", ");
-        match (self.changed_total.unwrap_or(0) as usize).saturating_sub(self.descriptions.len()) {
-            others @ 1.. if !named.is_empty() => format!("{named}, and {others} more"),
-            _ => named,
+        let mut line = self.descriptions.join(", ");
+        let others = (self.changed_total.unwrap_or(0) as usize).saturating_sub(self.descriptions.len());
+        if others > 0 && !line.is_empty() {
+            line += &format!(", and {others} more");
         }
+        if self.is_staged && !line.is_empty() {
+            line += &format!("; {STAGED}");
+        }
+        line
     }
 }
 
@@ -85,6 +98,8 @@ impl From<HistoryEntry> for Entry {
             changed: entry.changed,
             changed_total: entry.changed_total,
             change: entry.change,
+            action: entry.action,
+            is_staged: entry.is_staged,
             reason: entry.reason,
             before: entry.before,
             after: entry.after,

@@ -22,6 +22,8 @@ const CHANGES = {
   deleted: { label: "Deleted", tone: "bad" },
   on: { label: "Switched on", tone: "good" },
   off: { label: "Switched off", tone: "bad" },
+  stopped: { label: "Stopped", tone: "bad" },
+  resumed: { label: "Resumed", tone: "good" },
   unknown: { label: "Perhaps changed" },
 };
 
@@ -133,8 +135,9 @@ function item(page, { id, object, found }, entry, isNewest) {
     { class: "bare", "aria-expanded": "false", "aria-label": `Difference of version ${version}` },
   );
   const origin = ORIGINS[entry.origin ?? ""];
+  const stages = entry.is_staged && ", which began a staged rollout";
   const isStop = stopOf(found?.pins)?.version === version;
-  const mark = isStop ? { label: "Stopped", tone: "bad" } : CHANGES[change];
+  const mark = CHANGES[isStop ? "stopped" : (entry.action ?? change)];
   const words =
     before && after && before !== after
       ? [h("bdi", { class: "empty" }, before), icon("arrow"), h("span", { class: "unseen" }, "became"), h("bdi", {}, after)]
@@ -157,7 +160,7 @@ function item(page, { id, object, found }, entry, isNewest) {
       {},
       h("p", { class: "words" }, mark && tag(mark.label, mark.tone), words),
       why && h("p", {}, h("q", {}, why)),
-      h("small", {}, h("b", {}, person(author)), ` · ${when.format(time_ms)} · version ${version}`, origin && `, ${origin}`),
+      h("small", {}, h("b", {}, person(author)), ` · ${when.format(time_ms)} · version ${version}`, origin && `, ${origin}`, stages),
     ),
     h("div", { class: "buttons" }, toggle, way || null),
     diff,

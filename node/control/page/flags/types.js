@@ -143,7 +143,7 @@
  */
 
 /**
- * @typedef {Release & {change: string, operator_message: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
+ * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
  */
 

@@ -1,26 +1,27 @@
 //! What a survey says against "all clients have the version": missing and rejecting clients, and gaps in the rosters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::facts::ObjectEdit;
 use meridian_model::pin::Cause;
 use meridian_model::rollout::duration_text;
-use meridian_model::{EnvironmentRef, Version};
+use meridian_model::{EnvironmentRef, Name, Version};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
-use meridian_proto::relay::{Rejection, Roster};
+use meridian_proto::relay::{Rejection, Roster, VersionUptake};
 use meridian_serve::observability::diagnosis::Subject;
 use meridian_serve::uptake::{self, Missing};
 
 use super::denials::{Denied, causes};
-use super::survey::{Survey, absence_text};
+use super::rule::are_too_many;
+use super::survey::{Node, NodeCounts, Survey, absence_text};
 use super::words::some_of;
 
 impl Survey {
     /// What the nodes know beyond the numbers of [`Self::progress`].
     pub(crate) fn additions(&self, at: &EnvironmentRef, version: Version) -> ProgressAdditions {
-        let answers = self.answers(at, version, None).into_iter();
-        let answers = Vec::from_iter(answers.filter_map(|(node, counts)| Some((node, counts?))));
+        let asked = self.answers(at, version, None);
+        let answers: Vec<_> = asked.iter().filter_map(|(node, counts)| Some((*node, (*counts)?))).collect();
         let rosters = || answers.iter().filter_map(|(_, counts)| counts.roster.as_ref());
         let (awaited, others): (Vec<&Missing>, Vec<&Missing>) =
             self.missing(at, version).iter().partition(|client| client.client_count() > 0);
@@ -32,6 +33,10 @@ impl Survey {
         let denied = self.still_denied.get(&(at.to_string(), version)).map_or(&[][..], Vec::as_slice);
         let has_uncounted = self.return_ms > 0 || denied.iter().any(Denied::is_uncounted);
         additions.has_silent_node = has_uncounted || self.has_silent_node(at);
+        let reports = answers.iter().flat_map(|(_, counts)| &counts.reports);
+        additions.rejecting_clients = reports.map(|key| u64::from(key.rejecting)).sum();
+        additions.is_rejected = is_rejected(&answers, additions.reported_clients > 0);
+        additions.unreachable_regions = unreachable_regions(&asked);
 
         let mut laggards = answers.iter().flat_map(|(_, counts)| &counts.laggards);
         let rejection = laggards.find_map(|client| {
@@ -103,6 +108,35 @@ impl Survey {
         let region = &self.nodes[*answer].region;
         format!("{} with key {} in {region} {}", absence.address, self.key_name(*key), absence_text(absence))
     }
+}
+
+/// Applies the threshold of the guard `rejected` to a version without a rollout.
+///
+/// Like the guard, it leaves out the clients that rejected the previous version too, but only if another client has accepted this
+/// one. No revert has taken the previous version away here, so a second broken version in a row would otherwise pass.
+fn is_rejected(answers: &[(&Node, &VersionUptake)], has_any_accepted: bool) -> bool {
+    #[derive(Default)]
+    struct Sum {
+        clients: u64,
+        rejecting: u64,
+    }
+    let mut sums = BTreeMap::<(&Name, u64), Sum>::new();
+    for (node, counts) in answers {
+        for key in &counts.reports {
+            let sum = sums.entry((&node.region, key.key)).or_default();
+            sum.clients += u64::from(key.clients);
+            sum.rejecting += u64::from(if has_any_accepted { key.turned } else { key.rejecting });
+        }
+    }
+    sums.values().any(|sum| are_too_many(sum.rejecting, sum.clients))
+}
+
+/// The regions whose members could be drained, because no node there answers.
+fn unreachable_regions(asked: &[NodeCounts<'_>]) -> Vec<String> {
+    let nodes = || asked.iter().map(|(node, _)| node).filter(|node| !node.is_drained);
+    let answering: BTreeSet<_> = nodes().filter(|it| it.silent_ms.is_none()).map(|it| &it.region).collect();
+    let of_members: BTreeSet<_> = nodes().filter(|it| it.edge.is_none()).map(|it| &it.region).collect();
+    of_members.difference(&answering).map(ToString::to_string).collect()
 }
 
 fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection, is_stop: bool) -> Diagnosis {

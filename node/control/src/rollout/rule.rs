@@ -124,11 +124,15 @@ pub(super) fn judge_lives(key: &Counts, controls: &Controls) -> Verdict {
     }
 }
 
+/// Whether so many rejections among the clients of one key in one region are the fault of the version, and not of one machine.
+pub(super) fn are_too_many(rejecting: u64, clients: u64) -> bool {
+    (rejecting >= 2 && 100 * rejecting >= clients) || (rejecting == 1 && clients == 1)
+}
+
 /// The guard `rejected`: whether the clients accept the version. Reports alone never make it good.
 pub(super) fn judge_reports(key: &Counts) -> Verdict {
     let clients = u64::from(key.before) + u64::from(key.awaited);
-    let turned = u64::from(key.turned);
-    if (turned >= 2 && 100 * turned >= clients) || (turned == 1 && clients == 1) {
+    if are_too_many(key.turned.into(), clients) {
         Verdict::Bad
     } else if key.rejecting > 0 {
         Verdict::Unclear(Doubt::Rejected)

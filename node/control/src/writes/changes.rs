@@ -1,4 +1,4 @@
-//! Gives a release the ids that it changes, so that a history need not read its document, and describes them in a dry run.
+//! Gives a release the ids that it changes, so that a history need not read its document, and describes them in answers.
 //!
 //! The record only saves work, because a node compares a release that has none. So a write never fails for it.
 
@@ -6,6 +6,7 @@ use meridian_flags::description::describe;
 use meridian_flags::objects::changed_ids;
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Document, Mutation};
+use tokio::time::timeout;
 
 use super::Effect;
 use super::attempt::{Attempt, Prepared};
@@ -33,15 +34,21 @@ pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, pre
     }
 }
 
-/// `None` for a first release, and if a document cannot be read or has no index.
-pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<String>> {
+/// What a document changes in the newest one. Empty for a first release, and if the comparison fails or would take much of the
+/// request's time, because a rollback must not fail for its words.
+pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> Vec<String> {
+    let described = timeout(attempt.sender.time_left() / 4, Box::pin(describe_changes(attempt, new)));
+    described.await.ok().flatten().unwrap_or_default()
+}
+
+async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<String>> {
     let Attempt { directory, documents, write, .. } = *attempt;
     let old = directory.release(&write.at, directory.head(&write.at))?;
     let before = documents.index_of(old).await.ok()?.ok()?;
     let after = documents.index(new).await.ok()?.ok()?;
     let described = documents.run(move || {
         let changed = changed_ids(&before, &after);
-        let first = changed.iter().take(MAX_DESCRIBED).map(|it| describe(&before, &after, &it.id));
+        let first = changed.iter().take(MAX_DESCRIBED).map(|it| describe(&before, &after, &it.id, None));
         let others = changed.len().saturating_sub(MAX_DESCRIBED);
         Ok(Vec::from_iter(first.chain((others > 0).then(|| format!("and {others} more")))))
     });
@@ -50,7 +57,7 @@ pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> 
 
 /// Leaves half of the request's time to the log.
 async fn compare_in_time(log: &Log<'_>, documents: &Documents<'_>, new: &Document) -> Option<ChangedIds> {
-    tokio::time::timeout(log.sender.time_left() / 2, compare_with_newest(log, documents, new)).await.ok()?
+    timeout(log.sender.time_left() / 2, compare_with_newest(log, documents, new)).await.ok()?
 }
 
 /// `None` for a first release, and if a document cannot be read or has no index.

@@ -111,13 +111,12 @@ impl Draft {
         let deadline = Instant::now() + WORDS_TIMEOUT;
         let explained = self.changed.iter().enumerate().map(|(position, Changed { id, .. })| {
             let mut consequence = Consequence::default();
-            let differing = self.documents().filter(|edited| edited.old.differs(&edited.new, id)).last();
-            let Edited { old, new, .. } = differing.unwrap_or(&self.newest);
+            let Edited { old, new, .. } = self.edited(id);
             edit_between(old, new, id).as_str().clone_into(&mut consequence.change);
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
             }
-            consequence.description = describe(old, new, id);
+            consequence.description = describe(old, new, id, None);
             let words = |edited: &Edited| words::before_and_after(&edited.old, &edited.new, id);
             let here = words(&self.newest);
             let there = self.settled.as_ref().filter(|_| has_two_groups).map(words);
@@ -144,6 +143,11 @@ impl Draft {
             consequence
         });
         self.consequences = explained.collect();
+    }
+
+    /// The newest document in which an object differs.
+    pub(crate) fn edited(&self, id: &str) -> &Edited {
+        self.documents().filter(|edited| edited.old.differs(&edited.new, id)).last().unwrap_or(&self.newest)
     }
 
     pub(crate) fn documents(&self) -> impl Iterator<Item = &Edited> {

@@ -286,7 +286,7 @@ impl<'a> Job<'a> {
         if let (Validated::Document(_), Mode::DryRun) = (what, options.mode)
             && let Some(Mutation::Publish { document, .. }) = &mutation
         {
-            receipt.descriptions = describe_document(&self.on(&view), document).await.unwrap_or_default();
+            receipt.descriptions = describe_document(&self.on(&view), document).await;
         }
         Ok(receipt)
     }

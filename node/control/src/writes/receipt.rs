@@ -34,7 +34,7 @@ pub(crate) struct Receipt {
     /// These describe a change of objects.
     pub(crate) changed: Vec<Changed>,
     pub(crate) consequences: Vec<Consequence>,
-    /// In the dry run of a whole document.
+    /// Of a rollback, and in the dry run of a whole document.
     pub(crate) descriptions: Vec<String>,
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,

@@ -14,6 +14,7 @@ use meridian_replication::Committed;
 use meridian_replication::failpoint::planted;
 
 use super::attempt::{Attempt, Prepared};
+use super::changes::describe_document;
 use super::checks::{Candidate, check_change, refuse_unaccepted};
 use super::error::and_more;
 use super::log::Log;
@@ -58,7 +59,14 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
         // The log takes version 0 as an abort, and the message as its reason.
         To::Previous if means_abort(attempt) => {
             let reason = if options.message.is_empty() { &options.reason } else { &options.message };
-            take_back(attempt, Origin::Abort, rollback_mutation(attempt.write, 0, reason.clone(), None)).await
+            let mutation = rollback_mutation(attempt.write, 0, reason.clone(), None);
+            let mut prepared = take_back(attempt, Origin::Abort, mutation).await?;
+            if let Some(settled) = attempt.directory.settled(at)
+                && let Ok(document) = attempt.documents.stored(settled).await
+            {
+                prepared.receipt.descriptions = describe_document(attempt, &document).await;
+            }
+            Ok(prepared)
         }
         To::Previous => restore_previous(attempt).await,
         To::Version(version) => restore(attempt, version).await,
@@ -249,6 +257,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     if has_bound_keys(attempt.write, directory) {
         warnings.extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
     }
+    receipt.descriptions = describe_document(attempt, kept.as_ref().unwrap_or(&document)).await;
     let mutation = rollback_mutation(attempt.write, version, options.message.clone(), kept);
     if is_dry_run {
         directory.must_not_be_reverted(at, target.digest, &options.overrides())?;

@@ -10,6 +10,7 @@ use super::{Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Te
 use crate::formats::json::Node;
 use crate::formats::path::Quoted;
 use crate::objects::Index;
+use crate::objects::text::canonical;
 
 const CODE_DEFAULT: &str = "the default in the code";
 
@@ -57,15 +58,21 @@ pub(super) struct Words<'a> {
     flag: &'a Flag,
     /// Whether the words must fit into a row of a list.
     is_short: bool,
+    hides_values: bool,
 }
 
 impl<'a> Words<'a> {
     pub(super) fn short(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, is_short: true }
+        Self { index, grammar, flag, is_short: true, hides_values: false }
     }
 
     pub(super) fn long(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, is_short: false }
+        Self { index, grammar, flag, is_short: false, hides_values: false }
+    }
+
+    /// For words that reach a chat, where the values of a config do not belong.
+    pub(super) fn without_values(self) -> Self {
+        Self { hides_values: true, ..self }
     }
 
     /// Which users get what, with the switch considered.
@@ -308,6 +315,7 @@ impl<'a> Words<'a> {
         let value = self.flag.value(name).unwrap_or_default();
         match (self.is_on(variant), self.flag.value_type) {
             (Some(is_on), _) => if is_on { "on" } else { "off" }.to_owned(),
+            _ if self.hides_values => self.name_of(name, value),
             (None, ValueType::Text) if let Some(text) = Node::of(value).string() => Quoted(&text).to_string(),
             _ if self.grammar.abilities.names_variants && !(1..=MAX_VALUE_BYTES).contains(&value.len()) => {
                 format!("variant {}", word(name))
@@ -316,6 +324,22 @@ impl<'a> Words<'a> {
                 format!("{}…", Shown(&value[..value.floor_char_boundary(MAX_VALUE_BYTES)]))
             }
             _ => Shown(value).to_string(),
+        }
+    }
+
+    /// Refers to a variant without showing its value.
+    fn name_of(&self, name: &str, value: &str) -> String {
+        let variants = &self.flag.variants;
+        // The variant of a stop has a name of its own, which the flag's author does not know.
+        let by_value = || variants.iter().find(|it| canonical(&it.value) == value);
+        match variants.iter().find(|it| it.name == name).or_else(by_value) {
+            Some(variant) if self.grammar.abilities.names_variants => {
+                format!("variant {}", word(&variant.name))
+            }
+            Some(variant) if self.flag.otherwise.as_ref() == Some(&variant.name) => {
+                "the default value".to_owned()
+            }
+            _ => "another value".to_owned(),
         }
     }
 

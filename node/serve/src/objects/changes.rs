@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_flags::description;
 use meridian_flags::objects::{Id, Index, ObjectValue, changed_ids, edit_between};
-use meridian_model::facts::{ChangedIds, ObjectEdit};
+use meridian_model::facts::{Action, ChangedIds, ObjectEdit};
 use meridian_model::{Digest, Format, Release};
 
 use super::{Error, Objects, words};
@@ -23,6 +23,9 @@ pub(super) struct Key {
     old: Option<(Format, Digest)>,
     new: (Format, Digest),
 }
+
+/// A stop and a plain edit can make the same two documents.
+pub(super) type DescriptionKey = (Key, Id, Option<Action>);
 
 impl Key {
     fn of(old: Option<&Release>, new: &Release) -> Self {
@@ -81,7 +84,7 @@ impl Objects {
 
     #[doc(hidden)]
     pub fn cached_description(&self, old: Option<&Release>, new: &Release, id: &Id) -> Option<Arc<str>> {
-        self.0.descriptions.get(&(Key::of(old, new), id.clone()))
+        self.0.descriptions.get(&(Key::of(old, new), id.clone(), new.provenance.action(id)))
     }
 
     #[doc(hidden)]
@@ -92,9 +95,10 @@ impl Objects {
         id: &Id,
         [before, after]: [Arc<Index>; 2],
     ) -> Result<Arc<str>, Error> {
-        let key = (Key::of(old, new), id.clone());
+        let action = new.provenance.action(id);
+        let key = (Key::of(old, new), id.clone(), action);
         let id = id.clone();
-        let make = self.work(move || Arc::<str>::from(description::describe(&before, &after, &id)));
+        let make = self.work(move || Arc::<str>::from(description::describe(&before, &after, &id, action)));
         self.0.descriptions.get_or_make(&key, make).await
     }
 }
@@ -113,6 +117,6 @@ pub(super) fn charge_explanation((_, id): &(Key, Id), explanation: &Arc<Explanat
     }
 }
 
-pub(super) fn charge_description((_, id): &(Key, Id), description: &Arc<str>) -> Charge {
+pub(super) fn charge_description((_, id, _): &DescriptionKey, description: &Arc<str>) -> Charge {
     Charge { owner: Owner::None, kind: Kind::Comparison, bytes: id.len() + description.len() }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use meridian_model::Version;
 use meridian_proto::relay::absence::Cause;
-use meridian_proto::relay::{Absence, KeyRoster, LaggingClient, Sighting, VersionUptake};
+use meridian_proto::relay::{Absence, KeyReports, KeyRoster, LaggingClient, Sighting, VersionUptake};
 use prost::Message as _;
 
 use super::ledger::{Departed, Ledger};
@@ -21,7 +21,9 @@ const FIELD_BYTES: usize = 2;
 
 /// Adds the clients of one key to a node's answer. It lists them only if that has a roster.
 pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, version: Version, now: u64) {
-    let mut count = Count { sum, listed: KeyRoster { key, ..KeyRoster::default() }, ledger, version, now };
+    let listed = KeyRoster { key, ..KeyRoster::default() };
+    let reports = KeyReports { key, ..KeyReports::default() };
+    let mut count = Count { sum, listed, reports, ledger, version, now };
     // A client that has left counts only against a rollout, so that no wait ends before the guards have judged.
     for Departed { id, stream, has_left, .. } in &ledger.departed {
         if *has_left && stream.is_from_rollout && stream.record.sent == version {
@@ -34,12 +36,13 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
     count.add_agents();
     count.add_pollers();
     count.add_refused();
-    let Count { sum, mut listed, .. } = count;
+    let Count { sum, mut listed, reports, .. } = count;
     if let Some(roster) = &mut sum.roster {
         ledger.roster.list(&mut listed, now);
         roster.has_overflowed |= ledger.roster.has_overflowed(now);
         roster.is_crowded |= ledger.roster.is_crowded(now) || ledger.is_crowded(now);
         roster.keys.push(listed);
+        sum.reports.extend((reports.clients > 0).then_some(reports));
     }
 }
 
@@ -53,6 +56,7 @@ pub fn discount(counts: &mut VersionUptake) {
 struct Count<'a> {
     sum: &'a mut VersionUptake,
     listed: KeyRoster,
+    reports: KeyReports,
     ledger: &'a Ledger,
     version: Version,
     now: u64,
@@ -71,6 +75,10 @@ impl Count<'_> {
         let obstacle = stream.obstacle.as_deref().or(stream.ignores_served().then_some(IGNORES_SERVED));
         let unread = stream.is_unread.then_some("it does not read its stream");
         Legacy::add_stream(self.sum, id, stream, version);
+        if lags && stream.rejection(version).is_some() {
+            self.reports.rejecting += 1;
+            self.reports.turned += u32::from(!stream.rejects_old_too);
+        }
         self.add_client(visit, standing, || LaggingClient {
             unreported_ms: stream.owes_report.then(|| now.saturating_sub(stream.sent_at)),
             rejected: stream.rejection(version).map(str::to_owned),
@@ -153,6 +161,7 @@ impl Count<'_> {
     fn add_client(&mut self, visit: Visit, standing: Standing, laggard: impl FnOnce() -> LaggingClient) {
         let sum = &mut *self.sum;
         sum.clients += 1;
+        self.reports.clients += 1;
         sum.updated += u32::from(standing != Standing::Lacks);
         if let Some(roster) = &mut sum.roster {
             roster.reported += u32::from(standing == Standing::Reported);

@@ -94,6 +94,12 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
             let is_new = then.is_empty() && serde_json::from_str::<Value>(now).is_ok();
             assert!(corrected.contains(now) || is_new, "{path}: {now:?} was {then:?}");
         }
+        // From 0.6.0 on, a chat message leaves out the name of the action.
+        (Value::String(now), Value::String(then))
+            if path.contains("audit tail") && path.ends_with(".text") =>
+        {
+            assert_eq!(now.split(':').next(), then.split(':').next(), "{path}");
+        }
         _ => assert_eq!(now, then, "{path}"),
     }
 }

@@ -118,10 +118,12 @@ async fn describe_rows(
         directory.running_rollout(at).is_some()
             && survey.is_rejected(at, successor(directory, at, request.version))
     });
-    response.progress = awaited
-        .as_ref()
-        .zip(survey)
-        .map(|((at, _), survey)| survey.additions(at, successor(directory, at, request.version)));
+    response.progress = awaited.as_ref().zip(survey).map(|((at, _), survey)| {
+        let mut additions = survey.additions(at, successor(directory, at, request.version));
+        // With stages, the rollout's own result decides.
+        additions.is_rejected &= own_rollout(directory, at, request.version).is_none();
+        additions
+    });
     let progress = awaited
         .zip(survey)
         .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));

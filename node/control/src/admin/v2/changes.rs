@@ -86,7 +86,23 @@ impl<'a> Changes<'a> {
                 .await
                 .ok()
         };
-        compared.await.map_or_else(|| outline(&changed.id, changed.edit), |text| text.to_string())
+        compared.await.map_or_else(|| self.outline(changed), |text| text.to_string())
+    }
+
+    pub(super) fn outline(&self, ChangedId { id, edit }: &ChangedId) -> String {
+        outline(id, *edit, self.release.provenance.action(id))
+    }
+
+    /// The flag that the release has stopped or resumed inside an entry of plain JSON, or else the changed object itself.
+    pub(super) fn narrowed(&self, changed: &ChangedId) -> ChangedId {
+        let is_inside = |id: &&Id| {
+            id.starts_with("entry/")
+                && id.strip_prefix(&*changed.id).is_some_and(|rest| rest.starts_with('.'))
+        };
+        match self.release.provenance.actions.iter().map(|(id, _)| id).find(is_inside) {
+            Some(id) => ChangedId { id: id.clone(), edit: changed.edit },
+            None => changed.clone(),
+        }
     }
 
     /// The replaced document, and the release's own. `None` if one of them is gone or has no index.

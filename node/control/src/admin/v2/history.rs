@@ -1,8 +1,7 @@
 //! Lists releases with their origins and changed ids, or the releases that changed one object.
 
-use meridian_flags::description::outline;
 use meridian_flags::objects::{self, Id, ObjectError};
-use meridian_model::facts::{ChangedId, ChangedIds};
+use meridian_model::facts::{Action, ChangedId, ChangedIds};
 use meridian_model::pin::names;
 use meridian_model::{Release, Version};
 use meridian_proto::admin_v2::{HistoryEntry, HistoryRequest, HistoryResponse};
@@ -143,10 +142,11 @@ async fn entry_with_ids(
         entry.changed_total = Some(changed.total);
         let count = if request.with_descriptions { MAX_DESCRIPTIONS.min(changed.first.len()) } else { 0 };
         for changed in &changed.first[..count] {
+            let changed = &changes.narrowed(changed);
             entry.descriptions.push(match changes.known_description(&changed.id) {
                 Some(known) => known,
                 None if budget.take(release) => changes.description(changed).await,
-                None => outline(&changed.id, changed.edit),
+                None => changes.outline(changed),
             });
         }
     }
@@ -187,6 +187,7 @@ async fn entry_about(
         }
     };
     if let Some(id) = explained {
+        release.provenance.action(&id).map_or("", Action::as_str).clone_into(&mut entry.action);
         let explanation = match changes.known_explanation(&id) {
             None if !budget.take(release) => return Ok(Listed::NextPage),
             None => changes.explanation(&id).await?,
@@ -222,5 +223,6 @@ pub(super) fn entry(release: &Release) -> HistoryEntry {
     entry.set_origin(wire::origin(release.provenance.origin));
     entry.reason.clone_from(&release.provenance.reason);
     entry.twin = release.provenance.twin.unwrap_or(0);
+    entry.is_staged = release.provenance.is_staged;
     entry
 }

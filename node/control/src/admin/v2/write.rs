@@ -27,7 +27,9 @@ pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<Writ
         options: options(request.options.unwrap_or_default())?,
     };
     let freshness = (write.options.mode != Mode::Commit).then(|| caller.freshness());
+    let source = caller.handle().catalog().view().directory.pinning(&write.at).and_then(|it| it.source);
     let mut response = response(submit(caller, write).await?);
+    response.set_source(wire::origin(source));
     response.freshness = freshness;
     Ok(response)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_flags::description::describe;
 use meridian_flags::objects::{Index, edit_between};
 use meridian_flags::pins::{Named, Step, Write, judge};
 use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin};
@@ -12,6 +13,7 @@ use meridian_replication::platform::offload;
 use super::stops::describe_stops;
 use super::{Derived, counterparts, guesses, resumes};
 use crate::writes::attempt::Attempt;
+use crate::writes::draft::Draft;
 use crate::writes::pins::PinCheck;
 use crate::writes::{Receipt, WriteError, queue};
 
@@ -85,6 +87,29 @@ pub(super) async fn object_facts(
     }
     receipt.warnings.splice(..0, resumes::warnings(attempt, derived));
     describe_stops(attempt, derived, facts.as_ref(), receipt);
+    if let Some(facts) = &facts {
+        describe_actions(attempt, draft, facts, receipt).await?;
+    }
     receipt.warnings.splice(..0, guesses::warnings(attempt, derived).await);
     Ok(facts)
+}
+
+/// Describes the stops and resumes anew, because only the facts tell them from other edits.
+async fn describe_actions(
+    attempt: &Attempt<'_>,
+    draft: &Draft,
+    facts: &Facts,
+    receipt: &mut Receipt,
+) -> Result<(), WriteError> {
+    for (id, action) in attempt.directory.actions(&attempt.write.at, facts) {
+        let position = receipt.changed.iter().position(|changed| *changed.id == *id);
+        let Some(consequence) = position.and_then(|it| receipt.consequences.get_mut(it)) else { continue };
+        let (old, new) = (draft.edited(&id).old.clone(), draft.edited(&id).new.clone());
+        // A draft leaves out the words for which a kill switch should not wait.
+        if !consequence.description.is_empty() {
+            let described = offload(move || describe(&old, &new, &id, Some(action)));
+            consequence.description = described.await.map_err(|_| WriteError::Interrupted)?;
+        }
+    }
+    Ok(())
 }

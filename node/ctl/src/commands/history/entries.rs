@@ -114,7 +114,8 @@ impl View for History {
             Some(id) if self.releases.is_empty() => {
                 return writeln!(to, "no kept version changed {}", clean(id));
             }
-            Some(_) => columns.push(("CHANGE", |it, _| it.change.clone())),
+            Some(_) => columns
+                .push(("CHANGE", |it, _| if it.action.is_empty() { &it.change } else { &it.action }.clone())),
             None => {
                 columns.push(("FORMAT", |it, _| it.release.format.into()));
                 columns.push(("SIZE", |it, _| size(it.release.size_bytes)));

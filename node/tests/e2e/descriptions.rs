@@ -1,0 +1,77 @@
+//! The command, the history and chat messages describe a change in the same words.
+
+use serde_json::{Value, json};
+
+use crate::support::Fixture;
+
+fn flags() -> String {
+    let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    let items = json!({
+        "state": "ENABLED", "variants": {"small": 4711, "large": 90210}, "defaultVariant": "small",
+        "meridianSafeValue": "small",
+    });
+    json!({"flags": {"cart": switch, "banner": switch, "items": items}}).to_string()
+}
+
+/// The chat messages about a project, oldest first.
+fn messages(at: &Fixture) -> Vec<String> {
+    let project = at.environment.split('/').next().unwrap();
+    let (cursor, chat) = (at.path("cursor"), at.path("chat"));
+    let post = format!("cat >> {}", chat.display());
+    let line = ["audit", "tail", "--project", project, "--cursor", cursor.to_str().unwrap(), "--run", &post];
+    at.cluster.meridian(&line).ok();
+    let text = |line| serde_json::from_str::<Value>(line).unwrap()["text"].as_str().unwrap().to_owned();
+    std::fs::read_to_string(chat).unwrap().lines().map(text).collect()
+}
+
+#[test]
+fn all_places_say_stopped_resumed_and_the_percentage() {
+    let at = Fixture::empty("described-alike");
+    at.cluster.publish(&at.environment, "flagd", flags(), &[]).ok();
+    for (line, description) in [
+        ("flag stop ENV cart", "cart: stopped, everybody → nobody (off)"),
+        ("flag resume ENV cart", "cart: resumed, nobody (off) → everybody"),
+        ("flag ramp ENV items 10", "items: variant small → variant large for 10 %, variant small for 90 %"),
+        ("flag ramp ENV items 100", "items: variant large for 10 %, variant small for 90 % → variant large"),
+        ("flag stop ENV items --value large", "items: stopped, variant large → variant large (forced)"),
+        (
+            "flag stop ENV items --value small",
+            "items: stopped, variant large (forced) → variant small (forced)",
+        ),
+        ("flag ramp ENV banner 5", "banner: everybody → 5 %"),
+        ("rollback ENV", "banner: 5 % → everybody"),
+    ] {
+        at.run(&format!("{line} --dry-run")).says(&["valid: ", description]);
+        at.run(line).says(&[description]);
+        at.run("history ENV --limit 1").says(&[description]);
+        let message = messages(&at).pop().unwrap();
+        assert!(message.contains(description), "{message}");
+    }
+    at.run("flag history ENV cart --limit 1").says(&[" resumed  "]);
+    let all = messages(&at).join("\n");
+    assert!(all.contains("rolled back; banner"), "{all}");
+    assert!(["4711", "90210", "publish"].iter().all(|word| !all.contains(word)), "{all}");
+}
+
+#[test]
+fn staged_stop_is_not_announced_as_complete() {
+    let at = Fixture::staged("described-stages", "flagd", &flags());
+    at.run("flag stop ENV cart").says(&["cart: stopped"]);
+    at.finish_rollout();
+    let staged = "cart: stopped, everybody → nobody (off); begins a staged rollout";
+    at.run("history ENV --limit 1").says(&[staged]);
+    let [.., begun, finished] = &messages(&at)[..] else { panic!("messages are missing") };
+    assert!(begun.contains(staged), "{begun}");
+    assert!(
+        finished.contains("the rollout has finished") && !finished.contains("finish-rollout"),
+        "{finished}"
+    );
+}
+
+#[test]
+fn stop_inside_plain_json_names_its_flag() {
+    let at = Fixture::empty("described-nested");
+    at.cluster.publish(&at.environment, "json", r#"{"features": {"cart": true, "search": true}}"#, &[]).ok();
+    at.run("flag stop ENV features.cart").says(&["features.cart: stopped, now off"]);
+    at.run("history ENV --limit 1").says(&["features.cart: stopped, now off"]);
+}

@@ -103,7 +103,7 @@ pub enum Command {
     /// Writes each version beside the file, checks it, replaces the file in one step and reloads. The old file
     /// stays as FILE.previous. A failed check or reload is reported as a rejection, which can revert a rollout.
     #[command(after_help = examples!(
-        "meridian follow shop/production app.json --check 'app --check-config {}' --reload 'systemctl reload app'"
+        "meridian follow shop/production app.json --state-dir /var/lib/meridian-follow --check 'app --check-config {}' --reload 'systemctl reload app'"
     ))]
     Follow(follow::Follow),
 

@@ -36,7 +36,7 @@ pub async fn hand_over(command: &str, text: &str, json: &str, limit: Duration) -
 
 impl Verdict {
     pub(crate) fn of(run: Result<Ended, Failure>, limit: Duration) -> Self {
-        let Ended { status, last_line } = match run {
+        let ended = match run {
             Ok(ended) => ended,
             Err(Failure::CannotRun(error)) => return Self::Broken(format!("cannot run: {error}")),
             Err(Failure::TimedOut) => {
@@ -46,9 +46,11 @@ impl Verdict {
                 ));
             }
         };
-        let said =
-            last_line.map(|line| format!(": {:.MAX_LINE_CHARS$}", line.replace(char::is_control, " ")));
+        let said = ended
+            .last_line()
+            .map(|line| format!(": {:.MAX_LINE_CHARS$}", line.replace(char::is_control, " ")));
         let said = said.unwrap_or_default();
+        let status = ended.status;
         match status.code() {
             Some(0) => Self::Passed,
             Some(1) => Self::Failed(format!("failed{said}")),

@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Holds the last line of any usual output.
+/// Holds the whole of any usual output.
 const MAX_TAIL_BYTES: usize = 4_096;
 
 /// The wait for the rest of the output. A daemon that the command started may keep the pipe open.
@@ -20,8 +20,14 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Ended {
     pub(crate) status: ExitStatus,
-    /// Of stdout and stderr. Only after a failure, because reading it can take [`OUTPUT_TIMEOUT`].
-    pub(crate) last_line: Option<String>,
+    /// The end of stdout and stderr. Empty after a success, because reading it can take [`OUTPUT_TIMEOUT`].
+    pub(crate) output: String,
+}
+
+impl Ended {
+    pub(crate) fn last_line(&self) -> Option<&str> {
+        self.output.lines().last().map(str::trim)
+    }
 }
 
 pub(crate) enum Failure {
@@ -68,11 +74,11 @@ pub(crate) async fn run_with_input(
     group.0.take();
     let status = status.map_err(Failure::CannotRun)?;
     if status.success() {
-        return Ok(Ended { status, last_line: None });
+        return Ok(Ended { status, output: String::new() });
     }
     let _ = timeout(OUTPUT_TIMEOUT, reader).await;
-    let output = String::from_utf8_lossy(&tail.borrow()).into_owned();
-    Ok(Ended { status, last_line: output.trim_end().lines().last().map(|line| line.trim().to_owned()) })
+    let output = String::from_utf8_lossy(&tail.borrow()).trim_end().to_owned();
+    Ok(Ended { status, output })
 }
 
 /// Waits for SIGINT or SIGTERM, and returns the exit code that a shell gives it. A command has a process group of its

@@ -219,16 +219,53 @@ fn follow_reports_and_repeats_a_failed_reload_of_the_restored_file() {
 }
 
 #[test]
-fn follow_reports_a_version_only_after_a_reload_without_an_edit() {
+fn follow_keeps_what_a_reload_leaves_and_does_not_count() {
     let (at, mut follow) = following("disturbed", &["--reload", HELD]);
     at.write("hold", "");
     publish_now(&at, "[2]");
     until("the reload runs", || read(&at, "seen") == "[2]");
     at.write(FILE, "by hand");
     fs::remove_file(at.path("hold")).unwrap();
-    assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
-    let copy = read(&at, &format!("{FILE}.edited-during-reload"));
-    assert_eq!([read(&at, FILE), read(&at, "seen"), copy], ["[2]", "[2][2]", "by hand"]);
+    assert_eq!(follow.json_line()["difference"], "the file had other content after the reload");
+    assert_eq!(at.run("rollout wait ENV --until clients:100% --wait-for 1s").code, 11);
+    assert_eq!([read(&at, FILE), read(&at, "seen")], ["by hand", "[2]"]);
+    publish_now(&at, "[3]");
+    assert_eq!(follow.json_line(), json!({"version": 3, "result": "applied"}));
+    assert_eq!([read(&at, FILE), read(&at, &format!("{FILE}.edited"))], ["[3]", "by hand"]);
+    follow.kill();
+}
+
+#[test]
+fn follow_with_a_state_directory_leaves_nothing_beside_the_file() {
+    let (at, mut follow) = following("stateful", &[]);
+    follow.wait_says("add --state-dir DIR");
+    publish_now(&at, "[2]");
+    assert_eq!(follow.json_line()["result"], "applied");
+    assert!(follow.stop(SOON).success());
+    let beside =
+        || fs::read_dir(at.path("")).unwrap().filter(|it| it.as_ref().unwrap().path().is_file()).count();
+    assert_eq!(beside(), 3);
+
+    let refused = start(&at, &["--state-dir", at.path(FILE).join("state").to_str().unwrap()]).finish();
+    assert!(refused.0 == 1 && refused.1.contains("cannot use the state directory"), "{refused:?}");
+    assert_eq!((read(&at, FILE), beside()), ("[2]".to_owned(), 3));
+
+    let check = r#"grep -v 8 {} || { echo "error: 8 is too many"; echo test failed; false; }"#;
+    let state = at.path("state");
+    let options = ["--state-dir", state.to_str().unwrap(), "--check", check, "--reload", "! grep 9 {}"];
+    let mut follow = start(&at, &options);
+    assert_eq!(follow.json_line(), json!({"version": 2, "result": "unchanged"}));
+    for (document, reason) in [
+        ("[3]", json!(null)),
+        ("[8]", json!("the check failed: error: 8 is too many")),
+        ("[9]", json!("the reload failed: [9]")),
+    ] {
+        publish_now(&at, document);
+        assert_eq!(follow.json_line()["reason"], reason);
+        assert_eq!((read(&at, FILE), beside()), ("[3]".to_owned(), 1));
+    }
+    follow.wait_says("the check says: test failed");
+    assert!(!follow.said().contains("--state-dir"), "{}", follow.said());
     follow.kill();
 }
 
@@ -317,15 +354,14 @@ fn follow_reloads_a_rollback_although_an_edit_has_restored_the_file() {
 }
 
 #[test]
-fn follow_goes_back_to_what_its_check_made_and_keeps_the_edit_beside_what_a_reload_wrote() {
+fn follow_goes_back_to_what_its_check_made_and_saves_what_a_failed_reload_wrote() {
     let reload = "! grep -q 9 {} || { printf + >> {}; false; }";
     let (at, mut follow) =
         following("rewritten", &["--keep-edits", "--check", "printf ! >> {}", "--reload", reload]);
-    at.write(FILE, "by hand");
     publish_now(&at, "[9]");
     assert_eq!(follow.json_line()["result"], "rejected");
-    let files = ["", ".edited", ".edited-during-reload"].map(|suffix| read(&at, &format!("{FILE}{suffix}")));
-    assert_eq!(files, ["[1]!", "by hand", "[9]!+"]);
+    let files = ["", ".edited"].map(|suffix| read(&at, &format!("{FILE}{suffix}")));
+    assert_eq!(files, ["[1]!", "[9]!+"]);
     follow.kill();
 }
 

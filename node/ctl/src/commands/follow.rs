@@ -7,7 +7,7 @@ mod follower;
 mod hook;
 mod install;
 mod newest;
-mod settings;
+mod side_files;
 
 use std::io;
 use std::path::PathBuf;
@@ -37,6 +37,10 @@ pub struct Follow {
     pub environment: EnvironmentName,
     /// The file to keep up to date
     pub file: PathBuf,
+    /// The directory for the copies and records of the file, which several followers may share [default: the file's own
+    /// directory, where the program may load them by mistake]
+    #[arg(long, value_name = "DIR")]
+    pub state_dir: Option<PathBuf>,
     /// A shell command that must succeed before the file is replaced. {} is the path of the new version
     #[arg(long, value_name = "COMMAND")]
     pub check: Option<String>,
@@ -61,13 +65,25 @@ pub struct Follow {
 pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result<(), Exit> {
     let name = args.file.display();
     let cannot_write = |error| {
-        CommandError::local(format!("cannot write {name}: {error}"))
-            .hint("its directory must exist, be writable and have room for four versions")
+        CommandError::local(format!("cannot write {name}: {error}")).hint(
+            "its directory and the state directory must exist, be writable and have space for four versions",
+        )
     };
     let no_signals = |error| CommandError::local(format!("cannot handle signals: {error}"));
     let mut stop = Stop::new().map_err(no_signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
-    let file = FollowedFile::open(&args.file, &args.environment, args.mode, output).map_err(cannot_write)?;
+    let mut file =
+        FollowedFile::open(&args.file, &args.environment, args.mode, output).map_err(cannot_write)?;
+    match &args.state_dir {
+        Some(directory) => file.keep_state_in(directory).map_err(|error| {
+            CommandError::local(format!("cannot use the state directory {}: {error}", directory.display()))
+                .hint("give --state-dir a directory that this user can write")
+        })?,
+        None => output.warn(&format!(
+            "copies such as {name}.previous are kept beside the file, where a program that includes the whole directory \
+             loads them; add --state-dir DIR to keep them elsewhere"
+        )),
+    }
     if args.check.as_ref().is_some_and(|check| !check.contains("{}")) {
         output.note("warning: the check does not see the new version, because it has no {}");
     }

@@ -1,34 +1,26 @@
 //! Replaces a file in one step, so that a reader never sees a part of it, even after a power loss.
 //!
-//! A marker beside the file says that the program may not have loaded it. While the marker exists, `FILE.previous`
-//! is the content to go back to, or is absent if there is none. A record holds the last version that the program has
-//! loaded. A second marker says that the file has differed from the record since, so the program may have loaded an
-//! edit even if the file no longer has it. All of them outlive a crash.
-//!
-//! The first marker holds the digest of what the command has written, and the second one that of a reload's own work.
-//! Any content that neither they nor the record name is an edit, and is saved before it is overwritten.
+//! While the marker exists, the program may not have loaded the file. The record holds the last version that it has loaded.
+//! Both outlive a crash. Any content that neither of them names is an edit, and is saved before it is overwritten.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use meridian_client::Config;
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempPath;
 
 use super::attributes::Attributes;
+use super::side_files::{self, Side};
 use crate::names::EnvironmentName;
 use crate::output::Output;
 
 /// As in Linux.
 const MAX_LINKS: usize = 40;
-
-const EDITED: &str = ".edited";
-
-/// The reload itself may have written such an edit, so it must not overwrite the copy of an earlier one.
-const EDITED_DURING_RELOAD: &str = ".edited-during-reload";
 
 pub(super) struct FollowedFile {
     /// As the operator named it.
@@ -37,6 +29,8 @@ pub(super) struct FollowedFile {
     pub(super) path: PathBuf,
     /// The record of another environment does not count, because its content is wrong here.
     environment: String,
+    /// This follower's own directory inside `--state-dir`.
+    state: Option<PathBuf>,
     mode: Option<u32>,
     /// From the last time that the file was there.
     attributes: Option<Attributes>,
@@ -54,12 +48,11 @@ pub(super) struct Installed {
     pub(super) content: Vec<u8>,
 }
 
-/// It changes with each write, also if the content stays the same.
-#[derive(PartialEq)]
-pub(super) struct Stamp {
-    inode: u64,
-    changed_s: i64,
-    changed_ns: i64,
+/// A replacement that the program has not accepted yet.
+pub(super) struct Replacement {
+    pub(super) content: Vec<u8>,
+    /// A hidden copy of the old content beside the file, so that going back takes only a rename, and no free space.
+    rollback: Option<TempPath>,
 }
 
 impl Installed {
@@ -96,6 +89,7 @@ impl FollowedFile {
             path: given.clone(),
             given,
             environment: environment.to_string(),
+            state: None,
             mode,
             attributes: None,
             last_warning: String::new(),
@@ -104,9 +98,18 @@ impl FollowedFile {
         if let (Some(_), Some(mode)) = (file.read()?, mode) {
             fs::set_permissions(&file.path, Permissions::from_mode(mode))?;
         }
-        file.attributes = Attributes::of(&file.path).or_else(|| Attributes::of(&file.previous()));
+        file.attributes = file.attributes.take().or_else(|| Attributes::of(&file.side(Side::Previous)));
         file.stage(b"")?;
+        // A crash during a reload leaves it behind.
+        absent_as_none(fs::remove_file(file.rollback_path()))?;
         Ok(file)
+    }
+
+    /// Fails if the directory cannot be written.
+    pub(super) fn keep_state_in(&mut self, state_dir: &Path) -> io::Result<()> {
+        self.state = Some(side_files::move_into(state_dir, &self.environment, &self.given, &self.path)?);
+        self.attributes = self.attributes.take().or_else(|| Attributes::of(&self.side(Side::Previous)));
+        Ok(())
     }
 
     /// Looks at the file anew, because its links and attributes may have changed too.
@@ -118,21 +121,20 @@ impl FollowedFile {
         absent_as_none(fs::read(&self.path))
     }
 
-    pub(super) fn stamp(&self) -> Option<Stamp> {
-        let metadata = fs::metadata(&self.path).ok()?;
-        Some(Stamp { inode: metadata.ino(), changed_s: metadata.ctime(), changed_ns: metadata.ctime_nsec() })
-    }
-
     /// Writes a hidden file beside this one, with its attributes. The name has the same ending, because programs
     /// choose their parser by it.
     pub(super) fn stage(&mut self, content: &[u8]) -> io::Result<TempPath> {
+        self.stage_beside(&self.path.clone(), content)
+    }
+
+    fn stage_beside(&mut self, path: &Path, content: &[u8]) -> io::Result<TempPath> {
         let has_mode = self.mode.is_some() || self.attributes.is_some();
         let mut suffix = OsString::from(".");
-        suffix.push(self.path.file_name().unwrap_or_default());
+        suffix.push(path.file_name().unwrap_or_default());
         let mut staged = tempfile::Builder::new()
             .suffix(&suffix)
             .permissions(Permissions::from_mode(if has_mode { 0o600 } else { 0o666 }))
-            .tempfile_in(self.directory())?;
+            .tempfile_in(directory_of(path))?;
         let lost = self.attributes.as_ref().map(|it| it.give_to(staged.as_file())).transpose()?;
         if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
             self.warn_once(format!("new versions of {} lose {}", self.path.display(), lost.join(", ")));
@@ -146,60 +148,43 @@ impl FollowedFile {
     }
 
     /// Saves an edit and the content to go back to first, so that a failure leaves the file as it is.
-    /// Returns the new content.
-    pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Vec<u8>> {
+    pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Replacement> {
         let content = fs::read(&staged)?;
-        // Without a record, the old file only passes for an edit. It must not overwrite the copy of a real one.
-        let spares_copy = self.beside("", EDITED).exists() && self.read()?.as_deref() == old;
-        self.save_edit(if spares_copy { ".found" } else { EDITED }, &content)?;
-        match old {
-            Some(old) => self.stage(old)?.persist(self.previous())?,
-            None => drop(absent_as_none(fs::remove_file(self.previous()))?),
+        self.save_edit(&content)?;
+        let mut rollback = None;
+        if let Some(old) = old {
+            self.write(&self.side(Side::Previous), old)?;
+            self.write(&self.rollback_path(), old)?;
+            rollback = Some(TempPath::try_from_path(self.rollback_path())?);
+        } else {
+            absent_as_none(fs::remove_file(self.side(Side::Previous)))?;
         }
-        self.stage(digest_of(&content).as_bytes())?.persist(self.marker())?;
-        absent_as_none(fs::remove_file(self.change_marker()))?;
-        self.sync_directory();
+        self.write(&self.side(Side::Marker), digest_of(&content).as_bytes())?;
         self.move_in(&staged)?;
-        Ok(content)
+        Ok(Replacement { content, rollback })
     }
 
     /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
-    pub(super) fn restore(&mut self) -> io::Result<()> {
-        let Some(old) = self.fallback()? else { return Ok(()) };
-        self.save_edit(EDITED_DURING_RELOAD, &old)?;
-        self.move_in(&self.previous())
+    pub(super) fn restore(&mut self, replacement: Replacement) -> io::Result<()> {
+        let Some(rollback) = replacement.rollback else { return Ok(()) };
+        self.save_edit(&fs::read(&rollback)?)?;
+        self.move_in(&rollback)
     }
 
-    /// Undoes a change during a reload.
-    pub(super) fn write_again(&mut self, content: &[u8]) -> io::Result<()> {
-        let staged = self.stage(content)?;
-        self.save_edit(EDITED_DURING_RELOAD, content)?;
-        self.move_in(&staged)
-    }
-
-    /// The file's content, unless this command or its reload has written it.
-    /// Without a record, an older version passes for an edit.
+    /// The file's content, unless this command has written it. Without a record, an older version passes for an edit.
     pub(super) fn edit(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(found) = self.read()? else { return Ok(None) };
-        let is_installed = self.installed()?.is_some_and(|last| last.content == found);
-        let is_marked = names(&self.marker(), &found)? || names(&self.change_marker(), &found)?;
+        let is_installed = self.installed()?.is_some_and(|last| says_the_same(&last.content, &found));
+        let marked = absent_as_none(fs::read(self.side(Side::Marker)))?;
+        let is_marked = marked.is_some_and(|digest| digest == digest_of(&found).as_bytes());
         Ok((!is_installed && !is_marked).then_some(found))
     }
 
     /// An edit that equals the `next` content is not lost, and needs no copy.
-    fn save_edit(&mut self, suffix: &str, next: &[u8]) -> io::Result<()> {
+    fn save_edit(&mut self, next: &[u8]) -> io::Result<()> {
         let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
-        self.save(suffix, &edit)
-    }
-
-    /// For an edit during a reload that writes the file, because the next reload overwrites the first copy.
-    pub(super) fn save_as_edit(&mut self, edit: &[u8]) -> io::Result<()> {
-        self.save(EDITED, edit)
-    }
-
-    fn save(&mut self, suffix: &str, edit: &[u8]) -> io::Result<()> {
-        let copy = self.beside("", suffix);
-        self.stage(edit)?.persist(&copy)?;
+        let copy = self.side(Side::Edited);
+        self.write(&copy, &edit)?;
         let name = self.given.display();
         self.output.warn(&format!("{name} is replaced: its content is saved as {}", copy.display()));
         Ok(())
@@ -207,35 +192,17 @@ impl FollowedFile {
 
     /// Whether no reload has succeeded since the file was replaced.
     pub(super) fn awaits_reload(&self) -> bool {
-        self.marker().exists()
+        self.side(Side::Marker).exists()
     }
 
-    /// What [`Self::restore`] would bring back after an unfinished replacement.
+    /// What the file had before an unfinished replacement.
     pub(super) fn fallback(&self) -> io::Result<Option<Vec<u8>>> {
-        absent_as_none(fs::read(self.previous()))
+        absent_as_none(fs::read(self.side(Side::Previous)))
     }
 
     /// Records that the program has the file.
     pub(super) fn reloaded(&self) -> io::Result<()> {
-        absent_as_none(fs::remove_file(self.marker())).map(drop)
-    }
-
-    /// Makes [`Self::was_changed`] true until the next [`Self::replace`]. It forgets the work of a reload, because
-    /// that content would now undo the change.
-    pub(super) fn remember_change(&mut self) -> io::Result<()> {
-        if !fs::metadata(self.change_marker()).is_ok_and(|marker| marker.len() == 0) {
-            self.stage(b"")?.persist(self.change_marker())?;
-        }
-        Ok(())
-    }
-
-    /// Like [`Self::remember_change`], for what the reload has `written`, which is no edit.
-    pub(super) fn remember_work_of_reload(&mut self, written: &[u8]) -> io::Result<()> {
-        Ok(self.stage(digest_of(written).as_bytes())?.persist(self.change_marker())?)
-    }
-
-    pub(super) fn was_changed(&self) -> bool {
-        self.change_marker().exists()
+        absent_as_none(fs::remove_file(self.side(Side::Marker))).map(drop)
     }
 
     /// The record is the environment, the version and the digest on one line, and then the content.
@@ -243,16 +210,17 @@ impl FollowedFile {
         let head =
             format!("{} {} {}\n", self.environment, config.release.version, digest_of(&config.document));
         let record = [head.as_bytes(), content].concat();
-        let staged = self.stage(&record)?;
+        let path = self.side(Side::Record);
+        let staged = self.stage_beside(&path, &record)?;
         // An operator who restricts the file later overlooks this hidden copy.
         fs::set_permissions(&staged, Permissions::from_mode(0o600))?;
-        staged.persist(self.record())?;
-        self.sync_directory();
+        staged.persist(&path)?;
+        sync_directory_of(&path);
         Ok(())
     }
 
     pub(super) fn installed(&self) -> io::Result<Option<Installed>> {
-        match fs::read(self.record()) {
+        match fs::read(self.side(Side::Record)) {
             Ok(record) => Ok(Installed::parse(&record, &self.environment)),
             // A run as root leaves a record that the service's user can replace, but not read.
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
@@ -260,6 +228,12 @@ impl FollowedFile {
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn write(&mut self, path: &Path, content: &[u8]) -> io::Result<()> {
+        self.stage_beside(path, content)?.persist(path)?;
+        sync_directory_of(path);
+        Ok(())
     }
 
     fn move_in(&mut self, from: &Path) -> io::Result<()> {
@@ -275,13 +249,8 @@ impl FollowedFile {
             }
             renamed => renamed?,
         }
-        self.sync_directory();
+        sync_directory_of(&self.path);
         Ok(())
-    }
-
-    /// Some file systems cannot sync a directory. After a power loss the file is then the old one.
-    fn sync_directory(&self) {
-        let _ = File::open(self.directory()).and_then(|directory| directory.sync_all());
     }
 
     fn warn_once(&mut self, warning: String) {
@@ -291,40 +260,33 @@ impl FollowedFile {
         }
     }
 
-    fn previous(&self) -> PathBuf {
-        self.beside("", ".previous")
+    fn side(&self, side: Side) -> PathBuf {
+        side.path(&self.path, self.state.as_deref())
     }
 
-    fn marker(&self) -> PathBuf {
-        self.beside(".", ".reload")
-    }
-
-    fn change_marker(&self) -> PathBuf {
-        self.beside(".", ".changed")
-    }
-
-    fn record(&self) -> PathBuf {
-        self.beside(".", ".version")
-    }
-
-    fn beside(&self, before: &str, after: &str) -> PathBuf {
-        let mut name = OsString::from(before);
-        name.push(self.path.file_name().unwrap_or_default());
-        name.push(after);
-        self.directory().join(name)
-    }
-
-    fn directory(&self) -> &Path {
-        self.path.parent().unwrap_or(&self.path)
+    /// It is hidden and has another ending, so that no pattern of the program includes it during the reload.
+    fn rollback_path(&self) -> PathBuf {
+        side_files::beside(&self.path, ".", "rollback")
     }
 }
 
-fn names(marker: &Path, content: &[u8]) -> io::Result<bool> {
-    Ok(absent_as_none(fs::read(marker))?.is_some_and(|digest| digest == digest_of(content).as_bytes()))
+/// Other spacing or order does not change a JSON document.
+pub(super) fn says_the_same(one: &[u8], other: &[u8]) -> bool {
+    let json = |text| serde_json::from_slice::<Value>(text).ok();
+    one == other || json(one).is_some_and(|value| json(other) == Some(value))
 }
 
-fn digest_of(content: &[u8]) -> String {
+pub(super) fn digest_of(content: &[u8]) -> String {
     hex::encode(Sha256::digest(content))
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
+}
+
+/// Some file systems cannot sync a directory. After a power loss the file is then the old one.
+fn sync_directory_of(path: &Path) {
+    let _ = File::open(directory_of(path)).and_then(|directory| directory.sync_all());
 }
 
 /// Follows symbolic links, also to a file that is missing, because a rename would replace the link.
@@ -355,7 +317,7 @@ fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-fn absent_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn absent_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -365,6 +327,8 @@ fn absent_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::os::unix::fs::MetadataExt as _;
+
     use rustix::fs::{XattrFlags, getxattr, setxattr};
 
     use super::*;
@@ -405,14 +369,37 @@ mod tests {
     }
 
     #[test]
-    fn follow_file_without_record_spares_the_copy_of_an_edit() {
-        let directory = tempfile::tempdir().unwrap();
+    fn follow_moves_the_files_of_released_versions_into_a_state_directory() {
+        let [directory, state] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let at = |name| directory.path().join(name);
-        fs::write(at("app"), "1").unwrap();
-        fs::write(at("app.edited"), "by hand").unwrap();
-        write(&mut open(&at("app"), None).unwrap(), b"2");
-        let copies = ["app.edited", "app.found"].map(|name| fs::read_to_string(at(name)).unwrap());
-        assert_eq!(copies, ["by hand", "1"]);
+        let names = [
+            "app.previous",
+            "app.edited",
+            "app.found",
+            "app.edited-during-reload",
+            ".app.reload",
+            ".app.changed",
+        ];
+        names.iter().for_each(|name| fs::write(at(name), name).unwrap());
+        fs::write(at(".app.version"), "shop/live 7 abc\nseven").unwrap();
+        let in_state = |name| {
+            let mut file = open(&at(name), None).unwrap();
+            file.keep_state_in(state.path()).unwrap();
+            file
+        };
+        let file = in_state("app");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert_eq!(
+            file.installed().unwrap().map(|last| (last.version, last.content)),
+            Some((7, "seven".into()))
+        );
+        assert_eq!(file.fallback().unwrap(), Some("app.previous".into()));
+        assert!(file.awaits_reload());
+        assert_eq!(fs::read_dir(file.state.unwrap()).unwrap().count(), names.len() + 1);
+
+        fs::create_dir(at("other")).unwrap();
+        assert!(in_state("other/app").installed().unwrap().is_none(), "each follower has its own record");
+        assert!(in_state("other/../app").installed().unwrap().is_some());
     }
 
     #[test]

@@ -1,26 +1,27 @@
 //! Brings the file and the program to a version, and keeps them there.
 //!
-//! The file does not show what the program has loaded, because an operator may edit it at any time. So the old file,
-//! which judges the host and to which a failure goes back, is the last installed version.
+//! - A version gets one check and one reload. If either fails, the file stays at the old content or goes back to it.
+//! - If that fails too, the host is at fault and not the version.
+//! - What a reload leaves in the file stays there until the next version.
+//! - A later edit is restored, or kept with `--keep-edits`.
+//!
+//! The old content is the last installed version, and not what the file has, because an operator may edit that at any time.
 
 use std::io;
 use std::path::Path;
 
 use meridian_client::Config;
 use serde::Serialize;
+use tempfile::TempPath;
 
-use super::file::FollowedFile;
-use super::settings::{has_old_settings, says_the_same};
+use super::file::{FollowedFile, says_the_same};
 use super::{Follow, hook};
 use crate::output::Output;
 
 const OLD_TOO: &str = "; it fails with the old file too";
 const BEFORE_TOO: &str = "; the version before failed too";
 const KEEPS_EDIT: &str = "the file has an edit, which --keep-edits keeps";
-const RELOAD_CHANGES: &str = "the reload writes other values to the file, which only --check may do";
-
-/// A reload that formats the file needs one repetition to show that, and a second one if an edit disturbs it.
-const MAX_REPETITIONS: usize = 2;
+const RELOAD_CHANGES: &str = "the file had other content after the reload";
 
 #[derive(Serialize)]
 #[serde(tag = "result", content = "reason", rename_all = "lowercase")]
@@ -57,7 +58,7 @@ pub(super) enum Plan {
     /// The file has got it before this start, and was edited since.
     KeepEdit(Vec<u8>),
     Replace {
-        staged: tempfile::TempPath,
+        staged: TempPath,
         old: Option<Vec<u8>>,
     },
     Reject {
@@ -90,10 +91,6 @@ impl Expected {
         }
     }
 
-    fn undoes(&self, old: &[u8], new: &[u8]) -> bool {
-        matches!(self, Self::Change { content, .. } if has_old_settings(content, old, new))
-    }
-
     fn content(&self) -> Option<&Vec<u8>> {
         match self {
             Self::Content(content) | Self::Change { content, .. } => Some(content),
@@ -107,14 +104,12 @@ pub(super) struct Installer<'a> {
     file: FollowedFile,
     expected: Expected,
     has_rejected: bool,
-    /// The reload of the last attempt has put the old settings back, so the old file stays the installed one.
-    is_written_back: bool,
     output: Output,
 }
 
 impl<'a> Installer<'a> {
     pub(super) fn new(args: &'a Follow, file: FollowedFile, output: Output) -> Self {
-        Self { args, file, expected: Expected::Unknown, has_rejected: false, is_written_back: false, output }
+        Self { args, file, expected: Expected::Unknown, has_rejected: false, output }
     }
 
     /// Lets repairs begin before a node has answered, unless the program may have a newer version than the record.
@@ -135,7 +130,10 @@ impl<'a> Installer<'a> {
         let document = &config.document[..];
         let current = self.file.read()?;
         let last = self.file.installed()?;
-        let has_document = current.as_deref() == Some(document);
+        // A reload may have reformatted what this command has installed.
+        let has_document = current
+            .as_deref()
+            .is_some_and(|it| it == document || last.is_some() && says_the_same(it, document));
         let awaits_reload = self.file.awaits_reload();
         let is_loaded = if self.args.keep_edits {
             // An operator may have loaded a kept edit, so each new version runs both commands.
@@ -173,7 +171,6 @@ impl<'a> Installer<'a> {
 
     /// The caller must not drop the future, because that would kill a reload.
     pub(super) async fn carry_out(&mut self, plan: Plan, config: &Config) -> io::Result<InstallOutcome> {
-        let mut is_written_back = false;
         let outcome = match plan {
             Plan::Nothing => {
                 self.file.record_installed(config, &config.document)?;
@@ -184,16 +181,7 @@ impl<'a> Installer<'a> {
                 self.keep(edit)?;
                 InstallOutcome::Edited
             }
-            Plan::Replace { staged, old } => {
-                let content = self.file.replace(staged, old.as_deref())?;
-                let outcome = self.try_file(&content, old.as_deref()).await?;
-                is_written_back = old.is_some_and(|old| self.expected.undoes(&old, &content));
-                // A version that the program has never seen may be bad, so no failure must go back to it.
-                if outcome.rejection().is_none() && !is_written_back {
-                    self.file.record_installed(config, &content)?;
-                }
-                outcome
-            }
+            Plan::Replace { staged, old } => self.install(staged, old.as_deref(), config).await?,
             Plan::Reject { outcome, old } => {
                 if let Some(old) = old {
                     self.stay_at(old, &outcome).await?;
@@ -209,33 +197,33 @@ impl<'a> Installer<'a> {
             outcome => outcome,
         };
         self.has_rejected = outcome.rejection().is_some();
-        self.is_written_back = is_written_back;
         Ok(outcome)
     }
 
     /// Undoes what has happened to the file since the last outcome. It needs no node.
     pub(super) async fn repair(&mut self) -> io::Result<()> {
         let found = self.file.read()?;
-        let installed = self.file.installed()?.map(|last| last.content);
-        if let Some(installed) = &installed
-            && self.needs_comparison(found.as_ref(), installed)?
-        {
-            if found.as_ref().is_none_or(|found| !says_the_same(installed, found)) {
-                self.file.remember_change()?;
-            } else if self.file.was_changed() {
-                return self.repair_to(installed, "changed back, and is reloaded").await;
-            }
-        }
-        let Some(expected) = self.expected.content() else { return Ok(()) };
+        let Some(expected) = self.expected.content().filter(|it| found.as_ref() != Some(it)) else {
+            return Ok(());
+        };
+        // `expected` may be an edit that no check has seen.
+        let installed = self.file.installed()?.map_or_else(|| expected.clone(), |last| last.content);
         let what = match found {
-            Some(found) if found == *expected => return Ok(()),
+            Some(found) if says_the_same(&installed, &found) => {
+                if matches!(self.expected, Expected::Content(_)) {
+                    self.expected = Expected::Content(found);
+                    return Ok(());
+                }
+                "changed back, and is reloaded"
+            }
             Some(edit) if self.args.keep_edits => return self.keep(edit),
             Some(_) => "changed, and is restored; --keep-edits would leave the change",
             None => "deleted, and is restored",
         };
-        // `expected` may be an edit that no check has seen.
-        let old = installed.unwrap_or_else(|| expected.clone());
-        self.repair_to(&old, what).await
+        // The program may have read the change, or started without the file.
+        self.go_back(&installed).await?;
+        self.output.warn(&format!("{} was {what}", self.args.file.display()));
+        Ok(())
     }
 
     /// Whether the file and the program need no repair.
@@ -248,7 +236,6 @@ impl<'a> Installer<'a> {
     /// Why the file differs from the version, if the command leaves it so.
     pub(super) fn difference(&self) -> Option<&'static str> {
         match self.expected {
-            _ if self.is_written_back => Some(RELOAD_CHANGES),
             Expected::Change { reason, .. } => Some(reason),
             Expected::Unknown | Expected::Content(_) | Expected::Missing => None,
         }
@@ -257,16 +244,6 @@ impl<'a> Installer<'a> {
     /// Whether no reload has succeeded since the file was replaced or restored.
     pub(super) fn awaits_reload(&self) -> bool {
         self.file.awaits_reload()
-    }
-
-    /// False for content that the command has compared when it wrote or kept it.
-    fn needs_comparison(&mut self, found: Option<&Vec<u8>>, installed: &Vec<u8>) -> io::Result<bool> {
-        let Some(found) = found else { return Ok(true) };
-        Ok(match &self.expected {
-            Expected::Change { content, .. } if content == found => false,
-            _ if found == installed => true,
-            expected => expected.content() != Some(found) && self.file.edit()?.is_some(),
-        })
     }
 
     fn has_installed(&self, document: &[u8]) -> io::Result<bool> {
@@ -279,11 +256,7 @@ impl<'a> Installer<'a> {
 
     fn keep(&mut self, edit: Vec<u8>) -> io::Result<()> {
         let version = self.file.installed()?.map(|last| last.content).unwrap_or_default();
-        let expected = Expected::instead_of(&version, edit, KEEPS_EDIT);
-        if matches!(expected, Expected::Change { .. }) {
-            self.file.remember_change()?;
-        }
-        self.expected = expected;
+        self.expected = Expected::instead_of(&version, edit, KEEPS_EDIT);
         let name = self.args.file.display();
         self.output.warn(&format!("{name} was changed: it stays so until the next version"));
         Ok(())
@@ -301,13 +274,6 @@ impl<'a> Installer<'a> {
             self.expected = Expected::Content(old);
         }
         self.repair().await
-    }
-
-    async fn repair_to(&mut self, old: &[u8], what: &str) -> io::Result<()> {
-        // The program may have read the change, or started without the file.
-        self.go_back(old).await?;
-        self.output.warn(&format!("{} was {what}", self.args.file.display()));
-        Ok(())
     }
 
     async fn go_back(&mut self, old: &[u8]) -> io::Result<()> {
@@ -329,10 +295,19 @@ impl<'a> Installer<'a> {
     }
 
     /// Reloads a new file, and goes back if that fails. A first file stays, because the program may need it to start.
-    async fn try_file(&mut self, content: &[u8], old: Option<&[u8]>) -> io::Result<InstallOutcome> {
-        let Err(mut reason) = self.reload(content).await? else { return Ok(InstallOutcome::Applied) };
+    async fn install(
+        &mut self,
+        staged: TempPath,
+        old: Option<&[u8]>,
+        config: &Config,
+    ) -> io::Result<InstallOutcome> {
+        let replacement = self.file.replace(staged, old)?;
+        let Err(mut reason) = self.reload(&replacement.content).await? else {
+            self.file.record_installed(config, &replacement.content)?;
+            return Ok(InstallOutcome::Applied);
+        };
         let Some(old) = old else { return Ok(self.rejected_first(reason)) };
-        if let Err(error) = self.file.restore() {
+        if let Err(error) = self.file.restore(replacement) {
             reason += &format!("; the old file cannot be restored: {error}");
         } else if self.reload(old).await?.is_err() {
             return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
@@ -342,61 +317,27 @@ impl<'a> Installer<'a> {
 
     /// Has the program load the `content` that the file has just got. The inner error is the command's.
     ///
-    /// A reload during which the file is written says nothing about the content, so it is repeated. If two runs leave
-    /// the same, that is the work of the reload, such as a formatter's, and a repair would never end.
+    /// Other content stays, because restoring it would never end if the reload itself writes the file.
     async fn reload(&mut self, content: &[u8]) -> io::Result<Result<(), String>> {
-        let args = self.args;
+        let Follow { reload, reload_timeout, file, .. } = self.args;
         self.expected = Expected::Content(content.to_vec());
-        let mut undone = Vec::new();
-        loop {
-            let stamp = self.file.stamp();
-            let ran = hook::run("reload", args.reload.as_deref(), &self.file.path, args.reload_timeout).await;
-            let found = self.file.read()?;
-            let has_content = found.as_deref() == Some(content);
-            let was_written = !has_content || self.file.stamp() != stamp;
-            if was_written && !undone.contains(&found) && undone.len() < MAX_REPETITIONS {
-                self.file.write_again(content)?;
-                undone.push(found);
-                let name = args.file.display();
-                self.output.warn(&format!("{name} was written during the reload, which runs again"));
-                continue;
-            }
-            if !has_content {
-                self.leave_work_of_reload(content, found, &undone)?;
-            }
-            if ran.is_ok() {
-                self.file.reloaded()?;
-            }
-            return Ok(ran);
-        }
-    }
-
-    /// `undone` is what the runs before the last one have left.
-    fn leave_work_of_reload(
-        &mut self,
-        content: &[u8],
-        found: Option<Vec<u8>>,
-        undone: &[Option<Vec<u8>>],
-    ) -> io::Result<()> {
-        match &found {
-            Some(written) if undone.contains(&found) => {
-                if let Some(edit) = undone.iter().flatten().find(|other| *other != written) {
-                    self.file.save_as_edit(edit)?;
-                }
-                self.file.remember_work_of_reload(written)?;
-            }
-            Some(_) | None => self.file.remember_change()?,
-        }
+        let ran = hook::run("reload", reload.as_deref(), &self.file.path, *reload_timeout, self.output).await;
+        let found = self.file.read()?;
         self.expected =
             found.map_or(Expected::Missing, |found| Expected::instead_of(content, found, RELOAD_CHANGES));
-        let name = self.args.file.display();
-        self.output.warn(&format!(
-            "{name} stays changed until the next version, because the reload seems to write it"
-        ));
-        Ok(())
+        if ran.is_ok() {
+            self.file.reloaded()?;
+            if !matches!(self.expected, Expected::Content(_)) {
+                let name = file.display();
+                self.output.warn(&format!(
+                    "{name} was changed during the reload, and stays so until the next version"
+                ));
+            }
+        }
+        Ok(ran)
     }
 
     async fn check(&self, path: &Path) -> Result<(), String> {
-        hook::run("check", self.args.check.as_deref(), path, self.args.check_timeout).await
+        hook::run("check", self.args.check.as_deref(), path, self.args.check_timeout, self.output).await
     }
 }

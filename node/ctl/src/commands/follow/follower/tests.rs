@@ -25,33 +25,23 @@ const TIME_BETWEEN_LOOKS: Duration = Duration::from_secs(60);
 const CHECK: &str = r#"cd "$(dirname {})"; test -e in-check && mv in-check app
     ! grep -q bad-check {} && ! test -e checker-down"#;
 /// It fails while `down` exists, and once for `stumble`. While `hang` exists, the program loads the file, and the
-/// command does not end. While `formats` exists, the command adds the character in it to the file.
-/// While `saves` exists, the reload is a restart of a program that saves its settings when it ends, with that ending.
+/// command does not end. While `formats` exists, the command changes the spacing of the file.
 const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
-    test -e saves && sed "s/[\t+]*\$/$(cat saves)/" loaded > app
     test -e formats && sed -i "s/\$/$(cat formats)/" {}
-    test -e before-load && mv before-load app
-    test -e undone && cp app aside && mv undone app
-    ! rm stumble && ! grep -q bad {} && ! test -e down && cp {} loaded
+    ! rm stumble 2>/dev/null && ! grep -q bad {} && ! test -e down && cp {} loaded
     status=$?
-    test -e aside && mv aside app
-    test -e after-load && mv after-load app
-    test -e before-next-load && mv before-next-load before-load
     if test -e hang; then touch hung; sleep 600; fi; exit $status"#;
 /// After a JSON document, a tab changes only the spacing.
 const SPACING: char = '\t';
-const ADDITION: char = '+';
-const MOMENTS: [&str; 5] = ["in-check", "before-load", "undone", "after-load", "before-next-load"];
 /// While one of these directories exists, the host cannot check, reload or replace the file.
 const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "app.previous"];
-const COPIES: [&str; 2] = ["app.edited", "app.edited-during-reload"];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Edit,
     /// An operator reloads the program with an edit.
     LoadedEdit,
-    /// An operator puts the last version back after a look, perhaps with other spacing, and does not reload the program.
+    /// An operator puts the last version back after a look with a node, perhaps with other spacing, and does not reload the program.
     Undo,
     Delete,
     Publish,
@@ -62,18 +52,16 @@ enum Step {
     RestartWithoutNode,
     Hangup,
     Look,
-    /// A look at a new version or a deleted file, with an edit during a command.
+    /// A look at a new version, with an edit during its check.
     EditedLook,
     /// A look at the last loaded version or its edit, in which one reload fails.
     StumblingLook,
     KilledLook,
-    /// A look at a new version, while the program writes what it has loaded back to the file.
-    SavingLook,
     /// All faults end.
     Heal,
 }
 
-const CHOICES: [Step; 23] = [
+const CHOICES: [Step; 22] = [
     Step::Edit,
     Step::LoadedEdit,
     Step::LoadedEdit,
@@ -94,7 +82,6 @@ const CHOICES: [Step; 23] = [
     Step::EditedLook,
     Step::StumblingLook,
     Step::KilledLook,
-    Step::SavingLook,
     Step::Heal,
     Step::Heal,
 ];
@@ -165,11 +152,7 @@ impl<'a> Life<'a> {
 
     /// Without the work of a reload that formats the file.
     fn read(&self, name: &str) -> Option<String> {
-        fs::read_to_string(self.path(name)).ok().map(|content| content.replace([SPACING, ADDITION], ""))
-    }
-
-    fn has_addition(&self) -> bool {
-        fs::read_to_string(&self.args.file).is_ok_and(|content| content.contains(ADDITION))
+        fs::read_to_string(self.path(name)).ok().map(|content| content.replace(SPACING, ""))
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -210,9 +193,11 @@ impl<'a> Life<'a> {
                 self.write("loaded", &edit);
             }
             Step::Undo => {
+                self.process.has_node = true;
                 self.look().await;
                 let spacing = String::from_iter(random.bool().then_some(SPACING));
                 self.write("app", &self.installed.replace('\n', &(spacing + "\n")));
+                self.look().await;
             }
             Step::Delete => drop(fs::remove_file(&self.args.file)),
             Step::Publish => {
@@ -248,7 +233,6 @@ impl<'a> Life<'a> {
                 }
                 self.look_with("hang").await;
             }
-            Step::SavingLook => self.saving_look(random).await,
             Step::Heal => self.heal().await,
         }
     }
@@ -269,36 +253,12 @@ impl<'a> Life<'a> {
     }
 
     async fn edited_look(&mut self, random: &mut Rng) {
-        let cause = random.choice([Step::Publish, Step::Publish, Step::Delete]).unwrap();
-        Box::pin(self.take(cause, random)).await;
-        let moment = random.choice(MOMENTS).unwrap();
-        self.story += &format!(", {moment}");
-        let edit = Some(self.edit(moment, random));
-        self.pass().await;
-        let is_unused = MOMENTS.iter().any(|moment| fs::remove_file(self.path(moment)).is_ok());
-        let is_safe = self.read("app") == edit || COPIES.iter().any(|copy| self.read(copy) == edit);
-        assert!(is_safe || is_unused || moment == "undone", "an edit is lost: {}", self.story);
-    }
-
-    async fn saving_look(&mut self, random: &mut Rng) {
-        self.heal().await;
-        if self.read("loaded").as_ref() != Some(&self.installed) {
-            return;
-        }
         Box::pin(self.take(Step::Publish, random)).await;
-        let ending = random.choice([None, Some(SPACING), Some(ADDITION)]).unwrap();
-        self.write("saves", &String::from_iter(ending));
-        for _ in 0..random.u8(1..=3) {
-            self.process.pass(&self.served()).await.unwrap();
-            assert_eq!(self.process.counted(), None, "a false success: {}", self.story);
-            let event = random.choice([Step::Delete, Step::Publish, Step::Restart, Step::Hangup]).unwrap();
-            Box::pin(self.take(event, random)).await;
-        }
-        // The operator mends the reload, and has the command try again.
-        fs::remove_file(self.path("saves")).unwrap();
-        let cause = random.choice([Step::Hangup, Step::Restart]).unwrap();
-        Box::pin(self.take(cause, random)).await;
-        self.heal().await;
+        let edit = Some(self.edit("in-check", random));
+        self.pass().await;
+        let is_unused = fs::remove_file(self.path("in-check")).is_ok();
+        let is_safe = [self.read("app"), self.read("app.edited")].contains(&edit);
+        assert!(is_safe || is_unused, "an edit is lost: {}", self.story);
     }
 
     async fn heal(&mut self) {
@@ -327,7 +287,7 @@ impl<'a> Life<'a> {
         if let Some(version) = self.process.accepted() {
             self.installed = self.document(version).clone();
             assert!(self.has_version_or_kept_edit(), "a false success: {}", self.story);
-            let has_version = self.read("app").as_ref() == Some(&self.installed) && !self.has_addition();
+            let has_version = self.read("app").as_ref() == Some(&self.installed);
             assert_eq!(self.process.counted().is_some(), has_version, "a wrong count: {}", self.story);
         }
         if is_deleted && !self.process.has_node && loaded.is_some() {
@@ -350,9 +310,9 @@ impl<'a> Life<'a> {
         let Self { story, published, edits, process, .. } = self;
         let blames_good = process.blamed().is_some_and(|version| self.document(version).contains("good"));
         assert!(!blames_good, "a good version is blamed: {story}");
-        for saved in COPIES.iter().filter_map(|copy| fs::read_to_string(self.path(copy)).ok()) {
+        if let Ok(saved) = fs::read_to_string(self.path("app.edited")) {
             assert!(
-                edits.contains(&saved) || saved.contains([SPACING, ADDITION]),
+                edits.contains(&saved) || saved.contains(SPACING),
                 "a version is saved as an edit: {story}"
             );
         }
@@ -376,6 +336,7 @@ fn arguments(directory: &TempDir) -> Follow {
     Follow {
         environment: "shop/live".parse().unwrap(),
         file: directory.path().join("app"),
+        state_dir: None,
         check: Some(CHECK.to_owned()),
         reload: Some(RELOAD.to_owned()),
         check_timeout: Duration::from_secs(120),
@@ -403,13 +364,12 @@ async fn run_life(seed: u64) {
     let directory = TempDir::new().unwrap();
     let args = Follow { keep_edits: seed.is_multiple_of(2), ..arguments(&directory) };
     let mut life = Life::begin(&args, format!("seed {seed}, keep_edits {}", args.keep_edits));
-    let ending = if seed % 12 < 6 { SPACING } else { ADDITION };
     if seed.is_multiple_of(3) {
-        life.write("formats", &ending.to_string());
+        life.write("formats", &SPACING.to_string());
     }
     if seed.is_multiple_of(9) {
         // Release 0.4.0 leaves the formatted file, and no record.
-        life.write("app", &format!("\"good 0\"{ending}\n"));
+        life.write("app", &format!("\"good 0\"{SPACING}\n"));
     }
     life.look().await;
     let mut random = Rng::with_seed(seed);
@@ -431,14 +391,14 @@ async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
 }
 
 #[tokio::test]
-async fn follow_comes_to_rest_with_a_reload_that_writes_the_file() {
-    for (writer, runs, counts) in [
-        ("touch {}", 2, true),
-        ("echo >> {}", 2, true),
-        ("echo + >> {}", 2, false),
-        ("rm {}", 2, true),
-        ("cat offered >> {}", 3, true),
-        ("wc -l offered >> {}", 3, false),
+async fn follow_runs_a_reload_that_writes_the_file_once() {
+    for (writer, counts) in [
+        ("touch {}", true),
+        ("chmod 640 {}", true),
+        ("echo >> {}", true),
+        ("echo + >> {}", false),
+        ("rm {}", true),
+        ("wc -l offered >> {}", false),
     ] {
         let directory = TempDir::new().unwrap();
         let reload = format!(r#"cd "$(dirname {{}})"; echo >> offered; {writer}"#);
@@ -447,7 +407,7 @@ async fn follow_comes_to_rest_with_a_reload_that_writes_the_file() {
         for _ in 0..3 {
             life.process.pass(&life.served()).await.unwrap();
         }
-        assert_eq!(life.read("offered").unwrap().len(), runs, "{writer}");
+        assert_eq!(life.read("offered").unwrap().len(), 1, "{writer}");
         assert_eq!(life.process.accepted(), Some(1));
         assert_eq!(life.process.counted().is_some(), counts, "{writer}");
     }

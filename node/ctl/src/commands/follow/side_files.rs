@@ -1,0 +1,79 @@
+//! Where `follow` keeps its copies and records of a file: in a state directory, or else beside the file.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use super::file::{absent_as_none, digest_of};
+
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    /// The content that the last version has replaced.
+    Previous,
+    /// The last edit that a version has replaced.
+    Edited,
+    /// The last version that the program has loaded.
+    Record,
+    /// Exists from a replacement until a reload succeeds, and has the digest of the new content.
+    Marker,
+}
+
+impl Side {
+    /// What stands before the file's name, and after it behind a dot. The latter is also the name in a state directory.
+    fn affixes(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Previous => ("", "previous"),
+            Self::Edited => ("", "edited"),
+            Self::Record => (".", "version"),
+            Self::Marker => (".", "reload"),
+        }
+    }
+
+    pub(super) fn path(self, file: &Path, state: Option<&Path>) -> PathBuf {
+        let (prefix, name) = self.affixes();
+        state.map_or_else(|| beside(file, prefix, name), |directory| directory.join(name))
+    }
+}
+
+pub(super) fn beside(file: &Path, prefix: &str, suffix: &str) -> PathBuf {
+    let mut name = OsString::from(prefix);
+    name.push(file.file_name().unwrap_or_default());
+    name.push(format!(".{suffix}"));
+    file.with_file_name(name)
+}
+
+/// Makes the directory of one follower inside `state_dir`, and moves there what earlier runs have left beside the file.
+///
+/// `given` is the file as the operator named it, and `file` is where its links lead.
+pub(super) fn move_into(
+    state_dir: &Path,
+    environment: &str,
+    given: &Path,
+    file: &Path,
+) -> io::Result<PathBuf> {
+    let mut name = given.file_name().unwrap_or_default().to_owned();
+    let place = fs::canonicalize(given.parent().unwrap_or(given))?.join(&name);
+    let identity = digest_of(&[environment.as_bytes(), place.as_os_str().as_bytes()].concat());
+    name.push(format!("-{}", &identity[..12]));
+    let directory = state_dir.join(name);
+    fs::create_dir_all(state_dir)?;
+    // The file may owe its privacy to the permissions of its own directory.
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    tempfile::tempfile_in(&directory)?;
+
+    let current = [Side::Previous, Side::Edited, Side::Record, Side::Marker].map(Side::affixes);
+    let of_0_5_0 = [("", "found"), ("", "edited-during-reload"), (".", "changed")];
+    for (prefix, name) in current.into_iter().chain(of_0_5_0) {
+        let (old, new) = (beside(file, prefix, name), directory.join(name));
+        // A copy also works across file systems. After a crash, the next start makes it again.
+        if absent_as_none(fs::copy(&old, &new))?.is_some() {
+            File::open(&new)?.sync_all()?;
+            File::open(&directory)?.sync_all()?;
+            fs::remove_file(old)?;
+        }
+    }
+    Ok(directory)
+}

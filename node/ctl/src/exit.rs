@@ -27,7 +27,8 @@ pub const UNHEALTHY: u8 = 10;
 pub const NOT_IN_TIME: u8 = 11;
 /// A rate limit refused the call, which had no effect. Stderr has the retry-after.
 pub const BUSY: u8 = 12;
-/// The awaited rollout was reverted, aborted or superseded, or the awaited change was dropped from the queue.
+/// The awaited rollout was reverted, aborted or superseded, clients reject the awaited version, or the awaited change was
+/// dropped from the queue.
 pub const ROLLOUT_ENDED: u8 = 13;
 
 /// Builds the end of a command's help: its examples and the exit codes.
@@ -38,7 +39,7 @@ macro_rules! examples {
             $("  ", $line, "\n",)+
             "\nExit codes: 0 done, 1 refused or failed, 2 usage, 3 not found, 4 version conflict, \
              5 document refused, 6 not allowed, 7 no node answered, 8 outcome unknown, 9 not fresh enough, \
-             10 not healthy, 11 not in time, 12 busy, 13 rollout ended early"
+             10 not healthy, 11 not in time, 12 busy, 13 rollout ended early or version rejected"
         )
     };
 }

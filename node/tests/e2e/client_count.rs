@@ -14,6 +14,11 @@ fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
     cluster.meridian(&Vec::from_iter(line.split(' ')))
 }
 
+/// The missing clients in the last table of a wait.
+fn missing(waited: &CommandOutput) -> usize {
+    waited.stdout.rsplit("LAGGARD").next().unwrap().matches("is missing").count()
+}
+
 #[test]
 fn rejection_without_a_policy_holds_the_wait_and_shows_until_the_rollback() {
     let cluster = ManualCluster::seeded(1, ON);
@@ -49,7 +54,7 @@ fn rejection_without_a_policy_holds_the_wait_and_shows_until_the_rollback() {
     }
 
     run(&cluster, "rollback shop/live --wait clients:100%")
-        .says(&["1 of 1 clients (100.0 %) have version 3"]);
+        .says(&["1 of 1 connected clients (100.0 %) have version 3"]);
     until("the metric is back", || rejecting() == Some(0.0));
     assert!(!run(&cluster, "status").ok().contains("rejects"));
 }
@@ -95,7 +100,9 @@ fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
 
     agent.kill();
     agent.start_ready();
-    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+    until("the agent is back", || {
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+    });
     agent.kill();
     until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
 }
@@ -129,14 +136,15 @@ fn clients_of_edges_that_stop_are_missing_until_they_appear_elsewhere() {
     cluster.nodes[0].stop();
     cluster.nodes[0].start_ready();
     let late = stop_for_all(&cluster);
-    assert!(late.code == 11 && late.stderr.contains("0 of 2"), "{late:?}");
+    assert!(late.code == 11 && late.stderr.contains("0 of 0 connected"), "{late:?}");
+    assert_eq!(missing(&late), 2, "{late:?}");
     assert!(late.stdout.contains("it last polled") && !late.stdout.contains("edge "), "{late:?}");
 
     poll_twice(&cluster.nodes[0]);
     middle.start_ready();
     outer.start_ready();
     signal(follow.pid(), Signal::CONT);
-    run(&cluster, &format!("{STOP} --wait clients:100% --wait-for 50s")).says(&["2 of 2 clients"]);
+    run(&cluster, &format!("{STOP} --wait clients:100% --wait-for 50s")).says(&["2 of 2 connected clients"]);
 }
 
 #[test]
@@ -177,7 +185,9 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
     until("the status names it", is_named);
 
     std::fs::write(key_file.path(), new).unwrap();
-    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+    until("the agent is back", || {
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+    });
     assert!(!is_named());
 }
 
@@ -201,7 +211,9 @@ fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
     });
 
     std::fs::write(key_file.path(), new).unwrap();
-    until("the agent is back", || run(&cluster, STOP).ok().contains("1 of 1 clients have the stop"));
+    until("the agent is back", || {
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+    });
 }
 
 #[test]
@@ -223,7 +235,10 @@ fn rotate_key_of_follow(has_agent: bool, hangs_up: bool, end: &str) {
         cluster.publish(&ON.replace('8', bad_pool)).ok();
         until(&story, || run(&cluster, "rollout status shop/live").ok().contains("rejects it"));
         let waited = run(&cluster, "rollback shop/live --wait clients:100% --wait-for 2m");
-        assert!(waited.code == 0 && waited.stdout.contains("1 of 1 clients"), "{story}: {waited:?}");
+        assert!(
+            waited.code == 0 && waited.stdout.contains("1 of 1 connected clients"),
+            "{story}: {waited:?}"
+        );
     };
     let old = run(&cluster, "key create shop/live").ok();
     let key_file = file(&old);
@@ -331,7 +346,7 @@ fn client_that_asks_an_edge_with_an_expired_key_is_missing_until_the_revocation(
     }
     until("the three services hold the wait", || {
         let late = stop_for_all(&cluster);
-        late.code == 11 && late.stderr.contains("0 of 3") && late.stdout.contains("is missing: it was denied")
+        late.code == 11 && missing(&late) == 3 && late.stdout.contains("is missing: it was denied")
     });
     let status = run(&cluster, "status").ok();
     for revoke in keys.map(|key| format!("key revoke {}", id_of(&key))) {

@@ -59,7 +59,7 @@ fn wait_plans_directory_again_and_fails_with_its_rollout() {
         await_version(&at, 5);
         at.run("rollout abort ENV --reason wrong").ok();
     });
-    assert!(said.code == 13 && said.stderr.contains("version 5 was aborted: wrong"), "{said:#?}");
+    assert!(said.code == 13 && said.stderr.contains("version 5 was aborted in stage 1 of 2"), "{said:#?}");
 }
 
 #[test]

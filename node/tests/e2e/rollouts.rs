@@ -188,7 +188,7 @@ fn publish_without_policy_hints_on_stderr_only() {
     assert_eq!(published.ok().lines().count(), 1);
     let answer = case.publish(3, "--now --reason INC-1 --wait clients:100% --output json").json();
     assert_eq!((&answer["warnings"], &answer["wait"]["state"]), (&json!([]), &json!("done")));
-    assert_has(&case.run("rollout wait ENV").ok(), "no rollout");
+    assert_has(&case.run("rollout wait ENV").ok(), "live version 3");
     case.run("rollback ENV").ok();
     case.run("rollout wait ENV --version 3").fails(13, &["rollback to version 2"]);
 }

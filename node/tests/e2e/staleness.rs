@@ -21,7 +21,7 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
     until("node 3 is stale", is_stale);
 
     let stop = near.meridian(&words("flag stop shop/live checkout --now --reason INC-1"));
-    stop.says(&["counted clients have the stop; node 3 in r3 does not answer, so its clients may lack it"]);
+    stop.says(&["connected clients have the stop; node 3 in r3 does not answer, so its clients may lack it"]);
 
     let check = third.meridian(&words("status --check"));
     assert_eq!(check.code, 10);

@@ -17,7 +17,7 @@ use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap};
-use crate::names::{self, Name};
+use crate::names::{self, EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::table::Column;
 use crate::text::{age, clean, millis, now_ms, until};
@@ -181,6 +181,15 @@ fn note_inherited_expiry(validity: &Validity, expires_at_ms: Option<u64>, output
 pub(crate) async fn own(client: &Client) -> Result<DescribedOperator, Error> {
     let mut own = client.describe_operators(Some(Selection::Own(true))).await?;
     own.pop().ok_or(Error::Malformed { missing: "operator" })
+}
+
+/// Whether a token's role and scope allow writes to this environment.
+pub(crate) fn is_publisher_of(token: &DescribedOperator, at: &EnvironmentName) -> bool {
+    let is_in_scope = |scope: &String| scope == at.project.as_str() || *scope == at.to_string();
+    token.base.as_ref().is_some_and(|token| {
+        token.role() != admin::Role::Reader
+            && (token.projects.is_empty() || token.projects.iter().any(is_in_scope))
+    })
 }
 
 #[derive(Serialize)]

@@ -65,7 +65,7 @@ pub struct Publish {
     #[command(flatten)]
     pub wait: WaitArgs,
     /// Check only, and change nothing
-    #[arg(long, alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
+    #[arg(long, visible_alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
     pub validate_only: bool,
     /// The W3C trace context to join [default: a new trace]
     #[arg(long, env = "TRACEPARENT", value_name = "CONTEXT")]
@@ -83,7 +83,7 @@ pub struct Rollback {
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
     /// The version to restore [default: the newest that differs from the current document and was not rolled
-    /// back]
+    /// back. Stops stay in force, so a version that differs only by a stop is skipped]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
     /// Require this to be the newest version. Pins up to this version do not stop the rollback
@@ -98,6 +98,9 @@ pub struct Rollback {
     pub pins: PinArgs,
     #[command(flatten)]
     pub wait: WaitArgs,
+    /// Show what the rollback would change, and change nothing
+    #[arg(long, visible_alias = "validate-only", conflicts_with_all = ["wait", "wait_for"])]
+    pub dry_run: bool,
     #[command(flatten)]
     pub retry: Retry,
 }
@@ -193,11 +196,15 @@ pub(crate) async fn publish(
 }
 
 pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), Exit> {
-    let Rollback { environment, to, expect_version, message, overrides, pins, wait, retry } = rollback;
+    let Rollback { environment, to, expect_version, message, overrides, pins, wait, dry_run, retry } =
+        rollback;
     let mut target = admin_v2::Rollback::default();
     target.to_version = to.unwrap_or_default();
     let mut options = overrides.options(message);
     pins.add_to(&mut options, expect_version);
+    if dry_run {
+        options.set_mode(Mode::DryRun);
+    }
     let request = write::request(&environment, What::Rollback(target), options, &retry);
     let keeps = if to.is_some() {
         KEEPS
@@ -205,7 +212,8 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
         "leaves what is pinned as it is, and goes one release further back"
     };
     let response = write::send(client, request, keeps).await?;
-    let change = Change::written(ChangeKind::Rollback, &environment, response);
+    let kind = if dry_run { ChangeKind::RollbackDryRun } else { ChangeKind::Rollback };
+    let change = Change::written(kind, &environment, response);
     glance_at_queue(client, &environment, output).await;
     change.show_and_wait(client, &environment, wait, output).await
 }
@@ -233,7 +241,7 @@ pub(crate) struct Change {
     /// The document was served already, so the release is the existing one.
     unchanged: bool,
     warnings: Vec<FindingView>,
-    /// Of the changed objects, in a dry run.
+    /// Of the changed objects, in a dry run and for a rollback.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     descriptions: Vec<String>,
     /// The pins that the write meets.
@@ -251,6 +259,7 @@ pub(crate) enum ChangeKind {
     Publish,
     DryRun,
     Rollback,
+    RollbackDryRun,
 }
 
 impl Change {
@@ -268,6 +277,9 @@ impl Change {
             ChangeKind::Publish => format!("published {named} version {version}"),
             ChangeKind::DryRun => format!("valid: {named} would be at version {version}"),
             ChangeKind::Rollback => format!("rolled {named} back to {rollback_of}, as version {version}"),
+            ChangeKind::RollbackDryRun => {
+                format!("valid: {named} would be rolled back to {rollback_of}, as version {version}")
+            }
         };
         Self {
             headline,
@@ -277,7 +289,7 @@ impl Change {
             environment: named.environment.to_string(),
             release: release.into(),
             revision,
-            validate_only: kind == ChangeKind::DryRun,
+            validate_only: matches!(kind, ChangeKind::DryRun | ChangeKind::RollbackDryRun),
             unchanged,
             warnings: warnings.into_iter().map(FindingView::from).collect(),
             descriptions: response.descriptions,

@@ -2,7 +2,9 @@
 
 mod abort;
 mod check;
-mod goal;
+pub(crate) mod goal;
+pub(crate) mod judgement;
+pub(crate) mod laggard;
 pub(crate) mod policy;
 pub(crate) mod results;
 pub(crate) mod settings;
@@ -34,13 +36,14 @@ pub enum RolloutCommand {
     },
     /// Wait until the last rollout of an environment has ended
     ///
-    /// Exits with 13 if it was reverted, aborted or superseded.
+    /// Exits with 13 if it was reverted, aborted or superseded. If the environment has had no rollout, the command waits for
+    /// its newest version, as `publish --wait` does.
     #[command(after_help = examples!("meridian rollout wait shop/live --wait-for 1h"))]
     Wait {
         /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// Wait for this version [default: that of the last rollout]
+        /// Wait for this version [default: that of the last rollout, or the newest one with --until clients:N%]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         version: Option<u64>,
         /// What to wait for: stage, regions, clients:99% or done, as in `publish --wait`

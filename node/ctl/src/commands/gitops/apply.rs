@@ -11,7 +11,9 @@ use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::reason;
 use serde_json::json;
 
+use super::agreement::Subject;
 use super::cluster::ClusterState;
+use super::matched::Part;
 use super::overrides::Overrides;
 use super::plan::{ChangedQuota, Plan};
 use super::policies::ChangedPolicy;
@@ -19,12 +21,12 @@ use super::prune::{self, WithoutFile};
 use super::release::{PlannedAbort, PlannedRelease};
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
+use super::wait::Awaited;
 use super::work::{self, Work};
 use super::{bounds, check, matched, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
 use crate::commands::write;
 use crate::error::CommandError;
-use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::{View, line};
 
@@ -55,8 +57,8 @@ pub(super) struct Applier<'a> {
     pub(super) message: String,
     pub(super) overrides: Overrides,
     pub(super) ledger: Ledger,
-    /// The rollouts that have the documents of the files, each by its version.
-    pub(super) rollouts: Vec<(EnvironmentName, u64)>,
+    /// What `--wait` waits for.
+    pub(super) awaited: Vec<Awaited>,
     /// See [`Plan::reserved`].
     pub(super) reserved: BTreeMap<String, String>,
     /// Set if stdout failed. That does not stop the changes.
@@ -92,7 +94,7 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
         message: plan.message.clone(),
         overrides: mem::take(&mut plan.overrides),
         ledger: invalid,
-        rollouts: Vec::new(),
+        awaited: Vec::new(),
         reserved: BTreeMap::new(),
         unwritten: None,
     };
@@ -120,7 +122,7 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
         rest.list_in(&mut applier.ledger);
     } else if !applier.ledger.has_changed && applier.ledger.is_empty() {
         // A saved plan does not know of later stops.
-        let why = if !applier.run.is_saved && applier.rollouts.is_empty() && plan.kept_stops.is_empty() {
+        let why = if !applier.run.is_saved && applier.awaited.is_empty() && plan.kept_stops.is_empty() {
             ": the cluster is as it should be"
         } else {
             ""
@@ -210,6 +212,9 @@ impl Applier<'_> {
             return Ok(false);
         }
         change.expect_version = version;
+        if planned.suffices {
+            self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: false });
+        }
         Ok(planned.suffices)
     }
 
@@ -222,14 +227,24 @@ impl Applier<'_> {
         for release in &plan.on_its_way {
             let name = format!("{}/{}", release.project, release.environment);
             if let Some(version) = release.version.or_else(|| state.running_version(&name)) {
-                self.rollouts.push((work::parse(&name)?, version));
+                self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: false });
             }
         }
         for applied in plan.changes.extract_if(.., |change| is_applied(state, change)) {
             let name = applied.name();
-            if let Some(version) = state.rolling_out(&name, &applied.digest).and(state.running_version(&name))
+            let rolling_out = state.rolling_out(&name, &applied.digest).and(state.running_version(&name));
+            let version = rolling_out.unwrap_or(state.head(&name).version);
+            self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: rolling_out.is_none() });
+        }
+        // A job that runs again after a failed wait has nothing left to publish, and must not pass for that reason.
+        let waits = matches!(self.run.on_refusal, OnRefusal::Wait { .. });
+        if waits && plan.changes.is_empty() && self.awaited.is_empty() {
+            for file in
+                plan.matched.iter().filter(|it| matches!(it.part, Part::File(Subject::Document { .. })))
             {
-                self.rollouts.push((work::parse(&name)?, version));
+                let name = format!("{}/{}", file.project, file.environment);
+                let version = state.head(&name).version;
+                self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: true });
             }
         }
         plan.limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));

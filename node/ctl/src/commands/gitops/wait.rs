@@ -1,19 +1,20 @@
-//! `apply --wait`: applies each waiting environment once its rollout has ended, and awaits the rollouts of the files.
+//! `apply --wait`: applies each waiting environment once its rollout has ended, and awaits the versions of the files.
 //!
-//! One poll covers all running rollouts. It goes to any member, so the wait outlasts a change of leader.
+//! One poll covers all running rollouts, so that a long stage costs no call for each environment.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
+use futures::future::join_all;
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::Unconfirmed;
-use meridian_client::Error;
 use meridian_client::proto::admin::ListRolloutsRequest;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
 use meridian_client::proto::reason;
+use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -23,12 +24,25 @@ use super::policies::PolicyChanges;
 use super::undone::{Cause, Item, Problem};
 use super::work::Work;
 use super::{check, release};
+use crate::commands::rollout::goal;
+use crate::commands::rollout::judgement::{Judgement, Watch};
 use crate::commands::rollout::results::Results;
-use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL, wait_again};
+use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL};
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;
 use crate::view::View;
+
+/// A node takes a second to judge a version while another node does not answer.
+const CONCURRENT_LOOKS: usize = 8;
+
+/// A version that has the document of a file.
+pub(super) struct Awaited {
+    pub(super) at: EnvironmentName,
+    pub(super) version: u64,
+    /// An earlier run has published it, so only a failure is worth a line.
+    pub(super) is_quiet: bool,
+}
 
 /// One environment's wait.
 struct Waiter {
@@ -38,15 +52,19 @@ struct Waiter {
     /// The bake times of the first rollout that it has seen.
     bake: Option<Duration>,
     noted: Option<Step>,
-    /// For the error after a timeout.
-    last_seen: String,
+    /// The rollout that it waits for, for the error after a timeout.
+    last_seen: Option<String>,
+    /// Its time is over, so the next look is the last one.
+    is_late: bool,
 }
 
 enum Goal {
     /// No rollout runs, so that these changes can be made.
     Idle(Box<Work>),
-    /// The rollout of this version is done.
-    Done(u64),
+    Arrival {
+        watch: Watch,
+        is_quiet: bool,
+    },
 }
 
 /// The part of a rollout whose change is worth a line of progress.
@@ -69,16 +87,21 @@ pub(super) async fn run(
     );
     let mut result = Ok(());
     while result.is_ok() {
-        waiters.extend(applier.rollouts.drain(..).map(|(at, version)| Waiter::new(at, Goal::Done(version))));
+        waiters.extend(applier.awaited.drain(..).map(|Awaited { at, version, is_quiet }| {
+            let watch = Watch::new(&at, version, goal::Goal::Done);
+            Waiter::new(at, Goal::Arrival { watch, is_quiet })
+        }));
         if waiters.is_empty() {
             break;
         }
+        for waiter in &mut waiters {
+            waiter.is_late = match limit {
+                Some(limit) => began.elapsed() >= limit,
+                None => waiter.began.elapsed() >= waiter.patience(),
+            };
+        }
         result = poll(applier, &mut waiters).await;
-        let is_late = |waiter: &mut Waiter| match limit {
-            Some(limit) => began.elapsed() >= limit,
-            None => waiter.began.elapsed() >= waiter.patience(),
-        };
-        for late in waiters.extract_if(.., is_late) {
+        for late in waiters.extract_if(.., |waiter| waiter.is_late) {
             applier.ledger.add(late.item(), vec![late.not_in_time()]);
         }
         if !waiters.is_empty() {
@@ -113,23 +136,24 @@ async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<()
         }
         Err(error) => return applier.failed(Item::default(), error.into()).and(Err(Stopped)),
     };
-    let running: BTreeMap<_, _> =
-        DescribedRollout::all(&described).map(|it| (it.environment_name(), it)).collect();
+    let running: Running = DescribedRollout::all(&described).map(|it| (it.environment_name(), it)).collect();
+    let mut looks = Vec::new();
+    for chunk in waiters.chunks_mut(CONCURRENT_LOOKS) {
+        looks.extend(join_all(chunk.iter_mut().map(|it| it.look(applier.run.client, &running))).await);
+    }
     let mut result = Ok(());
     let mut is_state_fresh = false;
-    for mut waiter in mem::take(waiters) {
-        let rollout = running.get(&waiter.at.to_string()).filter(|rollout| match waiter.goal {
-            Goal::Idle(_) => true,
-            Goal::Done(version) => rollout.has_version(version),
-        });
-        let outcome = match (rollout, &mut waiter.goal) {
+    for (mut waiter, look) in mem::take(waiters).into_iter().zip(looks) {
+        let outcome = match (look, waiter.rollout(&running), &mut waiter.goal) {
             _ if result.is_err() => Ok(Outcome::Waits),
-            (Some(rollout), _) => {
+            (Some(Ok(judged)), ..) => Ok(waiter.conclude(judged, applier)),
+            (Some(Err(error)), ..) => Err(error.into()),
+            (None, Some(rollout), _) => {
                 waiter.see(rollout, applier);
                 Ok(Outcome::Waits)
             }
-            (None, Goal::Idle(work)) => resume(applier, work, &mut is_state_fresh).await,
-            (None, Goal::Done(version)) => ending(applier, &waiter.at, *version, &mut waiter.last_seen).await,
+            (None, None, Goal::Idle(work)) => resume(applier, work, &mut is_state_fresh).await,
+            (None, None, Goal::Arrival { .. }) => Ok(Outcome::Waits),
         };
         match outcome {
             Ok(Outcome::Reached) => {}
@@ -144,6 +168,9 @@ async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<()
     }
     result
 }
+
+/// The running rollouts, by `project/environment`.
+type Running = BTreeMap<String, DescribedRollout>;
 
 enum Outcome {
     Reached,
@@ -236,60 +263,10 @@ async fn later_apply(
     Ok(None)
 }
 
-/// Asks how a rollout of the files has ended.
-async fn ending(
-    applier: &mut Applier<'_>,
-    at: &EnvironmentName,
-    version: u64,
-    last_seen: &mut String,
-) -> Result<Outcome, CommandError> {
-    let (project, environment) = at.parts();
-    let asked = ListRolloutsRequest { project, environment, running: false, version };
-    let described = applier.run.client.describe_rollouts(asked.clone()).await?;
-    let results = Results::of(&described, version);
-    let listed = described.base.unwrap_or_default();
-    let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
-    let unconfirmed = Unconfirmed::from(&progress);
-    let ended = match progress.state() {
-        State::Done if progress.in_all_regions => {
-            let ListRolloutsRequest { project, environment, .. } = asked;
-            let doubts = described.progress.map(|it| it.doubts).unwrap_or_default();
-            applier.show(&Done {
-                project,
-                environment,
-                version,
-                state: "done",
-                unconfirmed,
-                doubts,
-                results,
-            });
-            return Ok(Outcome::Reached);
-        }
-        State::Done | State::Baking | State::Paused => {
-            let gap = unconfirmed.sentence("it").map(|gap| format!(": {gap}")).unwrap_or_default();
-            *last_seen = format!("not all regions are known to serve version {version}{}", clean(&gap));
-            return Ok(Outcome::Waits);
-        }
-        State::Unspecified => {
-            let message =
-                format!("it has had two rollouts since version {version}, so its end is no longer kept");
-            return Err(CommandError::local(message).hint("`meridian audit tail` shows it"));
-        }
-        State::Reverted => "reverted",
-        State::Aborted => "aborted",
-        State::Superseded => "superseded",
-    };
-    let error = CommandError::new(
-        Kind::RolloutEnded,
-        format!("{at} version {version} was {ended}: {}", progress.reason),
-    )
-    .reason(ended)
-    .hint(format!("`meridian history {at}` shows what is served now"));
-    Ok(Outcome::Refused(vec![Problem { cause: Cause::RolloutEnded, error }]))
-}
-
 #[derive(Serialize)]
 struct Done {
+    #[serde(skip)]
+    text: String,
     project: String,
     environment: String,
     version: u64,
@@ -304,28 +281,73 @@ struct Done {
 
 impl View for Done {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Self { project, environment, version, unconfirmed, results, .. } = self;
-        let line = match unconfirmed.sentence("it") {
-            Some(gap) => {
-                format!("done: {project}/{environment} version {version} is served; {}", clean(&gap))
-            }
-            None => format!("done: all regions serve {project}/{environment} version {version}"),
-        };
-        let line = self.doubts.iter().fold(line, |line, doubt| format!("{line}; {}", clean(doubt)));
-        writeln!(to, "{}", results.after(line))
+        writeln!(to, "{}", self.text)
     }
 }
 
 impl Waiter {
     fn new(at: EnvironmentName, goal: Goal) -> Self {
-        let last_seen = "its progress is unknown".to_owned();
-        Self { at, goal, began: Instant::now(), bake: None, noted: None, last_seen }
+        Self { at, goal, began: Instant::now(), bake: None, noted: None, last_seen: None, is_late: false }
+    }
+
+    /// The running rollout that it waits for.
+    fn rollout<'a>(&self, running: &'a Running) -> Option<&'a DescribedRollout> {
+        running.get(&self.at.to_string()).filter(|rollout| match &self.goal {
+            Goal::Idle(_) => true,
+            Goal::Arrival { watch, .. } => rollout.has_version(watch.version),
+        })
+    }
+
+    /// Judges its version, unless that is still rolling out and has time left.
+    async fn look(&mut self, client: &Client, running: &Running) -> Option<Result<Judgement, Error>> {
+        let is_due = self.is_late || self.rollout(running).is_none();
+        match &mut self.goal {
+            Goal::Arrival { watch, .. } if is_due => Some(watch.look(client).await),
+            _ => None,
+        }
+    }
+
+    fn conclude(&mut self, judged: Judgement, applier: &mut Applier<'_>) -> Outcome {
+        let Goal::Arrival { watch, is_quiet } = &self.goal else { return Outcome::Waits };
+        if !judged.is_final && !self.is_late {
+            if judged.obstacle.is_some() && judged.obstacle != self.last_seen {
+                self.last_seen = judged.obstacle;
+                self.last_seen
+                    .iter()
+                    .for_each(|it| applier.run.output.note(&format!("{} waits: {it}", self.at)));
+            }
+            return Outcome::Waits;
+        }
+        match judged.result {
+            Ok(_) if *is_quiet => Outcome::Reached,
+            Ok(text) => {
+                let (project, environment) = self.at.parts();
+                applier.show(&Done {
+                    text,
+                    project,
+                    environment,
+                    version: watch.version,
+                    state: "done",
+                    unconfirmed: judged.count.unconfirmed,
+                    doubts: judged.count.doubts,
+                    results: judged.results,
+                });
+                Outcome::Reached
+            }
+            Err(error) => Outcome::Refused(vec![match error.code {
+                Kind::NotInTime => {
+                    Problem { cause: Cause::NotInTime, error: error.about(&self.at.to_string()) }
+                }
+                Kind::RolloutEnded => Problem { cause: Cause::RolloutEnded, error },
+                _ => Problem { cause: Cause::Failed, error },
+            }]),
+        }
     }
 
     fn see(&mut self, described: &DescribedRollout, applier: &Applier<'_>) {
         self.bake.get_or_insert(described.total_bake_time());
         let verb = if matches!(self.goal, Goal::Idle(_)) { "waits for" } else { "rolls out" };
-        self.last_seen = format!("it {verb} {}", position(described));
+        self.last_seen = Some(format!("it {verb} {}", position(described)));
         let rollout = &described.base;
         let is_held = !rollout.hold.is_empty();
         let step =
@@ -345,20 +367,24 @@ impl Waiter {
     fn item(&self) -> Item {
         match &self.goal {
             Goal::Idle(work) => work.item(),
-            Goal::Done(version) => {
-                Item::of(self.at.project.as_str(), self.at.environment.as_str(), format!("rollout/{version}"))
+            Goal::Arrival { watch, .. } => {
+                let change = format!("rollout/{}", watch.version);
+                Item::of(self.at.project.as_str(), self.at.environment.as_str(), change)
             }
         }
     }
 
+    /// For a wait that has ended without a judgement.
     fn not_in_time(&self) -> Problem {
-        let Self { at, last_seen, .. } = self;
-        let hint = match self.goal {
-            Goal::Idle(_) => "its files are not applied; repeat the command".to_owned(),
-            Goal::Done(version) => wait_again(at, version, self.noted.as_ref().map(|step| step.state)),
+        let at = &self.at;
+        let error = match &self.goal {
+            Goal::Idle(_) => {
+                let why = self.last_seen.as_deref().unwrap_or("its progress is unknown");
+                CommandError::new(Kind::NotInTime, format!("{at} is not in time: {why}"))
+                    .hint("its files are not applied; repeat the command")
+            }
+            Goal::Arrival { watch, .. } => watch.unknown("no node can tell it").about(&at.to_string()),
         };
-        let error =
-            CommandError::new(Kind::NotInTime, format!("{at} is not in time: {last_seen}")).hint(hint);
         Problem { cause: Cause::NotInTime, error }
     }
 }

@@ -17,6 +17,7 @@ use super::policies::ChangedChoice;
 use super::release::PlannedRelease;
 use super::token::Right;
 use super::undone::Item;
+use super::wait::Awaited;
 use super::writes;
 use crate::commands::id_lists::Changed;
 use crate::commands::publish::{Change, ChangeKind};
@@ -98,8 +99,8 @@ impl Work {
         }
         if let Some(release) = &self.release {
             let response = publish(applier, release).await?;
-            let rollout = response.schedule.as_ref().map(|schedule| schedule.version);
-            applier.rollouts.extend(rollout.map(|version| (self.at.clone(), version)));
+            let version = response.schedule.as_ref().map_or(response.newest_version, |it| it.version);
+            applier.awaited.push(Awaited { at: self.at.clone(), version, is_quiet: false });
             applier.made(&Change::written(ChangeKind::Publish, &self.at, response));
             self.release = None;
         }

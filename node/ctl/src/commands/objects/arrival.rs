@@ -8,7 +8,8 @@ use meridian_client::Client;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::commands::rollout::wait::{self, Laggard};
+use crate::commands::rollout::judgement::poll;
+use crate::commands::rollout::laggard::Laggard;
 use crate::names::EnvironmentName;
 use crate::text::clean;
 use crate::view::View;
@@ -50,7 +51,7 @@ impl Arrival {
         // The stop is made, so its answer must not wait long for a count.
         let deadline = began + 2 * client.attempt_timeout();
         let mut count = None;
-        while let Ok(Ok(seen)) = timeout_at(deadline, wait::poll(client, at, version)).await {
+        while let Ok(Ok(seen)) = timeout_at(deadline, poll(client, at, version)).await {
             let is_complete =
                 seen.progress.laggards.is_empty() && seen.progress.updated_clients >= seen.progress.clients;
             count = Some(Count {

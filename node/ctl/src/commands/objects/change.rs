@@ -8,7 +8,7 @@ use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, Options, Remedy, WhenBusy};
+use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Remedy, WhenBusy};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -47,7 +47,7 @@ pub struct Terms {
     #[command(flatten)]
     pub(super) wait: WaitArgs,
     /// Check and show the difference, and change nothing
-    #[arg(long, alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
+    #[arg(long, visible_alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
     pub(super) validate_only: bool,
     #[command(flatten)]
     retry: Retry,
@@ -95,7 +95,14 @@ pub(super) async fn send(
         (None, 0) => response.newest_version,
         (None, settled) => settled,
     };
+    let is_owned_by_git = response.source() == Origin::Apply;
     let change = ChangedObjects::new(&request, response);
+    // Stops and resumes are meant to happen beside git.
+    if is_owned_by_git && !change.is_stop && !is_resume && !change.changed.is_empty() {
+        output.warn(&format!(
+            "git owns {at}, so make the same change in its file, or else the next `meridian apply` is refused"
+        ));
+    }
     if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {
         output.warn(&freshness.text);
     }
@@ -221,7 +228,7 @@ fn words(changed: &Changed) -> Vec<String> {
         Vec::from_iter(sides.map(|(side, words)| format!("  {id} {side} {words}")))
     };
     let is_described =
-        changed.description.trim_end_matches(" (on)").ends_with(&format!(": {before} → {after}"))
+        changed.description.trim_end_matches(" (on)").ends_with(&format!(" {before} → {after}"))
             || changed.description.ends_with(&format!(": added for {after}"));
     let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
     if let Some(elsewhere) = elsewhere {

@@ -18,7 +18,9 @@ use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
 use super::goal::Goal;
+use super::judgement::poll;
 use super::wait::{self, POLL_INTERVAL, Wait};
+use crate::commands::operators;
 use crate::error::{CommandError, Kind};
 use crate::findings;
 use crate::flags;
@@ -64,6 +66,7 @@ pub struct CheckArgs {
 
 pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Result<(), Exit> {
     let checks = async {
+        must_be_able_to_report(client, &args.environment).await?;
         if args.follow {
             check_each(client, &args, output).await
         } else {
@@ -74,6 +77,19 @@ pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Res
     tokio::select! {
         ended = checks => ended,
         code = shell::interrupted() => Err(Exit::Code(code)),
+    }
+}
+
+/// A reader can watch a rollout, so its check would seem to work until the first report.
+async fn must_be_able_to_report(client: &Client, at: &EnvironmentName) -> Result<(), CommandError> {
+    match operators::own(client).await {
+        Ok(token) if !operators::is_publisher_of(&token, at) => {
+            let message = format!("this token can neither pass nor abort a rollout of {at}");
+            Err(CommandError::new(Kind::NotAllowed, message)
+                .hint(format!("use the token of a publisher of {at}")))
+        }
+        // The check's own calls report other failures, and outlast those that pass.
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -108,8 +124,12 @@ async fn check_each(client: &Client, args: &CheckArgs, output: Output) -> Result
 async fn check_one(client: &Client, args: &CheckArgs, output: Output) -> Result<(), Exit> {
     let at = &args.environment;
     let mut wait = Wait { goal: Goal::Done, limit: args.wait_for };
-    let Some(version) = wait.find_version(client, at, args.version, output).await? else {
-        return wait::show_no_rollout(at, output);
+    let version = match args.version {
+        Some(named) => named,
+        None => match wait.read_environment(client, at, output).await?.rollout {
+            Some(last) => last.version,
+            None => return wait::show_no_rollout(at, output),
+        },
     };
     let checker = Checker { client, args, version, output };
     let waited = tokio::select! {
@@ -118,7 +138,7 @@ async fn check_one(client: &Client, args: &CheckArgs, output: Output) -> Result<
     };
     // The checker has seen nothing if the rollout was done before it began.
     if waited.reached {
-        let seen = wait::poll(client, at, version).await?;
+        let seen = poll(client, at, version).await?;
         seen.rollout.map(|rollout| checker.must_be_required(&rollout)).transpose()?;
     }
     waited.show_as(&waited, output)
@@ -145,7 +165,7 @@ impl Checker<'_> {
         let at = &self.args.environment;
         let ended = async {
             loop {
-                match wait::poll(self.client, at, self.version).await {
+                match poll(self.client, at, self.version).await {
                     Ok(seen) if !is_running(seen.progress.state()) => return Ok(seen.progress.state()),
                     Err(error) if !error.is_retryable() => return Err(error),
                     Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
@@ -165,8 +185,7 @@ impl Checker<'_> {
         let mut last: Option<Run> = None;
         loop {
             // The wait reports what keeps a poll from its answer.
-            let seen =
-                wait::poll(self.client, &self.args.environment, self.version).await.unwrap_or_default();
+            let seen = poll(self.client, &self.args.environment, self.version).await.unwrap_or_default();
             if let Some(rollout) = seen.rollout.filter(|rollout| is_running(rollout.base.state())) {
                 self.must_be_required(&rollout)?;
                 let stage = rollout.base.stage;

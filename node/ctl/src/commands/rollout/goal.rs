@@ -1,5 +1,6 @@
 //! What a wait is for.
 
+use std::fmt;
 use std::str::FromStr;
 
 use meridian_api::views::is_running;
@@ -34,6 +35,18 @@ impl FromStr for Goal {
     }
 }
 
+/// As `--until` takes it.
+impl fmt::Display for Goal {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Stage => to.write_str("stage"),
+            Self::Regions => to.write_str("regions"),
+            Self::Clients { per_million } => write!(to, "clients:{}%", per_million as f64 / 1e4),
+            Self::Done => to.write_str("done"),
+        }
+    }
+}
+
 impl Goal {
     pub(super) fn is_for_all_clients(self) -> bool {
         self == Self::Clients { per_million: MILLION }
@@ -62,6 +75,13 @@ pub(super) fn is_lost(state: State) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn goal_is_shown_as_it_is_typed() {
+        for goal in ["stage", "regions", "done", "clients:100%", "clients:99.9%", "clients:0.0001%"] {
+            assert_eq!(goal.parse::<Goal>().map(|goal| goal.to_string()).as_deref(), Ok(goal));
+        }
+    }
 
     #[test]
     fn malformed_goal_is_refused() {

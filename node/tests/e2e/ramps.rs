@@ -109,7 +109,10 @@ fn failed_check_stops_the_flag_and_a_corrected_one_is_launched() {
     let at = with_flag("ramp-stops", "flagd");
     let failed = ramp(&at, "1,10,50", "echo {flag} is slow; test {share} -lt 10")
         .fails(13, &["flag/cart is stopped, because at 10 % its check failed: cart is slow"]);
-    assert_eq!(history(&at)[..3], ["cart: 10 % → nobody (off)", "cart: 1 % → 10 %", "cart: nobody → 1 %"]);
+    assert_eq!(
+        history(&at)[..3],
+        ["cart: stopped, 10 % → nobody (off)", "cart: 1 % → 10 %", "cart: nobody → 1 %"]
+    );
     ramp(&at, "100", "true").fails(1, &["flag/cart is stopped"]);
     assert!(
         at.run(advised(&failed, "flag ramp")).stderr.contains("applies only after `meridian flag resume")
@@ -117,7 +120,7 @@ fn failed_check_stops_the_flag_and_a_corrected_one_is_launched() {
     at.run(advised(&failed, "flag resume")).ok();
     assert_eq!(
         history(&at)[..2],
-        ["cart: nobody (off) → nobody (on)", "cart: 10 % → nobody (once its rules apply)"]
+        ["cart: resumed, nobody (off) → nobody", "cart: 10 % → nobody (once its rules apply)"]
     );
     ramp(&at, "100", "true").says(&["is at 100 %"]);
     assert_eq!(history(&at)[0], "cart: nobody → everybody");
@@ -141,10 +144,11 @@ fn resume_does_not_overtake_a_queued_correction() {
 fn change_of_a_colleague_during_a_check_ends_the_ramp() {
     let changed = "another write has changed feature/cart";
     let off = "cart: nobody → nobody (off)";
+    let stopped = "cart: stopped, nobody → nobody (off)";
     for (project, change, why, description) in [
         ("ramp-edited", "ramp ENV cart 3", changed, "cart: nobody → 3 %"),
         ("ramp-disabled", "disable ENV cart", changed, off),
-        ("ramp-overtaken", "stop ENV cart -m INC-7", "stopped feature/cart in version 2: INC-7", off),
+        ("ramp-overtaken", "stop ENV cart -m INC-7", "stopped feature/cart in version 2: INC-7", stopped),
     ] {
         let at = with_flag(project, "unleash");
         let command =
@@ -172,7 +176,7 @@ fn ramp_refuses_what_it_could_not_finish_or_stop() {
         ("cart 10 --run false", 1, "its check failed"),
         ("cart 10 --run DIR/missing", 1, "127"),
         ("inverse 10 --run true", 1, "the value that the ramp launches"),
-        ("theme 10 --run true", 1, "guessed the safe value"),
+        ("theme 10 --run true", 1, "has no safe value"),
         ("several 10 --run true", 1, "several rules"),
         ("launched 10 --run true", 1, "above the last step"),
     ] {
@@ -209,7 +213,7 @@ fn alert_stops_a_flag_and_neither_resumes_it_nor_undoes_a_resume() {
     assert_eq!((&stopped["stops"][0]["gives"], &stopped["blocks_for_ms"]), (&json!("false"), &json!(0)));
     assert_eq!(alert("firing", 2020)["unchanged"], true);
     assert_eq!(alert("resolved", 2020)["ignored"], "the alert is resolved");
-    assert_eq!(history(&at)[0], "cart: everybody → nobody (off)");
+    assert_eq!(history(&at)[0], "cart: stopped, everybody → nobody (off)");
     at.run("flag resume ENV cart --now --reason mended").ok();
     assert_eq!(alert("firing", 2020)["ignored"], "the alert began before the flag was resumed");
     assert_eq!(alert("firing", 2999)["unchanged"], false);

@@ -24,6 +24,7 @@ from testbed import Matrix, demo_node
 CHECKS = [
     "agreement",
     "stops",
+    "launch",
     "words",
     "equivalence",
     "targets",

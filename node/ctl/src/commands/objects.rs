@@ -61,13 +61,14 @@ pub enum ObjectCommand {
     /// much longer than its bake time a step may take, and has no default. After an interruption, the same command goes on.
     #[command(after_help = examples!(
         "meridian flag ramp shop/live checkout 10",
+        "meridian flag ramp shop/live checkout 10 --everyone-else",
         "meridian flag ramp shop/live checkout 1,10,50,100 --bake 30m --run './errors.sh {share}'"
     ))]
     Ramp(ramp::Ramp),
     /// Compare two environments, or copy objects from one to the other
     ///
-    /// A copy keeps the switch and the salts of the destination, and brings missing segments along. A new flag arrives
-    /// off.
+    /// A copy includes the rules of a flag with their percentages, and brings missing segments along. It keeps the switch and
+    /// the salts of the destination. A new flag arrives off.
     #[command(after_help = examples!("meridian flag copy shop/staging shop/live", "meridian flag copy shop/staging shop/live checkout"))]
     Copy(copy::Copy),
     /// Add, replace or delete the objects in a file, in one release
@@ -218,7 +219,9 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ids.iter().map(|id| ObjectChange { id: id.clone(), change: Some(change.clone()) }).collect();
     change::send(client, &environment, objects, 0, terms, output).await?;
     if let ([id], Change::Enabled(true), true) = (&ids[..], change, output.is_text())
-        && ramp::Flag::read_newest(client, &environment, id).await.is_ok_and(|flag| flag.awaits_share())
+        && ramp::Flag::read_newest(client, &environment, id, ramp::Users::OfRule)
+            .await
+            .is_ok_and(|flag| flag.awaits_share())
     {
         note_ramp(&environment, id, output);
     }

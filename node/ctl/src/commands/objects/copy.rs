@@ -8,11 +8,16 @@ use meridian_client::Client;
 use meridian_client::proto::admin_v2::{CompareObjectsRequest, Objects};
 
 use super::change::{self, Terms};
+use super::ramp::{Flag, Users};
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Table;
+use crate::text::clean;
 use crate::view::View;
+
+/// Each flag takes its own calls, and more notes would bury the answer.
+const MAX_EXPLAINED: usize = 5;
 
 #[derive(Clone, Debug, Args)]
 pub struct Copy {
@@ -36,7 +41,7 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     let mut request = CompareObjectsRequest::default();
     (request.project, request.environment) = copy.from.parts();
     (request.to_project, request.to_environment) = copy.to.parts();
-    request.ids = copy.ids;
+    request.ids.clone_from(&copy.ids);
     request.active = copy.on;
     let mut compared = client.compare_objects(request).await?;
     let mut objects = Objects::default();
@@ -52,7 +57,25 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
         output.note(&format!("each true and false stays as {} has it: --on copies those too", copy.to));
     }
     objects.format = comparison.format;
-    change::send(client, &copy.to, objects, comparison.destination_version, copy.terms, output).await
+    let explained = if output.is_text() { &copy.ids[..copy.ids.len().min(MAX_EXPLAINED)] } else { &[] };
+    for id in explained {
+        if let Ok(source) = Flag::read_newest(client, &copy.from, id, Users::OfRule).await
+            && let Some(percentage) = source.percentage()
+        {
+            output.note(&clean(&format!(
+                "note: the copy of {} includes its percentage: {percentage}",
+                source.name
+            )));
+        }
+    }
+    change::send(client, &copy.to, objects, comparison.destination_version, copy.terms, output).await?;
+    for id in explained {
+        let flag = Flag::read_newest(client, &copy.to, id, Users::OfRule).await;
+        if let Some(hint) = flag.ok().and_then(|flag| flag.gradual_release(&copy.to)) {
+            output.note(&clean(&format!("hint: {hint}")));
+        }
+    }
+    Ok(())
 }
 
 impl View for Comparison {

@@ -33,7 +33,7 @@ pub struct Create {
     /// version_same_minor, before, after, is_true, is_false, is_set, is_not_set, in_id_list, not_in_id_list.
     #[arg(long, value_name = "CONDITION", value_parser = condition)]
     when: Vec<Value>,
-    /// Only users in this segment, by its id in `flag list`. May be repeated
+    /// Only users in this segment, by its name or its id in `flag list`. May be repeated
     #[arg(long, value_name = "ID")]
     segment: Vec<String>,
     /// The percentage of those users that gets the flag [default: 100 with --when or --segment, or else 0]

@@ -17,12 +17,13 @@ use serde_json::json;
 use self::climb::{End, Plan};
 pub(super) use self::flag::Flag;
 use self::launch::OnCluster;
+pub(super) use self::share::Users;
 use super::change::{self, Terms};
 use super::create::percent;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::shell_word;
+use crate::text::{clean, shell_word};
 use crate::view::line;
 use crate::{flags, script, shell};
 
@@ -37,6 +38,10 @@ pub struct Ramp {
     /// One percentage, or rising ones joined by commas
     #[arg(value_name = "PERCENT", required = true, value_delimiter = ',', value_parser = percent)]
     steps: Vec<f64>,
+    /// Keep the flag's rules, such as one for the staff, and ramp the users that they do not cover. Without it, the percentage
+    /// applies inside the flag's rule
+    #[arg(long)]
+    everyone_else: bool,
     /// How long all regions serve a step before the check can pass it
     #[arg(long, value_name = "TIME", requires = "run", value_parser = flags::bake_time)]
     bake: Option<Duration>,
@@ -78,15 +83,47 @@ pub(super) async fn run(client: &Client, ramp: Ramp, output: Output) -> Result<(
     }
 }
 
+/// Reads the flag, and says what the ramp takes it to mean before anything changes.
+async fn read_flag(client: &Client, ramp: &Ramp, output: Output) -> Result<Flag, CommandError> {
+    let at = &ramp.environment;
+    let users = if ramp.everyone_else { Users::EveryoneElse } else { Users::OfRule };
+    let flag = Flag::read_newest(client, at, &ramp.id, users).await?;
+    let share = flag.share(at)?;
+    flag.must_have_room(client, at, ramp.steps.last().copied().unwrap_or_default()).await?;
+    if let Some(condition) = share.condition() {
+        output.note(&clean(&format!(
+            "note: the percentage applies only if {condition}; --everyone-else keeps that rule, and ramps all other users"
+        )));
+    }
+    if share.is_guess {
+        output.note(&clean(&format!(
+            "note: the ramp launches the value {}; set the flag's meridianSafeValue to the old value to choose the direction",
+            share.launched
+        )));
+    }
+    Ok(flag)
+}
+
 async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<(), Exit> {
     let at = &ramp.environment;
-    let flag = Flag::read_newest(client, at, &ramp.id).await?;
-    let objects = flag.with_share(at, share)?;
-    change::send(client, at, objects, flag.version, ramp.terms, output).await?;
-    if let Some(why) = flag.why_inactive(at) {
+    let before = read_flag(client, &ramp, output).await?;
+    change::send(client, at, before.with_share(at, share)?, before.version, ramp.terms, output).await?;
+    // The change is made, so a failed look-up only shortens the answer.
+    let Ok(flag) = before.newest(client, at).await else { return Ok(()) };
+    if let Some(why) = flag.why_inactive(at, share) {
         output.warn(&why);
     }
+    // A dry run or a queued change has left the flag as it was, and has described what it would do.
+    if output.is_text() && flag.share(at).is_ok_and(|now| now.percent() == share) {
+        output.show(&line((), |_, _| who_has(&flag)))?;
+    }
     Ok(())
+}
+
+/// The last line of a ramp.
+fn who_has(flag: &Flag) -> String {
+    let when = if flag.is_staged { "once its rollout is done" } else { "now" };
+    format!("who gets {} {when}: {}", flag.name, flag.summary())
 }
 
 async fn guard(
@@ -99,7 +136,8 @@ async fn guard(
     let at = &ramp.environment;
     let limit = ramp.terms.wait.requested().and_then(|wait| wait.limit);
     let plan = Plan { steps: &ramp.steps, bake, every: ramp.every, limit };
-    let mut launch = OnCluster::new(client, ramp, command, output).await?;
+    let flag = read_flag(client, ramp, output).await?;
+    let mut launch = OnCluster::new(client, ramp, flag, command, output).await?;
     let steps = start::check(&launch, &plan).await?;
     let id = launch.flag.id.clone();
     if ramp.terms.validate_only {
@@ -113,8 +151,13 @@ async fn guard(
     let flag = format!("{at} {}", shell_word(&id));
     let error = match end {
         End::Done => {
-            let answer = json!({ "id": id, "share": share, "version": launch.flag.version });
-            let text = format!("done: {id} of {at} is at {share} %, and has passed its check");
+            let summary = launch.flag.summary();
+            let answer =
+                json!({ "id": id, "share": share, "version": launch.flag.version, "summary": summary });
+            let text = format!(
+                "done: {id} of {at} is at {share} %, and has passed its check; {}",
+                who_has(&launch.flag)
+            );
             return output.show(&line(answer, |_, _| text.clone()));
         }
         End::NotBegun(why) => {
@@ -126,8 +169,8 @@ async fn guard(
         )
         .reason("stopped")
         .hint(format!(
-            "after the correction, run `meridian flag ramp {flag} 0 --queue --wait`, \
-             `meridian flag resume {flag} --queue --wait`, and this command"
+            "after the correction, run {}, `meridian flag resume {flag} --queue --wait`, and this command",
+            launch.flag.ramp_to_zero(at)
         )),
         End::Overtaken => {
             let why = launch.foreign_stop.unwrap_or_else(|| format!("another write has changed {id}"));
@@ -135,11 +178,13 @@ async fn guard(
                 .reason("superseded")
                 .hint(format!("`meridian flag history {flag}` shows it"))
         }
-        End::Late => CommandError::new(
-            Kind::NotInTime,
-            format!("not in time: {id} stays at {share} %, without a check"),
-        )
-        .hint("the same command goes on from there"),
+        End::Late => {
+            let message =
+                format!("not in time: {id} stays at {share} %, without a check; {}", who_has(&launch.flag));
+            let obstacle = launch.obstacle.map(|obstacle| format!("{obstacle}; ")).unwrap_or_default();
+            CommandError::new(Kind::NotInTime, message)
+                .hint(format!("{obstacle}the same command goes on from there"))
+        }
     };
     Err(error.into())
 }

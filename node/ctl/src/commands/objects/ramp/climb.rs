@@ -37,7 +37,7 @@ pub(super) trait Launch {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Seen {
     Everywhere,
-    /// A rollout carries the share, or no current node answers.
+    /// The share has not arrived in all regions yet, or no current node answers.
     Unsettled,
     /// By another write than the ramp's.
     Changed,
@@ -102,7 +102,7 @@ pub(super) async fn climb(
                 }
                 Verdict::Passed if baked_at.is_none() => {
                     launch.note(&format!(
-                        "at {share} %: fine so far; the bake time begins when its rollout is done"
+                        "at {share} %: fine so far; the bake time begins when all regions have it"
                     ));
                 }
                 Verdict::Passed if !could_pass => launch.note(&format!("at {share} %: fine so far")),

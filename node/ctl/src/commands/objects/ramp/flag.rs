@@ -5,7 +5,7 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, Or
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
-use super::share::Share;
+use super::share::{Share, Users};
 use crate::commands::environments;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -13,17 +13,21 @@ use crate::text::shell_word;
 
 pub(in crate::commands::objects) struct Flag {
     pub(super) id: String,
-    pub(super) name: String,
+    pub(in crate::commands::objects) name: String,
     pub(super) version: u64,
     /// Parsed, because a publish may change only its layout.
     pub(super) content: Value,
     /// Whether a running rollout may carry its last change.
     pub(super) is_staged: bool,
+    pub(super) has_rollout: bool,
+    /// The version of its last change. 0 if the node does not know it.
+    changed_in: u64,
     /// The origin whose files the environment follows.
     pub(super) source: Origin,
     /// Who has stopped it, and why.
     pub(super) stop: Option<String>,
     rules: Value,
+    users: Users,
 }
 
 impl Flag {
@@ -32,18 +36,33 @@ impl Flag {
         client: &Client,
         at: &EnvironmentName,
         id: &str,
+        users: Users,
     ) -> Result<Self, CommandError> {
         environments::list(client, Some(at))
             .await
             .map_err(|error| CommandError::from(error).hint_if_missing(at))?;
-        Ok(Self::read(client, at, id, 0).await?)
+        Ok(Self::read(client, at, id, users, 0).await?)
     }
 
-    /// Version 0 is the newest one of the node that answers.
-    pub(super) async fn read(
+    pub(super) async fn newest(&self, client: &Client, at: &EnvironmentName) -> Result<Self, CommandError> {
+        Self::read_newest(client, at, &self.id, self.users).await
+    }
+
+    /// The same flag in another version. Version 0 is the newest one of the node that answers.
+    pub(super) async fn in_version(
+        &self,
+        client: &Client,
+        at: &EnvironmentName,
+        version: u64,
+    ) -> Result<Self, Error> {
+        Self::read(client, at, &self.id, self.users, version).await
+    }
+
+    async fn read(
         client: &Client,
         at: &EnvironmentName,
         id: &str,
+        users: Users,
         version: u64,
     ) -> Result<Self, Error> {
         let (project, environment) = at.parts();
@@ -58,7 +77,7 @@ impl Flag {
             .zip(described.additions.pop())
             .ok_or(Error::Malformed { missing: "object" })?;
         let environment = described.environment.unwrap_or_default();
-        let last_change = additions.last_change.and_then(|entry| entry.release);
+        let changed_in = additions.last_change.and_then(|entry| Some(entry.release?.version));
         let stop = environment.pins.iter().rfind(|pin| pin.id == object.id && !pin.gives.is_empty());
         let as_text = |_| Value::from(String::from_utf8_lossy(&object.text));
         Ok(Self {
@@ -66,26 +85,114 @@ impl Flag {
             version: listed.release.ok_or(Error::Malformed { missing: "release" })?.version,
             content: serde_json::from_slice(&object.text).unwrap_or_else(as_text),
             is_staged: described.rollout > 0
-                && last_change.map_or(described.last_changes_pending, |it| it.version >= described.rollout),
+                && changed_in.map_or(described.last_changes_pending, |version| version >= described.rollout),
+            has_rollout: described.rollout > 0,
+            changed_in: changed_in.unwrap_or(0),
             source: environment.source(),
             rules: serde_json::from_slice(&additions.rules).unwrap_or_default(),
             stop: stop.map(|pin| pin.text.clone()),
             id: object.id,
+            users,
         })
     }
 
     /// Whether it is on, and has a share that gives it to no user.
     pub(in crate::commands::objects) fn awaits_share(&self) -> bool {
-        self.rules["state"] == "active" && self.rules["reach"] == "nobody" && Share::of(&self.rules).is_ok()
+        self.is_active() && self.rules["reach"] == "nobody" && Share::of(&self.rules, self.users).is_ok()
+    }
+
+    fn is_active(&self) -> bool {
+        self.rules["state"] == "active"
+    }
+
+    /// Who gets what, as `flag list` and the console say it.
+    pub(super) fn summary(&self) -> &str {
+        self.rules["summary"].as_str().unwrap_or_default()
+    }
+
+    pub(super) fn has_safe_value(&self) -> bool {
+        !self.rules["safe_value"].is_null()
     }
 
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
-        Share::of(&self.rules).map_err(|why| {
-            CommandError::local(format!("{} has no share to ramp, because {why}", self.id)).hint(format!(
-                "edit it on the flags page, or with `meridian flag get {at} {}` and `meridian flag set`",
-                shell_word(&self.id)
-            ))
+        Share::of(&self.rules, self.users).map_err(|why| {
+            let (id, word) = (&self.id, shell_word(&self.id));
+            let edit = format!(
+                "edit it on the flags page, or with `meridian flag get {at} {word}` and `meridian flag set`"
+            );
+            if self.users == Users::EveryoneElse {
+                return CommandError::local(format!(
+                    "{id} cannot be ramped for everyone else, because {why}"
+                ))
+                .hint(edit);
+            }
+            let error = CommandError::local(format!("{id} has no share to ramp, because {why}"));
+            if Share::of(&self.rules, Users::EveryoneElse).is_ok() {
+                error.hint(format!("--everyone-else keeps its rules, and ramps all other users; or {edit}"))
+            } else {
+                error.hint(edit)
+            }
         })
+    }
+
+    /// Refuses a ramp to 100 % of a rule that covers only some users and is at 100 % already, as that of a flag for the staff is.
+    /// Its author wants more users. The exception is a repeated ramp, whose last step was the flag's last change.
+    pub(super) async fn must_have_room(
+        &self,
+        client: &Client,
+        at: &EnvironmentName,
+        last_step: f64,
+    ) -> Result<(), CommandError> {
+        let share = self.share(at)?;
+        let Some(condition) = share.condition().filter(|_| share.percent() == 100.0 && last_step == 100.0)
+        else {
+            return Ok(());
+        };
+        let is_repeat = self.changed_in > 1
+            && match self.in_version(client, at, self.changed_in - 1).await {
+                Ok(before) => before.share(at).is_ok_and(|share| share.percent() < 100.0),
+                Err(Error::NotFound { .. }) => false,
+                Err(error) => return Err(error.into()),
+            };
+        if is_repeat {
+            return Ok(());
+        }
+        let message = format!(
+            "this ramp would give {} to no further user: its rule is at 100 % already, and applies only if {condition}",
+            self.id
+        );
+        Err(CommandError::local(message)
+            .hint("add --everyone-else to keep that rule, and to ramp all other users"))
+    }
+
+    /// The percentage that a copy of it brings along, in words. `None` if it has none above 0.
+    pub(in crate::commands::objects) fn percentage(&self) -> Option<String> {
+        let share = Share::of(&self.rules, self.users).ok().filter(|share| share.percent() > 0.0)?;
+        let condition = share.condition().map(|condition| format!(" if {condition}")).unwrap_or_default();
+        Some(format!("{} %{condition}", share.percent()))
+    }
+
+    /// How to release a flag that is off, and whose percentage would apply all at once. `None` for any other flag.
+    pub(in crate::commands::objects) fn gradual_release(&self, at: &EnvironmentName) -> Option<String> {
+        let share = self.share(at).ok().filter(|share| !self.is_active() && share.percent() > 0.0)?;
+        let name = &self.name;
+        Some(match share.condition() {
+            None => format!(
+                "to release {name} gradually, first run {}; then enable it, and raise the percentage",
+                self.ramp_to_zero(at)
+            ),
+            // The rule may be for the staff, who should get the flag at once, or for a whole country.
+            Some(_) => format!(
+                "enabling {name} gives it to those users at once, unless you first lower that percentage with \
+                 `flag ramp`; its option --everyone-else releases the flag gradually to all other users"
+            ),
+        })
+    }
+
+    /// The command that sets the share of the same users to 0, and waits its turn under a rollout policy.
+    pub(super) fn ramp_to_zero(&self, at: &EnvironmentName) -> String {
+        let option = if self.users == Users::EveryoneElse { " --everyone-else" } else { "" };
+        format!("`meridian flag ramp {at} {} 0{option} --queue --wait`", shell_word(&self.id))
     }
 
     pub(super) fn with_share(&self, at: &EnvironmentName, percent: f64) -> Result<Objects, CommandError> {
@@ -99,11 +206,22 @@ impl Flag {
     }
 
     /// A ramp never switches a flag on, because a job that runs again would undo a colleague's kill switch.
-    pub(super) fn why_inactive(&self, at: &EnvironmentName) -> Option<String> {
+    ///
+    /// It names the command that does so only if the share is within `allowed_percent`, because that share applies at once.
+    pub(super) fn why_inactive(&self, at: &EnvironmentName, allowed_percent: f64) -> Option<String> {
+        if self.is_active() {
+            return None;
+        }
         let (state, command) = if self.stop.is_some() { ("stopped", "resume") } else { ("off", "enable") };
         let id = shell_word(&self.id);
-        (self.rules["state"] != "active").then(|| {
+        let percent = self.share(at).ok()?.percent();
+        Some(if percent <= allowed_percent {
             format!("{id} is {state}, so its share applies only after `meridian flag {command} {at} {id}`")
+        } else {
+            let lower = self.ramp_to_zero(at);
+            format!(
+                "{id} is {state}, and would jump to {percent} % if you {command} it now; first run {lower}"
+            )
         })
     }
 

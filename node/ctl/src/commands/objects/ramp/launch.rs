@@ -13,6 +13,8 @@ use uuid::Uuid;
 use super::Ramp;
 use super::climb::{LOOK_INTERVAL, Launch, Seen, Step};
 use super::flag::Flag;
+use crate::commands::rollout::goal::Goal;
+use crate::commands::rollout::judgement::Watch;
 use crate::commands::{operators, write};
 use crate::error::CommandError;
 use crate::flags::Retry;
@@ -25,6 +27,8 @@ use crate::{findings, shell};
 const CONFLICTS: [&str; 4] =
     [reason::ROLLOUT_RUNNING, reason::ROLLOUT_MOVED, reason::VERSION_CONFLICT, reason::OBJECT_CONFLICT];
 
+const UNCHECKED: &str = "the share stays, without a check";
+
 pub(super) struct OnCluster<'a> {
     pub(super) client: &'a Client,
     pub(super) ramp: &'a Ramp,
@@ -33,6 +37,10 @@ pub(super) struct OnCluster<'a> {
     pub(super) flag: Flag,
     /// The stop of a colleague or an alert that has ended the ramp.
     pub(super) foreign_stop: Option<String>,
+    /// What keeps the share from arriving, such as an unreachable region.
+    pub(super) obstacle: Option<String>,
+    /// Follows the version with the share, until that has arrived.
+    watch: Option<Watch>,
     command: &'a str,
     output: Output,
     last_note: String,
@@ -42,10 +50,14 @@ impl<'a> OnCluster<'a> {
     pub(super) async fn new(
         client: &'a Client,
         ramp: &'a Ramp,
+        flag: Flag,
         command: &'a str,
         output: Output,
     ) -> Result<Self, CommandError> {
-        let flag = Flag::read_newest(client, &ramp.environment, &ramp.id).await?;
+        let at = &ramp.environment;
+        // An earlier run may have ended before its last step had arrived. The rollout of another change holds no bake time.
+        let is_awaited = flag.is_staged || !flag.has_rollout && flag.share(at)?.percent() > 0.0;
+        let watch = is_awaited.then(|| Watch::new(at, flag.version, Goal::Done));
         let operator = operators::own(client).await?;
         Ok(Self {
             client,
@@ -53,6 +65,8 @@ impl<'a> OnCluster<'a> {
             operator,
             flag,
             foreign_stop: None,
+            obstacle: None,
+            watch,
             command,
             output,
             last_note: String::new(),
@@ -94,6 +108,40 @@ impl<'a> OnCluster<'a> {
         }
     }
 
+    async fn look_at_arrival(&mut self) -> Result<Seen, CommandError> {
+        let Some(watch) = &mut self.watch else { return Ok(Seen::Everywhere) };
+        let judged = match watch.look(self.client).await {
+            Ok(judged) => judged,
+            Err(error) => return self.unanswered(error),
+        };
+        if judged.obstacle.is_some() && judged.obstacle != self.obstacle {
+            judged.obstacle.iter().for_each(|it| self.output.note(&format!("still waiting: {it}")));
+        }
+        self.obstacle = judged.obstacle;
+        Ok(match judged.result {
+            _ if !judged.is_final => Seen::Unsettled,
+            Ok(line) => {
+                self.output.note(&line);
+                self.watch = None;
+                Seen::Everywhere
+            }
+            Err(error) if judged.is_rejected => return Err(error.about(UNCHECKED)),
+            // Another write has ended the rollout. If that has kept the share, the newest version brings it.
+            Err(_) => {
+                *watch = Watch::new(&self.ramp.environment, self.flag.version, Goal::Done);
+                Seen::Unsettled
+            }
+        })
+    }
+
+    fn unanswered(&mut self, error: Error) -> Result<Seen, CommandError> {
+        if !error.is_retryable() {
+            return Err(CommandError::from(error).about(UNCHECKED));
+        }
+        self.note(&format!("still waiting: {error}"));
+        Ok(Seen::Unsettled)
+    }
+
     fn tell(&mut self, written: WriteResponse) {
         let version = written.newest_version;
         let rollout = written.schedule.map(|schedule| format!("; {}", schedule.text)).unwrap_or_default();
@@ -108,7 +156,7 @@ impl<'a> OnCluster<'a> {
 
 impl Launch for OnCluster<'_> {
     async fn look(&mut self) -> Result<Seen, CommandError> {
-        match Flag::read(self.client, &self.ramp.environment, &self.flag.id, 0).await {
+        match self.flag.in_version(self.client, &self.ramp.environment, 0).await {
             Ok(flag) if flag.version < self.flag.version => Ok(Seen::Unsettled),
             Ok(flag) if flag.content != self.flag.content => {
                 self.foreign_stop = flag.stop;
@@ -116,14 +164,10 @@ impl Launch for OnCluster<'_> {
             }
             Ok(flag) => {
                 self.flag = flag;
-                Ok(if self.flag.is_staged { Seen::Unsettled } else { Seen::Everywhere })
+                self.look_at_arrival().await
             }
             Err(Error::NotFound { .. }) => Ok(Seen::Changed),
-            Err(error) if error.is_retryable() => {
-                self.note(&format!("still waiting: {error}"));
-                Ok(Seen::Unsettled)
-            }
-            Err(error) => Err(CommandError::from(error).about("the share stays, without a check")),
+            Err(error) => self.unanswered(error),
         }
     }
 
@@ -162,8 +206,9 @@ impl Launch for OnCluster<'_> {
                 return Err(CommandError::from(error).about(&format!("the step to {share} % is refused")));
             }
         };
-        let read = || Flag::read(client, &self.ramp.environment, &self.flag.id, version);
-        self.flag = self.insist(UNKNOWN, read).await?;
+        let at = &self.ramp.environment;
+        self.flag = self.insist(UNKNOWN, || self.flag.in_version(client, at, version)).await?;
+        self.watch = Some(Watch::new(at, version, Goal::Done));
         Ok(Step::Made)
     }
 

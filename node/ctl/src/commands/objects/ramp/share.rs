@@ -5,6 +5,27 @@
 
 use serde_json::{Value, json};
 
+/// The operators that select users by what they are not.
+const NEGATIONS: [&str; 8] = [
+    "is_none_of",
+    "contains_none",
+    "starts_with_none",
+    "ends_with_none",
+    "version_is_not",
+    "is_false",
+    "is_not_set",
+    "not_in_id_list",
+];
+
+/// The users of whom a ramp takes its percentage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands::objects) enum Users {
+    /// Those of the flag's only rule, or of a last rule without a condition.
+    OfRule,
+    /// Those whom no rule with a condition covers. The flag gets a last rule for them if it has none.
+    EveryoneElse,
+}
+
 pub(super) struct Share {
     flag: Value,
     /// The last rule.
@@ -13,34 +34,30 @@ pub(super) struct Share {
     is_reversed: bool,
     /// The JSON that users in the share get.
     pub(super) launched: String,
+    /// The flag does not state which of its two values is launched.
+    pub(super) is_guess: bool,
 }
 
 impl Share {
     /// The error continues "because".
-    pub(super) fn of(rules: &Value) -> Result<Self, &'static str> {
+    pub(super) fn of(rules: &Value, users: Users) -> Result<Self, &'static str> {
         if rules["kind"] != "flag" {
             return Err("it is not a flag with rules, which the formats statsig, flagd and unleash have");
         }
-        let mut flag = rules.clone();
-        if items(&flag["rules"]).is_empty() {
-            let named =
-                |value: &str| items(&rules["variants"]).iter().find(|variant| variant["value"] == value);
-            let (on, off) = named("true").zip(named("false")).ok_or("no rule names the value to launch")?;
-            let default = value_of(rules, &rules["otherwise"]).ok_or(NO_DEFAULT)?;
-            let share = if default == "true" { 100 } else { 0 };
-            flag["rules"] = json!([{ "share": share, "gives": on["name"] }]);
-            flag["otherwise"] = off["name"].clone();
+        if items(&rules["rules"]).iter().any(|rule| !rule["group_share"].is_null()) {
+            return Err("it is an experiment");
         }
+        let flag = match users {
+            _ if items(&rules["rules"]).is_empty() => with_first_rule(rules)?,
+            Users::EveryoneElse => with_rule_for_everyone_else(rules)?,
+            Users::OfRule => rules.clone(),
+        };
         let all = items(&flag["rules"]);
         let position = all.len() - 1;
         let rule = &all[position];
-        if all.iter().any(|rule| !rule["group_share"].is_null()) {
-            return Err("it is an experiment");
-        } else if !rule["custom"].is_null() {
+        if !rule["custom"].is_null() {
             return Err("its last rule is a custom one");
-        } else if position > 0
-            && all.iter().position(|it| items(&it["conditions"]).is_empty()) != Some(position)
-        {
+        } else if position > 0 && all.iter().position(|it| !has_condition(it)) != Some(position) {
             return Err("it has several rules, and the last one is not the one for all other users");
         }
         let other = match items(&rule["also"]) {
@@ -53,9 +70,22 @@ impl Share {
         if first == second {
             return Err("its rule gives what all other users get");
         }
-        let is_reversed = second == "true" || first != "true" && rule["gives"] == flag["otherwise"];
+        let unlaunched = unlaunched_variant(&flag).and_then(|variant| variant["value"].as_str());
+        let is_guess = unlaunched != Some(first) && unlaunched != Some(second);
+        if is_guess && users == Users::EveryoneElse {
+            return Err(NO_SAFE_VALUE);
+        }
+        let is_reversed =
+            if is_guess { rule["gives"] == flag["otherwise"] } else { unlaunched == Some(first) };
         let launched = if is_reversed { second } else { first }.to_owned();
-        Ok(Self { flag, position, is_reversed, launched })
+        Ok(Self { flag, position, is_reversed, launched, is_guess })
+    }
+
+    /// The conditions of the rule that has the share, such as `country is DE`. `None` if it has none.
+    pub(super) fn condition(&self) -> Option<String> {
+        let conditions = items(&self.flag["rules"][self.position]["conditions"]);
+        let clauses: Vec<_> = conditions.iter().filter_map(|it| it["sentence"].as_str()).collect();
+        (!conditions.is_empty()).then(|| clauses.join(" and "))
     }
 
     pub(super) fn percent(&self) -> f64 {
@@ -85,6 +115,103 @@ impl Share {
 }
 
 const NO_DEFAULT: &str = "it has no default for the other users";
+const NO_SAFE_VALUE: &str = "no meridianSafeValue tells which of its values is the new one";
+
+/// Turns the default of a flag without rules into a rule at 0 % or 100 %.
+fn with_first_rule(rules: &Value) -> Result<Value, &'static str> {
+    let Sides { launched, unlaunched } = Sides::of(rules)?;
+    let default = value_of(rules, &rules["otherwise"]).ok_or(NO_DEFAULT)?;
+    let share = if launched["value"] == default { 100 } else { 0 };
+    let mut flag = rules.clone();
+    flag["rules"] = json!([{ "share": share, "gives": launched["name"] }]);
+    flag["otherwise"] = unlaunched["name"].clone();
+    Ok(flag)
+}
+
+/// Adds a last rule without users, unless the flag ends with a rule for everyone else.
+fn with_rule_for_everyone_else(rules: &Value) -> Result<Value, &'static str> {
+    let mut all = items(&rules["rules"]).to_vec();
+    // These are the features of Unleash, whose SDKs enable a feature if any strategy passes.
+    let can_exclude = !rules["id"].as_str().is_some_and(|id| id.starts_with("feature/"));
+    all.iter().filter(|rule| has_condition(rule)).try_for_each(|rule| must_be_plain(rule, can_exclude))?;
+    if all.last().is_some_and(has_condition) {
+        let Sides { launched, unlaunched } = Sides::of(rules)?;
+        // The default stays, because the earlier rules may rely on it. So the new rule gives the other value.
+        let default = value_of(rules, &rules["otherwise"]).ok_or(NO_DEFAULT)?;
+        let gives = if launched["value"] == default { unlaunched } else { launched };
+        all.push(json!({ "share": 0, "gives": gives["name"] }));
+    }
+    let mut flag = rules.clone();
+    flag["rules"] = all.into();
+    Ok(flag)
+}
+
+/// Refuses a rule whose author may have meant to leave out users that a later rule would reach.
+fn must_be_plain(rule: &Value, can_exclude: bool) -> Result<(), &'static str> {
+    let conditions = items(&rule["conditions"]);
+    let is_negated =
+        |it: &Value| it["negated"] == true || NEGATIONS.iter().any(|name| it["operator"] == *name);
+    let percent = percent_of(rule);
+    if !rule["custom"].is_null() || conditions.iter().any(|it| it["kind"] == "custom") {
+        Err("it has a custom rule or condition, which may be meant to leave users out")
+    } else if conditions.iter().any(is_negated) {
+        Err("it has a negated condition, and everyone else would include the users that this leaves out")
+    } else if percent == 0.0 && !can_exclude {
+        Err(
+            "it has a strategy at 0 %, which keeps no user out, since Unleash enables a feature if any strategy passes",
+        )
+    } else if ![0.0, 100.0].contains(&percent) || percent == 0.0 && !items(&rule["also"]).is_empty() {
+        Err(
+            "an earlier rule has a partial percentage, so it is unclear what the rest of its users should get",
+        )
+    } else {
+        Ok(())
+    }
+}
+
+/// The two variants between which a ramp moves users.
+struct Sides<'a> {
+    launched: &'a Value,
+    unlaunched: &'a Value,
+}
+
+impl<'a> Sides<'a> {
+    fn of(flag: &'a Value) -> Result<Self, &'static str> {
+        let unlaunched = unlaunched_variant(flag).ok_or(NO_SAFE_VALUE)?;
+        let others = || items(&flag["variants"]).iter().filter(|it| it["value"] != unlaunched["value"]);
+        let is_served = |variant: &&Value| {
+            flag["otherwise"] == variant["name"]
+                || items(&flag["rules"]).iter().any(|rule| rule["gives"] == variant["name"])
+        };
+        let mut candidates: Vec<_> = others().filter(is_served).collect();
+        if candidates.is_empty() {
+            candidates = others().collect();
+        }
+        match candidates.first() {
+            Some(&launched) if candidates.iter().all(|it| it["value"] == launched["value"]) => {
+                Ok(Self { launched, unlaunched })
+            }
+            _ => Err("its rules do not name exactly one value to launch beside the safe one"),
+        }
+    }
+}
+
+/// The variant of the users that a ramp has not reached: false, or the safe value of a flag of another type.
+fn unlaunched_variant(flag: &Value) -> Option<&Value> {
+    let parse = |json: &Value| serde_json::from_str::<Value>(json.as_str()?).ok();
+    let variants = items(&flag["variants"]);
+    let with_value = |value: &Value| variants.iter().find(|it| parse(&it["value"]).as_ref() == Some(value));
+    if flag["value_type"] == "boolean" {
+        return with_value(&Value::Bool(false));
+    }
+    // As for a stop, the name of a variant comes before its value.
+    let safe = parse(&flag["safe_value"])?;
+    variants.iter().find(|it| it["name"] == safe).or_else(|| with_value(&safe))
+}
+
+fn has_condition(rule: &Value) -> bool {
+    !items(&rule["conditions"]).is_empty()
+}
 
 fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()

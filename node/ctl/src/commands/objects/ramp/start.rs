@@ -1,6 +1,5 @@
 //! Refuses a ramp that could not finish, or could not stop its flag. Dry runs let the nodes judge each step and the stop.
 
-use meridian_client::proto::admin::Role;
 use meridian_client::proto::admin_v2::{Mode, Origin, WhenBusy, WriteRequest, WriteResponse};
 use meridian_client::proto::rule;
 use meridian_client::with_details;
@@ -9,6 +8,7 @@ use serde_json::Value;
 use super::climb::Plan;
 use super::launch::{OnCluster, is_staged};
 use crate::commands::objects::change::with_hint;
+use crate::commands::operators::is_publisher_of;
 use crate::error::{CommandError, Kind};
 use crate::text::{millis, now_ms, shell_word, time_left};
 
@@ -32,7 +32,13 @@ fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, Comma
         return Err(CommandError::local(format!("{owner} owns the flags of {at}"))
             .hint("raise the share at the source, and let an alert stop the flag"));
     }
-    if let Some(why) = flag.why_inactive(at) {
+    if share.is_guess && !flag.has_safe_value() {
+        return Err(CommandError::local(format!(
+            "{id} has no safe value, so it is unclear which value to launch"
+        ))
+        .hint("set its meridianSafeValue to the old value"));
+    }
+    if let Some(why) = flag.why_inactive(at, 0.0) {
         return Err(CommandError::local(why));
     }
     if share.is_random() {
@@ -43,17 +49,15 @@ fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, Comma
     }
     if plan.steps.iter().all(|step| *step < percent) {
         return Err(CommandError::local(format!("{id} is at {percent} %, which is above the last step"))
-            .hint(format!("`meridian flag ramp {at} {id} 0` lowers it")));
+            .hint(format!("{} lowers it", flag.ramp_to_zero(at))));
     }
     Ok(plan.steps.iter().copied().filter(|step| *step > percent).collect())
 }
 
 async fn check_steps(launch: &OnCluster<'_>, plan: &Plan<'_>, steps: &[f64]) -> Result<(), CommandError> {
     let at = &launch.ramp.environment;
-    let token = launch.operator.base.clone().unwrap_or_default();
-    let is_in_scope = |scope: &String| scope == at.project.as_str() || *scope == at.to_string();
     // A dry run also passes for a reader.
-    if token.role() == Role::Reader || !token.projects.is_empty() && !token.projects.iter().any(is_in_scope) {
+    if !is_publisher_of(&launch.operator, at) {
         return Err(CommandError::new(Kind::NotAllowed, format!("it needs a publisher of {at}")));
     }
     let mut needed_ms = if launch.flag.share(at)?.percent() > 0.0 { millis(plan.bake) } else { 0 };
@@ -62,7 +66,8 @@ async fn check_steps(launch: &OnCluster<'_>, plan: &Plan<'_>, steps: &[f64]) -> 
         let tried = tried.map_err(|error| error.about(&format!("at {step} %")))?;
         needed_ms += millis(plan.bake) + tried.schedule.map_or(0, |schedule| schedule.blocks_for_ms);
     }
-    match token.expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms())) {
+    let expires_at_ms = launch.operator.base.as_ref().and_then(|token| token.expires_at_ms);
+    match expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms())) {
         Some(left_ms) if left_ms <= needed_ms => {
             let text =
                 format!("it takes {}, and the token expires in {}", time_left(needed_ms), time_left(left_ms));

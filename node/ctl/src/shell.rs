@@ -172,6 +172,6 @@ mod tests {
         let arguments = ["$(echo 1); *", "it's"].map(OsStr::new);
         let ended =
             run("test", command, &["{a}", "{b}"], &arguments, Duration::from_secs(60)).await.ok().unwrap();
-        assert_eq!(ended.last_line.unwrap(), r#"<$(echo 1); *><it's own><x{a="1"}it's>"#);
+        assert_eq!(ended.last_line().unwrap(), r#"<$(echo 1); *><it's own><x{a="1"}it's>"#);
     }
 }

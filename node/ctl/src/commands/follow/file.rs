@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn follow_moves_the_files_of_released_versions_into_a_state_directory() {
         let [directory, state] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let at = |name| directory.path().join(name);
+        let at = |name: &str| directory.path().join(name);
         let names = [
             "app.previous",
             "app.edited",
@@ -382,7 +382,7 @@ mod tests {
         ];
         names.iter().for_each(|name| fs::write(at(name), name).unwrap());
         fs::write(at(".app.version"), "shop/live 7 abc\nseven").unwrap();
-        let in_state = |name| {
+        let in_state = |name: &str| {
             let mut file = open(&at(name), None).unwrap();
             file.keep_state_in(state.path()).unwrap();
             file

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::reserve;
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
+use crate::membership::public_port::PublicPort;
 use crate::membership::{state_version, ticks};
 use crate::no_room::HistorySize;
 use crate::platform::offload;
@@ -414,6 +415,10 @@ impl Handle {
     /// Returns the id of the known leader, which may be this node.
     pub fn leader(&self) -> Option<u64> {
         self.state.raft.with_metrics(|metrics| metrics.current_leader)
+    }
+
+    pub fn public_port(&self) -> PublicPort {
+        self.state.coordinator.public_port.clone()
     }
 
     pub fn committed_index(&self) -> u64 {

@@ -200,6 +200,7 @@ impl MemberState {
         reported.reverted_voters = self.peers.reverted(self.raft.membership().voter_ids());
         reported.spare_room = self.store.spare_room();
         reported.failing_probes_ms = self.coordinator.links.lock().failing_probes_ms().collect();
+        reported.public_ports = self.coordinator.links.lock().public_ports.clone().into_iter().collect();
         let verdict = *self.coordinator.verdict.lock();
         reported.set_stall(verdict.lasting_stall.unwrap_or_default());
         reported.is_backing_off = verdict.is_backing_off;

@@ -7,6 +7,7 @@ use meridian_proto::raft::SharedSettings;
 use meridian_proto::raft::SpareRoom;
 use tokio::sync::{Mutex, Semaphore};
 
+use self::public_port::PublicPort;
 use crate::network::peer::Peers;
 use crate::options::Join;
 use crate::raft::Raft;
@@ -25,6 +26,7 @@ pub(crate) mod links;
 pub(crate) mod placement;
 pub(crate) mod progress;
 pub(crate) mod promotion;
+pub(crate) mod public_port;
 mod region_drain;
 pub(crate) mod repair;
 pub(crate) mod roster;
@@ -51,6 +53,7 @@ pub(crate) struct Coordinator {
     /// The voters that answered the last comparison of clocks, with the room on their disks if they told it.
     pub(crate) rooms: parking_lot::Mutex<BTreeMap<u64, Option<SpareRoom>>>,
     pub(crate) links: parking_lot::Mutex<links::Links>,
+    pub(crate) public_port: PublicPort,
     pub(crate) verdict: parking_lot::Mutex<progress::Verdict>,
     /// Serializes membership changes, see [`execute`].
     changing: Arc<Mutex<()>>,
@@ -78,6 +81,7 @@ impl Coordinator {
             settings,
             rooms: parking_lot::Mutex::default(),
             links: parking_lot::Mutex::default(),
+            public_port: PublicPort::default(),
             verdict: parking_lot::Mutex::default(),
             changing: Arc::default(),
             join_slots,

@@ -29,6 +29,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::Body;
 use meridian_ratelimit::min_throughput::MinThroughput;
+use meridian_replication::PublicPort;
 use meridian_replication::platform::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -83,6 +84,8 @@ pub struct Options {
     /// An older connection is closed likewise, so that load evens out after restarts.
     pub age: Duration,
     pub counts: Counts,
+    /// Set for the gRPC listener of a member, which steps down as leader if its port is blocked.
+    pub public_port: Option<PublicPort>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,9 +204,24 @@ async fn accept<S: Handler>(
     context: &Arc<connection::ConnectionContext<S>>,
     connections: &TaskTracker,
 ) {
-    let Options { ip_filter, places, counts, .. } = &context.options;
+    let Options { ip_filter, places, counts, public_port, .. } = &context.options;
+    // A cluster on one machine has only local clients, so there they count as remote.
+    let serves_loopback = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
+    let mut notes = crate::ticks(PublicPort::NOTE_INTERVAL);
+    let mut is_idle = false;
     loop {
-        let (socket, address) = match listener.accept().await {
+        let accepted = tokio::select! {
+            // A waiting connection comes first, so that a listener with a backlog never calls itself idle.
+            biased;
+            accepted = listener.accept() => accepted,
+            _ = notes.tick(), if public_port.is_some() => {
+                public_port.iter().for_each(|port| port.note(is_idle));
+                is_idle = true;
+                continue;
+            }
+        };
+        is_idle &= !serves_loopback && accepted.as_ref().is_ok_and(|(_, from)| canonical(*from).ip().is_loopback());
+        let (socket, address) = match accepted {
             Ok((socket, address)) => (socket, canonical(address)),
             Err(_) => {
                 counts.accept_failed();

@@ -263,7 +263,8 @@ impl Frontend {
             console.open(Console::new(admin, config.into(), stopping.clone()));
         }
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
-        let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
+        let mut options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
+        options.public_port = services.state.member().map(|member| member.public_port());
         let service = grpc::service(services.clone(), admin).context("cannot serve grpc")?;
         let serving = service.serve(adopted(grpc_listener)?, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
@@ -367,6 +368,7 @@ impl Frontend {
             service: self.health.service().clone(),
             age: self.admission.connection_age(),
             counts: self.listener_metrics.of(name),
+            public_port: None,
         }
     }
 }

@@ -26,7 +26,7 @@ impl Meter {
         Metered { socket, meter: self.clone() }
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.0.load(Relaxed)
     }
 }

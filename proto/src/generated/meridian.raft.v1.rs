@@ -2081,6 +2081,9 @@ pub struct StatusResponse {
     /// It avoids the lead, because it has lately stepped down without progress.
     #[prost(bool, tag = "72")]
     pub is_backing_off: bool,
+    /// Whether it could open a TCP connection to the public gRPC port of each voter that it has tried. Empty before 0.6.0.
+    #[prost(map = "uint64, bool", tag = "73")]
+    pub public_ports: ::std::collections::HashMap<u64, bool>,
     /// Nodes before 0.5.0 send neither of these.
     #[prost(message, repeated, tag = "80")]
     pub rivals: ::prost::alloc::vec::Vec<Rival>,
@@ -2394,6 +2397,8 @@ pub enum Stall {
     NoLease = 2,
     /// An entry is not committed in the time that its bytes need.
     NoCommit = 3,
+    /// The other voters cannot connect to its public gRPC port, and it accepts no other connection there.
+    PortClosed = 4,
 }
 impl Stall {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2406,6 +2411,7 @@ impl Stall {
             Self::Blocked => "STALL_BLOCKED",
             Self::NoLease => "STALL_NO_LEASE",
             Self::NoCommit => "STALL_NO_COMMIT",
+            Self::PortClosed => "STALL_PORT_CLOSED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2415,6 +2421,7 @@ impl Stall {
             "STALL_BLOCKED" => Some(Self::Blocked),
             "STALL_NO_LEASE" => Some(Self::NoLease),
             "STALL_NO_COMMIT" => Some(Self::NoCommit),
+            "STALL_PORT_CLOSED" => Some(Self::PortClosed),
             _ => None,
         }
     }

@@ -1,17 +1,19 @@
 //! Probes the links between voters, and tells from all voters' reports which of them can lead.
 //!
 //! Heartbeats are small and go one way, so they pass a link that loses large packets or inbound connections. Each voter
-//! therefore calls each other voter with more than one packet, and reports the calls that fail.
+//! therefore calls each other voter with more than one packet, and reports the calls that fail. It also connects to the
+//! leader's public port, because a leader that Raft finds healthy takes no stop while operators cannot reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use meridian_proto::raft::StatusResponse;
 use tokio::time::{Instant, timeout};
 
 use super::Coordinator;
+use crate::platform::TcpStream;
 use crate::time::{millis, ticker};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +28,8 @@ pub(crate) enum Eligibility {
     Eligible,
     /// It has lately stepped down, because it made no progress.
     BackingOff,
+    /// No voter can connect to its public port, although they can connect to that of another voter.
+    PortClosed,
     /// Probes pass between it and no majority.
     Blocked,
 }
@@ -39,6 +43,8 @@ pub(crate) struct Links {
     failing_since: BTreeMap<u64, Instant>,
     /// The status of each other voter that has answered.
     reports: BTreeMap<u64, StatusResponse>,
+    /// Whether this node could connect to the public port of each voter that it has tried.
+    pub(crate) public_ports: BTreeMap<u64, bool>,
 }
 
 impl Links {
@@ -50,11 +56,25 @@ impl Links {
     pub(super) fn eligibility(&self, node: u64) -> Eligibility {
         if self.voters.contains(&node) && !self.has_majority(node, |other| self.passes(node, other)) {
             Eligibility::Blocked
+        } else if self.is_port_closed(node) {
+            Eligibility::PortClosed
         } else if self.reports.get(&node).is_some_and(|report| report.is_backing_off) {
             Eligibility::BackingOff
         } else {
             Eligibility::Eligible
         }
+    }
+
+    /// A firewall may keep all members from each other's public ports by design, so a closed port needs an open one beside it.
+    fn is_port_closed(&self, node: u64) -> bool {
+        self.is_port_open(node) == Some(false)
+            && self.voters.iter().any(|other| self.is_port_open(*other) == Some(true))
+    }
+
+    /// Whether any voter could connect to the public port of `node`. `None` if none has tried.
+    pub(super) fn is_port_open(&self, node: u64) -> Option<bool> {
+        let reported = self.reports.values().filter_map(|report| report.public_ports.get(&node));
+        reported.chain(self.public_ports.get(&node)).copied().reduce(|one, other| one || other)
     }
 
     /// Whether the reports show that `node` would commit, and keep its lease, without this node.
@@ -111,7 +131,16 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             links.voters.clear();
         }
         let others = links.voters.iter().filter(|node| **node != own_id);
-        let probes = join_all(others.map(|node| probe(&cluster, *node))).await;
+        let probes = join_all(others.clone().map(|node| probe(&cluster, *node)));
+        // The other ports matter only while one is closed: to find a successor, and to keep the lead from going back.
+        let leader = cluster.raft.with_metrics(|metrics| metrics.current_leader);
+        let tries_all = {
+            let known = cluster.links.lock();
+            known.voters.iter().any(|node| known.is_port_open(*node) == Some(false))
+        };
+        let tried = others.filter(|node| tries_all || Some(**node) == leader);
+        let (probes, ports) = join(probes, join_all(tried.map(|node| try_public_port(&cluster, *node)))).await;
+        links.public_ports = ports.into_iter().flatten().collect();
         let mut known = cluster.links.lock();
         for Probe { node, has_passed, report } in probes.into_iter().flatten() {
             links.reports.extend(report.map(|report| (node, report)));
@@ -138,6 +167,13 @@ async fn probe(cluster: &Coordinator, node: u64) -> Option<Probe> {
     }
     let report = timeout(within, cluster.peers.status(node, &member)).await.ok().and_then(Result::ok);
     Some(Probe { node, has_passed: false, report })
+}
+
+/// Sends nothing, because the kernel completes a connection even for a process that is too busy to answer.
+async fn try_public_port(cluster: &Coordinator, node: u64) -> Option<(u64, bool)> {
+    let member = cluster.raft.member(node)?;
+    let connected = timeout(PROBE_INTERVAL, TcpStream::connect(member.grpc_address.as_str())).await;
+    Some((node, matches!(connected, Ok(Ok(_)))))
 }
 
 #[cfg(test)]
@@ -167,6 +203,20 @@ mod tests {
         links.failing_since.insert(3, Instant::now());
         assert_eq!(links.eligibility(1), Eligibility::Blocked);
         assert!(!links.could_lead(LEASE) && links.would_do_better(2, LEASE));
+    }
+
+    #[test]
+    fn port_is_closed_only_if_no_voter_reaches_it_and_another_port_is_open() {
+        let eligibility = |second_reaches_it: bool, is_other_port_open: bool| {
+            let reaches = |report: &StatusResponse| second_reaches_it && report.node_id == 2;
+            let mut links = links(|report| report.public_ports.extend([(1, reaches(report))]));
+            links.public_ports = [(2, is_other_port_open), (3, false)].into();
+            links.eligibility(1)
+        };
+        assert_eq!(eligibility(false, true), Eligibility::PortClosed);
+        assert_eq!(eligibility(true, true), Eligibility::Eligible, "one voter can connect");
+        assert_eq!(eligibility(false, false), Eligibility::Eligible, "a firewall closes all ports");
+        assert_eq!(links(|_| {}).eligibility(1), Eligibility::Eligible, "older voters report nothing");
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
 /// `None` unless this node leads.
 fn look(cluster: &Coordinator) -> Option<Look> {
     let raft = &cluster.raft;
-    let is_blocked = cluster.links.lock().eligibility(raft.id) == Eligibility::Blocked;
+    let eligibility = cluster.links.lock().eligibility(raft.id);
     raft.with_metrics(|metrics| {
         let committed_index = metrics.local_committed.map_or(0, |log_id| log_id.index);
         metrics.state.is_leader().then(|| Look {
@@ -88,7 +88,8 @@ fn look(cluster: &Coordinator) -> Option<Look> {
             last_index: metrics.last_log_index.unwrap_or(0),
             committed_index,
             uncommitted_bytes: cluster.log.bytes_since(committed_index),
-            is_blocked: is_blocked && !planted("blocked-leader-stays"),
+            is_blocked: eligibility == Eligibility::Blocked && !planted("blocked-leader-stays"),
+            is_port_closed: eligibility == Eligibility::PortClosed && cluster.public_port.is_idle(),
         })
     })
 }
@@ -109,7 +110,8 @@ fn successor(cluster: &Coordinator, stall: Stall) -> Option<u64> {
     let better = roster.members.iter().filter(|(node, progress)| {
         // No probe shows why commits are late. If they are late under each leader, the lead must not go round.
         let has_failed_too = stall == Stall::NoCommit && progress.eligibility == Eligibility::BackingOff;
-        progress.voter && !has_failed_too && links.would_do_better(**node, cluster.raft.lease())
+        let is_reachable = stall != Stall::PortClosed || links.is_port_open(**node) == Some(true);
+        progress.voter && !has_failed_too && is_reachable && links.would_do_better(**node, cluster.raft.lease())
     });
     let best = better.min_by_key(|(node, progress)| {
         let is_drained = fleet.drained_since_ms(**node).is_some();

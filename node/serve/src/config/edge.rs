@@ -38,6 +38,9 @@ pub struct UpstreamFiles {
 /// The default of `--config`, because variables and flags are enough to configure an edge.
 pub const NO_FILE: &str = "/dev/null";
 
+/// What an agent without a region calls its own in responses and metrics.
+pub const UNNAMED_REGION: &str = "local";
+
 pub fn load(sources: Sources) -> Result<Loaded<Edge>, ConfigError> {
     super::load_as(sources, read, |reader, Edge { common, .. }| {
         [warnings(common), rules::certificates(reader, common)].concat()
@@ -89,7 +92,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
 
 /// Reads the settings that edges and agents share. The caller replaces the placeholders that it needs.
 pub(super) fn read_serving(root: &mut Table<'_>, directory: &Path) -> Config {
-    let unnamed: Name = "local".parse().expect("it is a name");
+    let unnamed: Name = UNNAMED_REGION.parse().expect("it is a name");
     let nowhere: super::Address = "localhost:1".parse().expect("it is a host and a port");
     let (counts_requests, metrics_push) = MetricsPush::read(root);
     Config {

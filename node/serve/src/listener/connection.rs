@@ -148,10 +148,15 @@ impl<S: Handler> ConnectionContext<S> {
         let handshake = timeout(self.options.handshake_timeout, handshake);
         // A shutdown does not wait for handshakes.
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
-        let stream = handshake.map_err(|_| Reason::HandshakeLate)?.map_err(|error| {
-            tracing::debug!(%error, "a tls handshake failed");
-            Reason::HandshakeFailed
-        })?;
+        let stream = match handshake.map_err(|_| Reason::HandshakeLate)? {
+            Ok(stream) => stream,
+            // The other voters, and the health checks of balancers, only connect.
+            Err(_) if meter.bytes() == 0 => return Ok(()),
+            Err(error) => {
+                tracing::debug!(%error, "a tls handshake failed");
+                return Err(Reason::HandshakeFailed);
+            }
+        };
         self.options.counts.handshake_completed();
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let origin = Origin { certified: !chain.is_empty(), ..origin };

@@ -32,6 +32,7 @@ pub(super) struct Look {
     pub(super) committed_index: u64,
     pub(super) uncommitted_bytes: u64,
     pub(super) is_blocked: bool,
+    pub(super) is_port_closed: bool,
 }
 
 /// What the looks of one term have shown.
@@ -42,6 +43,7 @@ pub(super) struct Tenure {
     last: Look,
     is_answered: bool,
     blocked_for: Duration,
+    port_closed_for: Duration,
     awaited: Option<Awaited>,
     held_looks: u32,
     has_held_lease: bool,
@@ -71,6 +73,8 @@ impl Tenure {
         self.is_answered = look.answered_at != self.last.answered_at;
         self.blocked_for =
             if look.is_blocked { self.blocked_for + self.look_interval } else { Duration::ZERO };
+        self.port_closed_for =
+            if look.is_port_closed { self.port_closed_for + self.look_interval } else { Duration::ZERO };
         self.note_lease(look);
         self.note_commits(look);
         self.last = look;
@@ -115,6 +119,8 @@ impl Tenure {
     pub(super) fn lasting_stall(&self) -> Option<Stall> {
         if self.blocked_for >= self.patience {
             Some(Stall::Blocked)
+        } else if self.port_closed_for >= self.patience {
+            Some(Stall::PortClosed)
         } else if self.lapsed_for >= self.patience && self.late_answers >= LATE_ANSWERS {
             Some(Stall::NoLease)
         } else {
@@ -130,7 +136,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// Each letter is a look, and the patience lasts for eight. A look finds the lease (`h`), a late answer (`l`), no answer
-    /// (`.`), blocked links (`b`), or one more entry and no commit (`w`). With `n` the node does not lead.
+    /// (`.`), blocked links (`b`), a closed port (`p`), or one more entry and no commit (`w`). With `n` the node does not lead.
     fn stall_after(looks: &str, entry_bytes: u64) -> Option<Stall> {
         let mut tenure = Tenure::new(SECOND, 8 * SECOND);
         let mut look = Look { term: 1, answered_at: Some(openraft::Instant::now()), ..Look::default() };
@@ -138,6 +144,7 @@ mod tests {
             look.has_lease = !matches!(letter, 'l' | '.');
             look.answered_at = look.answered_at.map(|at| at + SECOND * u32::from(letter != '.'));
             look.is_blocked = letter == 'b';
+            look.is_port_closed = letter == 'p';
             match letter {
                 'w' => look.last_index += 1,
                 'h' => look.committed_index = look.last_index,
@@ -162,6 +169,8 @@ mod tests {
             ("bbbbbbbb", Some(Stall::Blocked)),
             ("bbbbbbbhbbbbbbb", None),
             ("bbbbbbbnb", None),
+            ("pppppppp", Some(Stall::PortClosed)),
+            ("ppppppphppppppp", None),
             ("wwwwwwwww", Some(Stall::NoCommit)),
             ("wwwwwwwwhwwwwwwww", None),
         ] {

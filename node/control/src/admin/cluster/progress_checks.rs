@@ -15,6 +15,10 @@ pub(super) fn stall(leader: &NodeStatus) -> Option<Diagnosis> {
     let (cause, advice) = match leader.stall() {
         Stall::Unspecified => return None,
         Stall::Blocked => ("its links to a majority lose large packets or inbound connections", CHECK_LINKS),
+        Stall::PortClosed => (
+            "the other voters cannot connect to its public gRPC port",
+            "check the firewall in front of that port, or move the lead with `meridian leader transfer` from its machine",
+        ),
         Stall::NoLease => (
             "the voters answer it too late",
             "mend the slow links, or give all nodes a slower `raft.profile`",

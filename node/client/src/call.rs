@@ -34,6 +34,8 @@ pub(crate) struct Caller {
     pub(crate) pool: Pool,
     pub(crate) credential: Arc<Credential>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
+    /// The region that this client runs in, if it is known.
+    pub(crate) region: Option<MetadataValue<Ascii>>,
     /// Set in the client of a member that forwards a command.
     pub(crate) forwarded_for: Option<MetadataValue<Ascii>>,
     pub(crate) deadline: Duration,
@@ -126,6 +128,7 @@ impl Caller {
             connection,
             authorization: self.credential.header(),
             traceparent: self.traceparent.clone(),
+            region: self.region.clone(),
             forward_to: None,
             forwarded_for: self.forwarded_for.clone(),
         })

@@ -81,6 +81,7 @@ impl Client {
             return Err(Error::Options("more than 64 endpoints were given"));
         }
         let dialer = options.dialer()?;
+        let own_region = options.own_region().and_then(|region| region.parse().ok());
         let Options { endpoints, region, token, deadline, attempt_timeout, resolver, .. } = options;
         let credential = Credential::new(token.as_ref(), renew)?;
         let traceparent = options.traceparent.map(|text| text.parse()).transpose();
@@ -90,6 +91,7 @@ impl Client {
             pool: Pool::new(endpoints, region.as_deref(), dialer, &resolver),
             credential,
             traceparent,
+            region: own_region,
             forwarded_for,
             deadline: deadline.min(Options::MAX_DEADLINE),
             attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),

@@ -50,7 +50,7 @@ pub enum EndpointError {
 const MAX_AUTHORITY_BYTES: usize = 260;
 
 /// The maximum length of a DNS label.
-const MAX_REGION_BYTES: usize = 63;
+pub(crate) const MAX_REGION_BYTES: usize = 63;
 
 /// Keeps an error short when the input is huge.
 const MAX_QUOTED_CHARS: usize = 60;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::dial::{Dialer, Keepalive};
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
+use crate::endpoint::MAX_REGION_BYTES;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
 
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.
@@ -14,7 +15,9 @@ pub struct Options {
     ///
     /// Endpoints of one region are shuffled, so that clients spread over its nodes.
     pub endpoints: Vec<Endpoint>,
-    /// The region this client runs in: its endpoints come first, whatever their place in the list.
+    /// The region this client runs in. Its endpoints come first, whatever their place in the list, and after a failover
+    /// the client gets the version of a rollout no earlier than this region does. The default is the region of the first
+    /// endpoint.
     pub region: Option<String>,
     /// Operator token or SDK key; sent as `authorization: Bearer …`.
     pub token: Option<Secret>,
@@ -102,6 +105,17 @@ impl Options {
         let asked = self.tls.clone().or_else(|| (scheme == Scheme::Https).then(Tls::default));
         let tls = asked.map(|tls| tls.ready()).transpose()?;
         Ok(Dialer { keepalive: self.keepalive, tls, scheme })
+    }
+
+    /// The region that the client names to the nodes. An endpoint's label may be any word, but nodes refuse a region that is
+    /// not a valid name, so such a label is not sent.
+    pub(crate) fn own_region(&self) -> Option<&str> {
+        let region = self.region.as_deref().or_else(|| self.endpoints.first()?.region())?;
+        let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+        let is_name = region.len() <= MAX_REGION_BYTES
+            && region.starts_with(is_alphanumeric)
+            && region.chars().all(|c| is_alphanumeric(c) || matches!(c, '-' | '_' | '.'));
+        is_name.then_some(region)
     }
 
     /// The defaults: no region, no token, TLS by scheme, 10 s for a call and 2 s for its first attempt.

@@ -1,5 +1,6 @@
 //! The gRPC stubs of an open connection.
 
+use meridian_proto::formats::CLIENT_REGION_METADATA;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient as AdminV2Client;
 use meridian_proto::admin_v2::sign_in_service_client::SignInServiceClient;
@@ -27,6 +28,7 @@ pub(crate) struct Stubs {
     pub(crate) connection: Connection,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
+    pub(crate) region: Option<MetadataValue<Ascii>>,
     pub(crate) forward_to: Option<MetadataValue<Ascii>>,
     pub(crate) forwarded_for: Option<MetadataValue<Ascii>>,
 }
@@ -76,6 +78,7 @@ impl Stubs {
         for (name, value) in [
             ("authorization", &self.authorization),
             ("traceparent", &self.traceparent),
+            (CLIENT_REGION_METADATA, &self.region),
             (FORWARD_TO, &self.forward_to),
             (FORWARDED_FOR, &self.forwarded_for),
         ] {

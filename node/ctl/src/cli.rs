@@ -294,7 +294,10 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Logout => return login::logout(&global, output).await,
         _ => {}
     }
-    let connection = global.connect().await?;
+    let mut connection = global.connect().await?;
+    if let Command::Follow(follow::Follow { region: Some(region), .. }) = &command {
+        connection.options.region = Some(region.clone());
+    }
     let client = &connection.clone().client()?;
     // The first two compare by themselves, and `slo` can work without a cluster.
     if !matches!(command, Command::Status(_) | Command::Publish(_) | Command::Slo(_)) {

@@ -10,7 +10,7 @@ pub mod evaluations;
 pub mod id_sets;
 mod outcomes;
 pub mod payloads;
-mod rare_header;
+pub(crate) mod rare_header;
 pub mod streams;
 pub(crate) mod visible;
 pub(crate) mod watch;

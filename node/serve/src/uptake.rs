@@ -70,6 +70,7 @@ pub use agent::{Permit, TrackedAgent};
 pub use baselines::Baselines;
 pub use client_id::ClientId;
 pub(crate) use client_id::SESSION_IDS;
+pub(crate) use clients::{Renewer, renewal_margin};
 pub use clients::{Clients, Counted, Exposed, TrackedStream};
 pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
@@ -161,7 +162,7 @@ impl Uptake {
     #[cold]
     fn admitted_beside_refusals(&self, Client { environment, key, from }: Client<'_>) {
         let view = self.catalog.view();
-        let served = view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind));
+        let served = view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind, None));
         if let (Some(served), Some(from)) = (served, from) {
             self.clients.admitted(u64::from_be_bytes(key.0), from.ip(), served.release.version);
         }
@@ -169,14 +170,19 @@ impl Uptake {
 
     /// Frees the counts that have become useless.
     pub async fn sweep(self: Arc<Self>, stopping: CancellationToken) -> Result<(), Infallible> {
-        let mut ticks = crate::ticks(SWEEP_INTERVAL);
+        let (mut ticks, mut seconds) = (crate::ticks(SWEEP_INTERVAL), crate::ticks(Duration::from_secs(1)));
         let running =
             |at: &EnvironmentRef| Some(self.catalog.view().directory.environment(at)?.staged?.version);
         let sweeping = async {
             loop {
-                ticks.tick().await;
-                self.clients.sweep(running);
-                self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
+                tokio::select! {
+                    biased;
+                    _ = ticks.tick() => {
+                        self.clients.sweep(running);
+                        self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
+                    }
+                    _ = seconds.tick() => self.clients.expire_renewals(),
+                }
             }
         };
         stopping.run_until_cancelled(sweeping).await.unwrap_or(Ok(()))

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use meridian_ctl::{Connection, Global};
 
-use crate::config::edge::NO_FILE;
+use crate::config::edge::{NO_FILE, UNNAMED_REGION};
 use crate::config::{Config, ConfigError, Sources};
 
 #[derive(Debug, clap::Args)]
@@ -17,7 +17,8 @@ pub struct Args {
     #[arg(long, value_name = "KEY", env = "MERIDIAN_SDK_KEY", hide_env_values = true, value_parser = meridian_ctl::secret_or_stdin)]
     key: Option<meridian_client::Secret>,
 
-    /// Prefer the endpoints of this region, as in eu-west=https://10.1.0.5:7400
+    /// The region that the agent runs in. It prefers endpoints with this label, as in eu-west=https://10.1.0.5:7400, and
+    /// gets a rollout's version no earlier than this region [default: the label of the first endpoint]
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
 
@@ -78,7 +79,7 @@ impl Args {
         {
             tracing::warn!(region, "no endpoint has this region: write them as REGION=https://HOST:PORT");
         }
-        options.region = Some(config.region.to_string());
+        options.region = Some(config.region.to_string()).filter(|region| region != UNNAMED_REGION);
         Ok(connection)
     }
 }

@@ -77,12 +77,22 @@ pub struct View {
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
     /// The heads of the running rollouts that have a canary stage. Empty on an edge, which lacks their documents.
     pub(crate) canary: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
+    /// The running rollouts that have reached this node's region before some others. Empty on an edge.
+    pub(crate) held_back: HashTrieMapSync<EnvironmentRef, HeldBack, RandomState>,
     /// Empty on an edge.
     pub(crate) standby: Standby,
     /// Index of the last tick, and the tally of the whole state after it.
     pub(crate) tallied: Option<(u64, Tally)>,
     /// The earliest expiry of a valid credential. `None` on an edge.
     pub(crate) next_expiry_ms: Option<u64>,
+}
+
+/// What clients get that have failed over from a region which a rollout has not reached yet.
+#[derive(Clone, Debug)]
+pub(crate) struct HeldBack {
+    pub(crate) regions: BTreeSet<Name>,
+    /// The release that those regions serve. It has the stops that were made during the rollout.
+    pub(crate) served: Arc<Served>,
 }
 
 /// A release that is served, with its document in memory.
@@ -120,12 +130,20 @@ impl View {
         self.served.get(at)
     }
 
-    /// Like [`Self::served`], for the clients of a key of this kind.
-    pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind) -> Option<&Arc<Served>> {
-        match kind {
-            KeyKind::Canary => self.canary.get(at).or_else(|| self.served(at)),
-            KeyKind::Service | KeyKind::Job | KeyKind::Public => self.served(at),
-        }
+    /// Like [`Self::served`], for a client with a key of this kind. `home` is the region that the client runs in, if it
+    /// has named one. It can only delay a version, so a client gains nothing by naming an earlier stage.
+    pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind, home: Option<&Name>) -> Option<&Arc<Served>> {
+        let special = match kind {
+            KeyKind::Canary => self.canary.get(at),
+            KeyKind::Service | KeyKind::Job | KeyKind::Public => home.and_then(|home| self.held_back(at, home)),
+        };
+        special.or_else(|| self.served(at))
+    }
+
+    /// Returns the older release that clients from `home` get, while a rollout has reached this node but not their region.
+    pub fn held_back(&self, at: &EnvironmentRef, home: &Name) -> Option<&Arc<Served>> {
+        let held_back = self.held_back.get(at).filter(|held_back| held_back.regions.contains(home))?;
+        (!planted("visitors-get-new-version")).then_some(&held_back.served)
     }
 
     /// Returns the keys of the rows that edges receive and that differ between the views.
@@ -215,7 +233,7 @@ impl Catalog {
         for (_, at) in &touched {
             let mut replaced = self.replaced.lock();
             replaced.note(at, before.served(at), view.served(at));
-            replaced.note(at, before.canary.get(at), view.served_to(at, KeyKind::Canary));
+            replaced.note(at, before.canary.get(at), view.served_to(at, KeyKind::Canary, None));
         }
         self.view.store(Arc::new(view));
         self.revision.send_replace(revision);

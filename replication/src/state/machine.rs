@@ -3,7 +3,7 @@
 //! It applies a batch of committed entries, publishes one view, and then answers the proposers. A proposer
 //! that has its answer therefore finds its change in this member's view.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,7 +20,7 @@ use super::documents::missing;
 use super::publisher::{Changes, Publisher};
 use super::store::{Capture, Store};
 use crate::platform::block_in_place;
-use crate::reads::catalog::{Served, View};
+use crate::reads::catalog::{HeldBack, Served, View};
 use crate::storage::Error;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::trace::{Cause, Step};
@@ -134,6 +134,7 @@ impl StateMachine {
                 self.view.served.remove_mut(at);
                 // One batch may end a rollout and delete its environment.
                 self.view.canary.remove_mut(at);
+                self.view.held_back.remove_mut(at);
                 self.view.standby.set(at, Vec::new());
                 continue;
             };
@@ -151,23 +152,34 @@ impl StateMachine {
                 }
                 (None, _) => self.view.standby.find(release),
             };
-            let document = match in_memory(&release) {
-                Some(document) => document,
-                // A rollback, or a rollout whose documents did not fit into memory.
-                None => block_in_place(|| load(&self.store, &release))?,
+            // Only a rollback, or a rollout whose documents did not fit into memory, reads the disk.
+            let serve = |release: &Arc<Release>| -> Result<_, Error> {
+                let document =
+                    in_memory(release).map_or_else(|| block_in_place(|| load(&self.store, release)), Ok)?;
+                Ok(Arc::new(Served::new(release.clone(), document)))
             };
+            let keep_or_serve = |kept: Option<&Arc<Served>>, release: &Arc<Release>| match kept {
+                Some(kept) if kept.release == *release => Ok(kept.clone()),
+                Some(_) | None => serve(release),
+            };
+            let served = serve(&release)?;
             let standby = rolled_out(&self.view.directory, at).filter_map(in_memory).collect();
             match for_canaries(&self.view.directory, at) {
                 None => drop(self.view.canary.remove_mut(at)),
-                Some(head) if self.view.canary.get(at).is_some_and(|kept| kept.release == *head) => {}
                 Some(head) => {
-                    let document =
-                        in_memory(head).map_or_else(|| block_in_place(|| load(&self.store, head)), Ok)?;
-                    self.view.canary.insert_mut(at.clone(), Arc::new(Served::new(head.clone(), document)));
+                    let served = keep_or_serve(self.view.canary.get(at), head)?;
+                    self.view.canary.insert_mut(at.clone(), served);
+                }
+            }
+            match for_visitors(&self.applied, at, self.publisher.catalog().region()) {
+                None => drop(self.view.held_back.remove_mut(at)),
+                Some((regions, older)) => {
+                    let served = keep_or_serve(self.view.held_back.get(at).map(|kept| &kept.served), older)?;
+                    self.view.held_back.insert_mut(at.clone(), HeldBack { regions, served });
                 }
             }
             self.view.standby.set(at, standby);
-            self.view.served.insert_mut(at.clone(), Arc::new(Served::new(release, document)));
+            self.view.served.insert_mut(at.clone(), served);
         }
         if was_behind {
             self.replace_view();
@@ -205,12 +217,18 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
     let directory = applied.state.directory();
     let mut view = View { revision: applied.index(), directory: directory.clone(), ..View::default() };
     view.next_expiry_ms = applied.state.next_expiry_ms();
+    let serve = |release: &Arc<Release>| {
+        load(store, release).map(|document| Arc::new(Served::new(release.clone(), document)))
+    };
     for (at, _) in directory.environments() {
         if let Some(release) = directory.served(at, region) {
-            view.served.insert_mut(at.clone(), Arc::new(Served::new(release.clone(), load(store, release)?)));
+            view.served.insert_mut(at.clone(), serve(release)?);
         }
         if let Some(head) = for_canaries(directory, at) {
-            view.canary.insert_mut(at.clone(), Arc::new(Served::new(head.clone(), load(store, head)?)));
+            view.canary.insert_mut(at.clone(), serve(head)?);
+        }
+        if let Some((regions, older)) = for_visitors(applied, at, region) {
+            view.held_back.insert_mut(at.clone(), HeldBack { regions, served: serve(older)? });
         }
         let standby = rolled_out(directory, at).map(|release| load(store, release));
         view.standby.set(at, standby.collect::<Result<_, _>>()?);
@@ -222,6 +240,22 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
 fn for_canaries<'a>(directory: &'a Directory, at: &EnvironmentRef) -> Option<&'a Arc<Release>> {
     let running = directory.running_rollout(at).filter(|running| running.policy.has_canary_stage)?;
     directory.release(at, running.newest)
+}
+
+/// The regions that a running rollout has yet to reach, and the release that they serve. `None` until it has reached `own`.
+///
+/// Only the regions of members and of the policy count. Any other name may be a typo, which should not delay a client.
+fn for_visitors<'a>(
+    applied: &'a AppliedState,
+    at: &EnvironmentRef,
+    own: &Name,
+) -> Option<(BTreeSet<Name>, &'a Arc<Release>)> {
+    let directory = applied.state.directory();
+    let running = directory.running_rollout(at).filter(|running| running.has_reached(own))?;
+    let of_members = applied.membership.nodes().filter_map(|(_, member)| member.region.parse().ok());
+    let known = running.policy.stages.iter().flatten().cloned().chain(of_members);
+    let regions = known.filter(|region| !running.has_reached(region)).collect();
+    Some((regions, directory.release(at, running.from)?))
 }
 
 /// The two releases of a running rollout.

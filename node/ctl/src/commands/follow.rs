@@ -41,6 +41,10 @@ pub struct Follow {
     /// directory, where the program may load them by mistake]
     #[arg(long, value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
+    /// The region that this machine is in. Its endpoints are preferred, and the file gets a rollout's version no earlier
+    /// than this region [default: the label of the first endpoint]
+    #[arg(long, value_name = "NAME")]
+    pub region: Option<String>,
     /// A shell command that must succeed before the file is replaced. {} is the path of the new version
     #[arg(long, value_name = "COMMAND")]
     pub check: Option<String>,

@@ -15,7 +15,8 @@ use axum::http::{Extensions, HeaderMap, HeaderName, Request, Response, Version};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use http_body_util::Either as EitherBody;
-use meridian_model::EnvironmentRef;
+use meridian_model::{EnvironmentRef, Name};
+use meridian_proto::formats::CLIENT_REGION_METADATA;
 use meridian_proto::relay::denial::Asker;
 use meridian_ratelimit::LimitError;
 use meridian_ratelimit::request::Purpose;
@@ -38,6 +39,7 @@ use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
 use crate::reads::denials::EndedKey;
+use crate::reads::rare_header::rare_header;
 
 #[derive(Clone)]
 pub struct Calls(pub(super) Arc<CallContext>);
@@ -121,7 +123,7 @@ impl CallContext {
             auth::bearer(&head.headers).or_else(|| head.headers.get(method.key_header?)?.to_str().ok());
         match credential.and_then(|credential| auth.authenticate(credential)) {
             Some(Credential::Key(key, environment)) => {
-                let reader = Reader { environment, holder: Holder::Key(key) };
+                let reader = Reader::new(environment, Holder::Key(key));
                 let purpose = if is_read { Purpose::Read } else { Purpose::Other };
                 (self.access.charge(entry, &reader, purpose, Some(from.address)), is_read.then_some(reader))
             }
@@ -146,7 +148,7 @@ impl AdmittedCall {
     async fn respond<B: RequestBody>(self, mut head: Parts, body: B) -> Response<ResponseBody> {
         let Self { calls, method, entry, from, reader } = self;
         let (began, requester) = (Instant::now(), Requester::default());
-        let client_timeout = client_timeout(&head.headers);
+        let client_timeout = client_timeout(&head.headers).unwrap_or(Duration::MAX);
         let answering = calls.access.requests.begin(&method.name, &head.headers, Some(from.address), began);
         let mut recorder = CallRecorder::new(calls, method);
         let (calls, method) = (&*recorder.calls, &*recorder.method);
@@ -199,9 +201,8 @@ impl AdmittedCall {
 }
 
 /// The client's timeout. Only the admin API rejects a malformed header.
-fn client_timeout(headers: &HeaderMap) -> Duration {
-    let given = headers.get(&TIMEOUT_HEADER).and_then(|header| parse_timeout(header.to_str().ok()?));
-    given.unwrap_or(Duration::MAX)
+pub(super) fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
+    headers.get(&TIMEOUT_HEADER).and_then(|header| parse_timeout(header.to_str().ok()?))
 }
 
 /// HTTP/1.1 is accepted only for gRPC-Web. Other requests on it get 400.
@@ -377,11 +378,11 @@ impl Caller<'_> {
             ),
         })?;
         self.access.serves(call)?;
-        let auth = &self.access.auth;
+        let (auth, home) = (&self.access.auth, self.home()?);
         let reader = match self.reader {
             Some(reader) => reader.clone(),
             None => match auth.authenticate(credential).ok_or_else(|| self.denial(credential))? {
-                Credential::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
+                Credential::Key(hash, environment) => Reader::new(environment, Holder::Key(hash)),
                 Credential::Operator(operator) => {
                     let environment = lookup::environment_name(project, environment)?;
                     let holder = operator.reads(&environment).map_err(DeniedError::Permission)?;
@@ -392,20 +393,34 @@ impl Caller<'_> {
                         .directory
                         .find_environment(&environment)
                         .map_err(|unknown| status::refusal(&unknown))?;
-                    return Ok(Reader { environment, holder });
+                    return Ok(Reader { environment, holder, home });
                 }
             },
         };
         let own = &reader.environment;
         check_environment(own, project, environment)
             .inspect_err(|denied| self.access.events.rejected(own, Some(self.from), denied))?;
-        Ok(reader)
+        Ok(Reader { home, ..reader })
+    }
+
+    /// The region that the client says it runs in, unless that is the region of this node.
+    fn home(&self) -> Result<Option<Name>, Status> {
+        let Some(named) = rare_header(self.headers, &CLIENT_REGION_HEADER) else { return Ok(None) };
+        if named == self.access.replica.catalog().region().as_str() {
+            return Ok(None);
+        }
+        let home = named.to_str().ok().and_then(|text| text.parse().ok());
+        home.map(Some).ok_or_else(|| {
+            Status::invalid_argument(format!(
+                "the metadata {CLIENT_REGION_METADATA} is not the name of a region: send a name such as eu-west, or leave it out"
+            ))
+        })
     }
 
     pub(crate) fn by_key(&self, call: CallKind, secret: &str) -> Result<Reader, AuthError> {
         self.access.serves(call)?;
         match self.access.auth.authenticate(secret) {
-            Some(Credential::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
+            Some(Credential::Key(hash, environment)) => Ok(Reader::new(environment, Holder::Key(hash))),
             Some(Credential::Operator(_)) | None => Err(self.denial(secret)),
         }
     }
@@ -419,6 +434,8 @@ fn check_environment(own: &EnvironmentRef, project: &str, environment: &str) -> 
         false => Err(DeniedError::OtherEnvironment),
     }
 }
+
+static CLIENT_REGION_HEADER: HeaderName = HeaderName::from_static(CLIENT_REGION_METADATA);
 
 pub static TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 

@@ -210,7 +210,7 @@ impl Context {
             }
             answer => answer?,
         };
-        Ok(Reader { environment, holder })
+        Ok(Reader::new(environment, holder))
     }
 
     /// Rejects a version that never existed, because the client would wait forever. Accepts it if no leader

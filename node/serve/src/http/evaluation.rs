@@ -86,7 +86,7 @@ pub(crate) async fn evaluator(access: &Access, entry: &Entry, key: &str) -> Resu
             })?
         }
     };
-    Ok(Reader { environment, holder })
+    Ok(Reader::new(environment, holder))
 }
 
 pub(crate) async fn read(body: Body, max_bytes: usize) -> Result<Bytes, ContextError> {

@@ -137,7 +137,7 @@ async fn identify(call: &Call<'_>) -> Result<Reader, Refusal> {
     let key =
         key.filter(|key| !key.is_empty()).ok_or_else(|| Refusal::no_credential("no sdk key", SEND_A_KEY))?;
     match authenticate(&call.context.access, call.entry, key).await.inspect_err(|_| call.count_denial(key))? {
-        Credential::Key(hash, environment) => Ok(Reader { environment, holder: Holder::Key(hash) }),
+        Credential::Key(hash, environment) => Ok(Reader::new(environment, Holder::Key(hash))),
         Credential::Operator(_) => {
             let text = "this is an operator's token, which names no environment";
             Err(Refusal::new(StatusCode::FORBIDDEN, text, SEND_A_KEY).counted_as(Reason::Scope))

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyKind, SdkKey, Version};
+use meridian_model::{EnvironmentRef, KeyKind, Name, SdkKey, Version};
 use meridian_ratelimit::LimitError;
 use meridian_ratelimit::request::Purpose;
 use meridian_replication::Replica;
@@ -53,9 +53,15 @@ pub struct Access {
 pub struct Reader {
     pub(crate) environment: EnvironmentRef,
     pub(crate) holder: Holder,
+    /// The region that the client runs in, if it has named one that differs from this node's.
+    pub(crate) home: Option<Name>,
 }
 
 impl Reader {
+    pub(crate) fn new(environment: EnvironmentRef, holder: Holder) -> Self {
+        Self { environment, holder, home: None }
+    }
+
     pub(crate) fn claimant(&self) -> Claimant<'_> {
         self.holder.claimant(&self.environment)
     }
@@ -113,7 +119,7 @@ impl Access {
         if *consistency != Consistency::default() {
             let kind = self.kind_of(reader);
             // Boxed, so that other readers do not pay for the size of this future.
-            Box::pin(self.checker.check_for(consistency, &reader.environment, kind)).await?;
+            Box::pin(self.checker.check_for(consistency, &reader.environment, kind, reader.home.as_ref())).await?;
         }
         self.look_now(reader, consistency.at_least_version).await
     }
@@ -124,16 +130,16 @@ impl Access {
         reader: &'a Reader,
         at_least_version: Version,
     ) -> Result<(Visible<'a>, Stamp), AccessError> {
-        let ((view, stamp), at) = (self.stamper.look(), &reader.environment);
+        let (view, stamp) = self.stamper.look();
         // A key that was revoked before a linearizable read must not read.
         let key = self.reauthorize(reader, &view.directory)?;
         let kind = key.map_or(KeyKind::Service, |key| key.kind);
         let reads_history = key.is_none_or(|key| !key.no_history);
         // An agent's release is the payload already.
         let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
-            return Ok((Visible::whole(view, at, kind).with_history(reads_history), stamp));
+            return Ok((Visible::whole(view, reader, kind).with_history(reads_history), stamp));
         };
-        let bound = Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads));
+        let bound = Box::pin(Visible::bound(view, reader, kind, targets, at_least_version, &self.payloads));
         Ok((bound.await?.with_history(reads_history), stamp))
     }
 

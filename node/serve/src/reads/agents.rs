@@ -104,7 +104,8 @@ impl Agent {
         if let Some(tracked) = &mut *tracked {
             tracked.opened_stream();
         } else if let Some(counted) = reader.counted(&access.replica.catalog().view().directory) {
-            *tracked = Some(TrackedAgent::new(&access.uptake.clients, counted, name, address));
+            let agent = tracked.insert(TrackedAgent::new(&access.uptake.clients, counted, name, address));
+            agent.is_visitor = reader.home.is_some();
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use meridian_model::rollout::duration_text;
-use meridian_model::{Digest, EnvironmentRef, KeyKind, Release, Version};
+use meridian_model::{Digest, EnvironmentRef, KeyKind, Name, Release, Version};
 use meridian_proto::config;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
@@ -153,18 +153,19 @@ impl ConsistencyChecker {
         consistency: &Consistency,
         at: &EnvironmentRef,
     ) -> Result<(), ConsistencyError> {
-        self.check_for(consistency, at, KeyKind::Service).await
+        self.check_for(consistency, at, KeyKind::Service, None).await
     }
 
-    /// Like [`Self::check`], for the version that keys of this kind get.
+    /// Like [`Self::check`], for the version that a client gets with a key of this kind, and from this region.
     pub(crate) async fn check_for(
         &self,
         consistency: &Consistency,
         at: &EnvironmentRef,
         kind: KeyKind,
+        home: Option<&Name>,
     ) -> Result<(), ConsistencyError> {
         if consistency.at_least_version > 0 {
-            self.at_least_version(consistency.at_least_version, at, kind).await?;
+            self.at_least_version(consistency.at_least_version, at, kind, home).await?;
         }
         if consistency.linearizable && !planted("local-is-linearizable") {
             if let Err(why) = self.replica.barrier(LINEARIZABLE_TIMEOUT).await {
@@ -224,17 +225,18 @@ impl ConsistencyChecker {
         least: Version,
         at: &EnvironmentRef,
         kind: KeyKind,
+        home: Option<&Name>,
     ) -> Result<(), ConsistencyError> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         // Subscribes before reading, so that a publish in between is not lost.
         let mut changes = self.replica.catalog().subscribe(at, ());
         loop {
-            let served = version(&self.replica.catalog().view(), at, kind);
+            let served = version(&self.replica.catalog().view(), at, kind, home);
             if served >= least {
                 return Ok(());
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
-                let outlook = self.outlook(least, at).unwrap_or_default();
+                let outlook = self.outlook(least, at, home).unwrap_or_default();
                 let reason = format!("this node serves version {served}, not {least} or newer{outlook}");
                 return Err(ConsistencyError {
                     version: served,
@@ -245,8 +247,10 @@ impl ConsistencyChecker {
     }
 
     /// Says when a running rollout brings this version here. An edge does not know the stages.
-    fn outlook(&self, least: Version, at: &EnvironmentRef) -> Option<String> {
-        let (view, region) = (self.replica.catalog().view(), self.replica.catalog().region());
+    fn outlook(&self, least: Version, at: &EnvironmentRef, home: Option<&Name>) -> Option<String> {
+        let view = self.replica.catalog().view();
+        let held_back = home.filter(|home| view.held_back(at, home).is_some());
+        let region = held_back.unwrap_or(self.replica.catalog().region());
         let newest =
             view.directory.environment(at).filter(|it| it.staged.is_some() && it.head >= least)?.head;
         let when = match view.directory.running_rollout(at).filter(|running| !running.waits_for_operator()) {
@@ -255,18 +259,19 @@ impl ConsistencyChecker {
             }
             None => "a later stage of its rollout".to_owned(),
         };
-        Some(format!(": this region gets version {newest} in {when}"))
+        let whose = if held_back.is_some() { "the client's" } else { "this" };
+        Some(format!(": {whose} region gets version {newest} in {when}"))
     }
 
     fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> ConsistencyError {
         self.metrics.refused.get_or_create(&[("kind", kind)]).inc();
         let (view, stamp) = self.stamper.look();
-        ConsistencyError { reason, stamp, version: version(&view, at, KeyKind::Service) }
+        ConsistencyError { reason, stamp, version: version(&view, at, KeyKind::Service, None) }
     }
 }
 
-fn version(view: &View, at: &EnvironmentRef, kind: KeyKind) -> Version {
-    view.served_to(at, kind).map_or(0, |served| served.release.version)
+fn version(view: &View, at: &EnvironmentRef, kind: KeyKind, home: Option<&Name>) -> Version {
+    view.served_to(at, kind, home).map_or(0, |served| served.release.version)
 }
 
 const VERSION: HeaderName = HeaderName::from_static("meridian-version");

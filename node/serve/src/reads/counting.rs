@@ -59,7 +59,8 @@ impl Access {
         };
         let (Some(key), Some(served)) = (reader.key_id(), visible.served()) else { return };
         let version = counted_version(visible, &served.release, held, format);
-        let poll = Poll { session, has_session_id: id.is_some(), holds, address, version };
+        let is_visitor = reader.home.is_some();
+        let poll = Poll { session, has_session_id: id.is_some(), holds, address, is_visitor, version };
         self.uptake.clients.poll(
             &reader.environment,
             key,

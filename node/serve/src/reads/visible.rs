@@ -1,5 +1,5 @@
 //! What one reader may see of a view. Handlers get their documents only from here, so that a bound key reads
-//! its payload, and a canary key the head of a rollout, in every
+//! its payload, a canary key the head of a rollout, and a client from another region the version of that region, in every
 //! protocol.
 
 use std::hash::Hash;
@@ -8,16 +8,18 @@ use std::sync::Arc;
 use meridian_model::id_list::IdListName;
 use meridian_model::rollout::Staged;
 use meridian_model::state::Directory;
-use meridian_model::{Digest, Document, EnvironmentRef, Format, KeyKind, Release, Targets, Version};
+use meridian_model::{Digest, Document, EnvironmentRef, Format, KeyKind, Name, Release, Targets, Version};
 use meridian_replication::reads::catalog::{Catalog, Served, View};
 use meridian_replication::{ReadError, Replica};
 
+use super::access::Reader;
 use super::payloads::{Audience, Held, Payload, PayloadError, Payloads};
 
 pub struct Visible<'a> {
     view: Arc<View>,
     at: &'a EnvironmentRef,
     kind: KeyKind,
+    home: Option<&'a Name>,
     reads_history: bool,
     /// The release that this node serves to the reader: a payload if the key is bound.
     served: Option<Arc<Served>>,
@@ -41,20 +43,23 @@ pub(crate) enum PastRelease {
 }
 
 impl<'a> Visible<'a> {
-    pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef, kind: KeyKind) -> Self {
-        Self { served: view.served_to(at, kind).cloned(), view, at, kind, reads_history: true, bound: None }
+    pub(super) fn whole(view: Arc<View>, reader: &'a Reader, kind: KeyKind) -> Self {
+        let (at, home) = (&reader.environment, reader.home.as_ref());
+        let served = view.served_to(at, kind, home).cloned();
+        Self { view, at, kind, home, reads_history: true, served, bound: None }
     }
 
     pub(super) async fn bound(
         view: Arc<View>,
-        at: &'a EnvironmentRef,
+        reader: &'a Reader,
         kind: KeyKind,
         targets: Targets,
         at_least_version: Version,
         payloads: &'a Payloads,
     ) -> Result<Self, PayloadError> {
+        let (at, home) = (&reader.environment, reader.home.as_ref());
         let audience = Audience { environment: at.clone(), targets };
-        let payload = match view.served_to(at, kind) {
+        let payload = match view.served_to(at, kind, home) {
             Some(served) => Some(payloads.of_served(&audience, served).await?),
             None => None,
         };
@@ -62,6 +67,7 @@ impl<'a> Visible<'a> {
             view,
             at,
             kind,
+            home,
             reads_history: true,
             served: payload.as_ref().map(|payload| payload.served.clone()),
             bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })),
@@ -114,7 +120,7 @@ impl<'a> Visible<'a> {
 
     /// Equal for the readers that always get the same release.
     pub(crate) fn readers(&self) -> impl Hash {
-        (self.at, self.is_canary(), self.bound.as_ref().map(|bound| &bound.audience.targets))
+        (self.at, self.is_canary(), self.home, self.bound.as_ref().map(|bound| &bound.audience.targets))
     }
 
     pub(crate) fn served(&self) -> Option<&Arc<Served>> {
@@ -124,7 +130,7 @@ impl<'a> Visible<'a> {
     /// The running rollout, if it has not reached the reader.
     pub(crate) fn awaited(&self) -> Option<Staged> {
         let staged = self.directory().environment(self.at)?.staged?;
-        (self.view.served_to(self.at, self.kind)?.release.version == staged.from).then_some(staged)
+        (self.view.served_to(self.at, self.kind, self.home)?.release.version == staged.from).then_some(staged)
     }
 
     /// The digest of what the reader gets from that rollout. A bound key needs [`Self::make_awaited`] first.

@@ -30,7 +30,7 @@ use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 use crate::render::streamed::Streamed;
-use crate::uptake::{ClientId, TrackedStream};
+use crate::uptake::{ClientId, Renewer, TrackedStream, renewal_margin};
 use crate::when_woken::WhenWoken;
 
 /// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
@@ -141,12 +141,21 @@ pub(crate) struct Watch<F> {
     at_least_version: Version,
     open: StreamPermit,
     /// `None` for a long poll, and for a reader that does not count.
-    tracked: Option<Box<TrackedStream>>,
+    /// It is shared only around the client's deadline, when the client's next stream may continue it.
+    tracked: Option<Arc<TrackedStream>>,
+    /// Set if the client has a deadline, until `tracked` is offered to its next stream.
+    renewal: Option<Box<Renewal>>,
+}
+
+struct Renewal {
+    renewer: Renewer,
+    offer_at: Instant,
+    deadline: Instant,
 }
 
 impl<F> Drop for Watch<F> {
     fn drop(&mut self) {
-        if let Some(tracked) = &mut self.tracked {
+        if let Some(tracked) = self.tracked.as_mut().and_then(Arc::get_mut) {
             tracked.is_lost = listener::is_lost();
         }
     }
@@ -163,6 +172,7 @@ enum Event {
     Changed(Option<Cause>),
     Heartbeat,
     StalenessCheck,
+    Renewal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -217,18 +227,36 @@ impl<F: Feed> Watch<F> {
             at_least_version: consistency.at_least_version,
             open,
             tracked: None,
+            renewal: None,
         }
     }
 
     /// Counts this stream for rollouts.
     pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
         let view = self.access.replica.catalog().view();
-        let served = view.served_to(&self.reader.environment, self.access.kind_of(&self.reader));
-        let version = served.map_or(0, |served| served.release.version);
+        let (reader, clients) = (&self.reader, &self.access.uptake.clients);
+        let Some(key) = reader.counted(&view.directory) else { return self };
         let address = from.map(|from| from.ip());
-        let open = |key| Box::new(self.access.uptake.clients.open(key, address, client, version));
-        self.tracked = self.reader.counted(&view.directory).map(open);
+        self.renewal = address.zip(client.timeout).map(|(address, timeout)| {
+            let deadline = Instant::now() + timeout;
+            let renewer = Renewer { key: key.id, address, client_id: client.id };
+            Box::new(Renewal { renewer, offer_at: deadline - renewal_margin(timeout), deadline })
+        });
+        let continued = self.renewal.as_ref().and_then(|renewal| clients.renew(renewal.renewer));
+        self.tracked = continued.or_else(|| {
+            let served = view.served_to(&reader.environment, self.access.kind_of(reader), reader.home.as_ref());
+            let version = served.map_or(0, |served| served.release.version);
+            let client = ClientId { is_visitor: reader.home.is_some(), ..client };
+            Some(Arc::new(clients.open(key, address, client, version)))
+        });
         self
+    }
+
+    fn offer_renewal(&mut self) {
+        if let (Some(renewal), Some(tracked)) = (self.renewal.take(), &self.tracked) {
+            let time_left = renewal.deadline.saturating_duration_since(Instant::now());
+            self.access.uptake.clients.offer_renewal(renewal.renewer, tracked.clone(), time_left);
+        }
     }
 
     /// Waits for the next message. A stream ends only with an error.
@@ -238,7 +266,7 @@ impl<F: Feed> Watch<F> {
         let sent = self.newest().await;
         self.last_sent = Instant::now();
         if sent.is_err()
-            && let Some(tracked) = &mut self.tracked
+            && let Some(tracked) = self.tracked.as_mut().and_then(Arc::get_mut)
         {
             tracked.is_ended_by_node = true;
         }
@@ -281,6 +309,7 @@ impl<F: Feed> Watch<F> {
                     None => self.last_sent = Instant::now(),
                 },
                 Event::StalenessCheck => self.check_staleness().await?,
+                Event::Renewal => self.offer_renewal(),
             }
         }
     }
@@ -363,6 +392,7 @@ impl<F: Feed> Watch<F> {
                 // Skips the heartbeat, because a document is about to follow.
                 Event::Heartbeat => self.last_sent = Instant::now(),
                 Event::StalenessCheck => self.check_staleness().await?,
+                Event::Renewal => self.offer_renewal(),
             }
         }
     }
@@ -394,7 +424,8 @@ impl<F: Feed> Watch<F> {
             .map(|heartbeat_interval| (self.last_sent + heartbeat_interval, Some(Event::Heartbeat)));
         let staleness =
             self.staleness.as_ref().map(|staleness| (staleness.until, Some(Event::StalenessCheck)));
-        let all = [heartbeat_interval, staleness].into_iter().flatten();
+        let renewal = self.renewal.as_ref().map(|renewal| (renewal.offer_at, Some(Event::Renewal)));
+        let all = [heartbeat_interval, staleness, renewal].into_iter().flatten();
         all.fold((self.expires_at, None), |first, one| if one.0 < first.0 { one } else { first })
     }
 

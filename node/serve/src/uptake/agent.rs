@@ -39,6 +39,8 @@ pub struct TrackedAgent {
     next_serial: u64,
     cut_at: Option<u64>,
     pub is_lost: bool,
+    /// The agent runs in another region, and so do its clients.
+    pub(crate) is_visitor: bool,
 }
 
 struct Mirrored {
@@ -60,6 +62,7 @@ impl TrackedAgent {
             next_serial: 0,
             cut_at: None,
             is_lost: false,
+            is_visitor: false,
         };
         agent.opened_stream();
         agent
@@ -95,13 +98,14 @@ impl TrackedAgent {
         take_permit: &dyn Fn() -> Option<Permit>,
     ) {
         let all = &self.clients;
-        let address = self.record.visit.address;
+        let (address, is_visitor) = (self.record.visit.address, self.is_visitor);
         let origin = Origin::Agent(self.serial);
         let ago = |then_ms: u64| report.now_ms.saturating_sub(then_ms).min(MAX_DELAY_MS);
         let track = |local: &LocalStream, permit| {
             let client = ClientId {
                 id: local.client_id,
                 is_reconnect: local.is_reconnect,
+                is_visitor,
                 age_ms: ago(local.began_ms),
                 ..ClientId::default()
             };
@@ -155,7 +159,7 @@ impl TrackedAgent {
         let now = all.uptime_ms();
         for local in report.polls.iter().take(MAX_LOCAL_CLIENTS) {
             let version = if local.version > head { UNKNOWN_VERSION } else { local.version };
-            let poll = Poll { version, ..Poll::of_agent(local, address) };
+            let poll = Poll { version, is_visitor, ..Poll::of_agent(local, address) };
             all.poll(counted.at, counted.id, || Some(counted), poll, || delivery(version));
             self.record.polled_at = Some(now);
         }

@@ -1,5 +1,7 @@
 //! How a client tells its process from others.
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, HeaderName};
 use meridian_client::NAME_METADATA;
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA, REPORTS_METADATA};
@@ -23,6 +25,10 @@ pub struct ClientId {
     /// It answers each request for a report.
     pub promises_reports: bool,
     pub is_reconnect: bool,
+    /// It has named another region than this node's as its own.
+    pub is_visitor: bool,
+    /// The gRPC deadline after which the client ends the stream by itself.
+    pub timeout: Option<Duration>,
     /// Above 0 for the client of an agent, of which the node hears late.
     pub age_ms: u64,
 }

@@ -28,9 +28,12 @@ use super::{local, progress};
 use crate::millis;
 
 mod denials;
+mod renewals;
 mod restart;
 mod tracked;
 
+use renewals::Renewals;
+pub(crate) use renewals::{Renewer, renewal_margin};
 pub use tracked::TrackedStream;
 
 /// Keys that share a slot with a refused one only take a lock in vain.
@@ -74,6 +77,7 @@ pub struct Clients {
     /// Until when a key of this slot has refused or denied clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
     denied: RwLock<Denied>,
+    renewals: Renewals,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
     ignores_upstream: AtomicBool,
@@ -185,6 +189,7 @@ impl Clients {
             forgotten_until,
             refused_until,
             denied: RwLock::default(),
+            renewals: Renewals::default(),
             ended,
             ignores_upstream: AtomicBool::new(false),
             is_handed_over: AtomicBool::new(false),
@@ -234,7 +239,7 @@ impl Clients {
         origin: Origin,
         counted: Counted<'_>,
         address: Option<IpAddr>,
-        ClientId { id, promises_reports, is_reconnect, age_ms, .. }: ClientId,
+        ClientId { id, promises_reports, is_reconnect, is_visitor, age_ms, .. }: ClientId,
         version: Version,
     ) -> TrackedStream {
         let key = self.key(counted);
@@ -243,6 +248,7 @@ impl Clients {
             began: self.uptime_ms().saturating_sub(age_ms),
             address,
             is_reconnect,
+            is_visitor,
             ..ClientRecord::default()
         };
         let place = (id, self.next_serial());

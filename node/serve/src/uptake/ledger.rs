@@ -339,7 +339,7 @@ impl Ledger {
         for ((id, _), (_, stream)) in &self.streams {
             let stream = stream.lock();
             let Some(exposure) = stream.record.exposure_to(asked.rollout) else {
-                counts.awaited += u32::from(stream.record.sent < version);
+                counts.awaited += u32::from(stream.record.is_awaited(version));
                 continue;
             };
             if stream.is_left_out() {
@@ -362,7 +362,7 @@ impl Ledger {
         }
         for poller in self.pollers.values().filter(|poller| poller.state != Polling::Ended) {
             let Some(exposure) = poller.record.exposure_to(asked.rollout) else {
-                counts.awaited += u32::from(poller.state == Polling::Present && poller.record.sent < version);
+                counts.awaited += u32::from(poller.state == Polling::Present && poller.record.is_awaited(version));
                 continue;
             };
             if exposure.was_there {

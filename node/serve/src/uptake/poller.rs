@@ -24,6 +24,8 @@ pub struct Poll {
     pub has_session_id: bool,
     pub holds: Holds,
     pub address: Option<IpAddr>,
+    /// It has named another region than this node's as its own.
+    pub is_visitor: bool,
     /// The version that it is served.
     pub version: Version,
 }
@@ -49,7 +51,11 @@ impl Holds {
 impl Poll {
     pub fn of_agent(local: &LocalPoll, address: Option<IpAddr>) -> Self {
         let LocalPoll { session, has_session_id, names_version, version } = *local;
-        Self { session, has_session_id, holds: Holds::of(names_version, false), address, version }
+        Self { session, has_session_id, holds: Holds::of(names_version, false), address, is_visitor: false, version }
+    }
+
+    fn record(&self, now: u64) -> ClientRecord {
+        ClientRecord { began: now, address: self.address, is_visitor: self.is_visitor, ..ClientRecord::default() }
     }
 
     /// A script that fetches once sends the same.
@@ -86,7 +92,7 @@ impl Poller {
     pub(super) fn new(poll: &Poll, now: u64) -> Self {
         let has_named_version = poll.holds != Holds::Nothing;
         Self {
-            record: ClientRecord { began: now, address: poll.address, ..ClientRecord::default() },
+            record: poll.record(now),
             heard: now,
             restarted: 0,
             interval_ms: 0,
@@ -113,8 +119,7 @@ impl Poller {
         }
         self.heard = now;
         if self.state == Polling::Ended {
-            let address = self.record.address;
-            self.record = ClientRecord { began: now, address, is_reconnect: true, ..ClientRecord::default() };
+            self.record = ClientRecord { is_reconnect: true, ..poll.record(now) };
         }
         self.state = Polling::Present;
         self.has_named_version |= poll.holds != Holds::Nothing;

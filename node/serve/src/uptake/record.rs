@@ -54,6 +54,8 @@ pub(super) struct ClientRecord {
     pub(super) address: Option<IpAddr>,
     /// It was connected before, so its end does not show a process that has just started.
     pub(super) is_reconnect: bool,
+    /// It runs in another region, so the stage of this region does not wait for it to get a version.
+    pub(super) is_visitor: bool,
 }
 
 /// The first time that a client got a version of a rollout. A switch does not change it.
@@ -73,6 +75,11 @@ impl ClientRecord {
             self.exposure = Some(Exposure { rollout, at: now, was_there: self.sent > 0 });
         }
         self.sent = delivery.version;
+    }
+
+    /// Whether the stage of this region waits for it to get this version.
+    pub(super) fn is_awaited(&self, version: Version) -> bool {
+        self.sent < version && !self.is_visitor
     }
 
     pub(super) fn exposure_to(&self, rollout: Version) -> Option<Exposure> {

@@ -112,7 +112,7 @@ pub(super) async fn admit(call: &Call<'_>, purpose: Purpose) -> Result<Reader, R
     let Credential::Key(hash, environment) = credential? else {
         return Err(unknown_key());
     };
-    let reader = Reader { environment, holder: Holder::Key(hash) };
+    let reader = Reader::new(environment, Holder::Key(hash));
     call.charge(&reader, purpose).await?;
     Ok(reader)
 }

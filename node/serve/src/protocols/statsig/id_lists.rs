@@ -163,7 +163,7 @@ fn verify(call: &Call<'_>, directory: &Directory) -> Option<(Reader, IdListRef)>
     let signature = hex::decode(&*call.segment("signature")).ok()?;
     hmac::verify(&signing_key(&key.hash), name.as_bytes(), &signature).ok()?;
     let at = IdListRef { environment: key.environment.clone(), name: name.parse().ok()? };
-    Some((Reader { environment: key.environment.clone(), holder: Holder::Key(key.hash) }, at))
+    Some((Reader::new(key.environment.clone(), Holder::Key(key.hash)), at))
 }
 
 /// Parses `bytes=N-`, the only range that SDKs send. HTTP allows a server to ignore the others.

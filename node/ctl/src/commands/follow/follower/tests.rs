@@ -334,6 +334,7 @@ impl<'a> Life<'a> {
 
 fn arguments(directory: &TempDir) -> Follow {
     Follow {
+        region: None,
         environment: "shop/live".parse().unwrap(),
         file: directory.path().join("app"),
         state_dir: None,

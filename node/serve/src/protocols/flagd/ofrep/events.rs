@@ -85,7 +85,7 @@ fn identify(call: &Call<'_>) -> Option<Reader> {
     let key = view.directory.key_by_id(call.segment("key_id").parse().ok()?)?;
     // Compares hashes, so that the time of the comparison tells nothing about the ticket.
     let is_valid = KeyHash::of(&call.segment("ticket")) == KeyHash::of(&ticket(&key.hash).to_string());
-    is_valid.then(|| Reader { environment: key.environment.clone(), holder: Holder::of(key) })
+    is_valid.then(|| Reader::new(key.environment.clone(), Holder::of(key)))
 }
 
 /// Repeats the last event in place of the 1st, 4th, 16th, … heartbeat after it. The provider never repeats an evaluation

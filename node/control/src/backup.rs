@@ -3,6 +3,7 @@
 //! A backup is complete once it has passed the same verification as a restore, and the stored copy has been
 //! read back with the right checksum.
 
+mod connection;
 mod progress;
 mod retention;
 mod s3;

@@ -45,16 +45,32 @@ def check_schedule_keeps_two(node, bucket):
     node.meridian("backup", "verify", f"s3://backups/{listed()[-1]}")
 
 
-def test_backup_is_taken_verified_and_restored(start_node, keep, tmp_path):
+def start_bucket(node, keep):
     port = reserve_ports()
-    s3, bucket = f"127.0.0.1:{port}", f"http://127.0.0.1:{port}/backups"
+    s3 = f"127.0.0.1:{port}"
     keep(started([MOTO, "-H", "127.0.0.1", "-p", port], lambda: request(s3, "/backups", method="PUT").status == 200))
+    for variables in node.variables, node.environment:
+        variables.update(ACCOUNT, AWS_ENDPOINT=f"http://{s3}")
+    return f"http://{s3}/backups"
+
+
+def test_backup_succeeds_when_old_ones_cannot_be_deleted(start_node, keep):
     node = start_node()
+    bucket = start_bucket(node, keep)
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::backups/*"}
+    Path("policy").write_text(json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+    run(*SIGNED_CURL, f"{bucket}?policy=", "--upload-file", "policy")
+    node.restart(backup={"url": "s3://backups/scheduled", "interval_ms": 1_000, "keep": 1})
+    until(lambda: run(*SIGNED_CURL, bucket).stdout.count("<Key>") >= 4, "backups that stay", interval_s=0.5)
+    assert node.metrics()["meridian_backup_failures_total"] == 0
+
+
+def test_backup_is_taken_verified_and_restored(start_node, keep, tmp_path):
+    node = start_node()
+    bucket = start_bucket(node, keep)
     node.create_environment("shop/live")
     # Together larger than one part of an upload.
     documents = [json.dumps({"padding": os.urandom(1_900_000).hex()}) for _ in range(6)]
-    for variables in node.variables, node.environment:
-        variables.update(ACCOUNT, AWS_ENDPOINT=f"http://{s3}")
     node.restart(backup={"url": "s3://backups/scheduled", "interval_ms": 1_000, "keep": 2})
     for document in documents:
         node.publish("shop/live", document)

@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::http::{Method, Response};
+use axum::http::{Method, Response, StatusCode};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http_body::Frame;
@@ -45,9 +45,12 @@ const RETRIES: RetryConfig = RetryConfig {
     retry_timeout: Duration::from_secs(7 * 86_400),
 };
 
+/// Receives the bucket's region if S3 redirects a request. The library's error does not include it.
+pub(super) type Redirect = Arc<OnceLock<String>>;
+
 /// `settings` holds the bucket, and what the operator has set.
-pub(super) fn open(settings: AmazonS3Builder) -> object_store::Result<AmazonS3> {
-    let connector = Connector { has_total_timeout: std::env::var_os("AWS_TIMEOUT").is_some() };
+pub(super) fn open(settings: AmazonS3Builder, redirect: Redirect) -> object_store::Result<AmazonS3> {
+    let connector = Connector { has_total_timeout: std::env::var_os("AWS_TIMEOUT").is_some(), redirect };
     // With a checksum, the store refuses a part that was corrupted in transit.
     settings
         .with_checksum_algorithm(Checksum::SHA256)
@@ -60,6 +63,7 @@ pub(super) fn open(settings: AmazonS3Builder) -> object_store::Result<AmazonS3> 
 struct Connector {
     /// The options cannot tell the operator's timeout from the library's 30 seconds.
     has_total_timeout: bool,
+    redirect: Redirect,
 }
 
 impl HttpConnector for Connector {
@@ -73,6 +77,7 @@ impl HttpConnector for Connector {
             uploads: upload_client(&options).map_err(unusable)?,
             max_upload_silence: silence.saturating_mul(UPLOAD_PATIENCE),
             others: ReqwestConnector::default().connect(&options.with_read_timeout(silence))?,
+            redirect: self.redirect.clone(),
         }))
     }
 }
@@ -83,13 +88,18 @@ struct Service {
     uploads: reqwest::Client,
     max_upload_silence: Duration,
     others: HttpClient,
+    redirect: Redirect,
 }
 
 #[tonic::async_trait]
 impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if request.method() != Method::PUT || request.body().content_length() == 0 {
-            return self.others.execute(request).await;
+            let response = self.others.execute(request).await?;
+            if let Some(region) = redirected_to(&response) {
+                self.redirect.get_or_init(|| region.to_owned());
+            }
+            return Ok(response);
         }
         let progress = Arc::new(Notify::new());
         let mut upload = pin!(self.upload(request, progress.clone()));
@@ -125,6 +135,15 @@ impl Service {
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
         Ok(HttpResponse::from_parts(head, body.into()))
     }
+}
+
+/// The region of a bucket that is elsewhere. S3 answers 400 instead of 301 for regions that an account must opt in to.
+fn redirected_to(response: &HttpResponse) -> Option<&str> {
+    let region = response.headers().get("x-amz-bucket-region")?.to_str().ok()?;
+    // It becomes part of the host name that signed requests go to.
+    let is_name = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_elsewhere = matches!(response.status(), StatusCode::MOVED_PERMANENTLY | StatusCode::BAD_REQUEST);
+    (is_name && is_elsewhere).then_some(region)
 }
 
 /// Reaches the store in the same way as the library's client.

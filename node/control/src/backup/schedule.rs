@@ -113,14 +113,29 @@ async fn take_if_due(
     }
     store(file.path(), &target, &super::Progress::default()).await?;
     *last = Some(began);
-
-    let kept = BackupName::among(&place.names().await?, cluster_id);
-    for old in BackupName::surplus(kept, &written, config.keep, config.keep_daily) {
-        place.child(&old.name())?.remove().await?;
-    }
     tracing::info!(backup = target.to_string(), bytes = size_bytes, "backup taken and verified");
     metrics.last_success.set(i64::try_from(at_ms / 1_000).unwrap_or(i64::MAX));
     metrics.size_bytes.set(i64::try_from(size_bytes).unwrap_or(i64::MAX));
+
+    if let Err(error) = remove_old(&place, cluster_id, &written, config).await {
+        tracing::warn!(
+            error = with_causes(&*error),
+            "the new backup is stored, but old ones were not deleted: allow the node to delete them, or expire them yourself"
+        );
+    }
+    Ok(())
+}
+
+async fn remove_old(
+    place: &Target,
+    cluster_id: &str,
+    newest: &BackupName,
+    config: &config::Backup,
+) -> anyhow::Result<()> {
+    let stored = BackupName::among(&place.names().await?, cluster_id);
+    for old in BackupName::surplus(stored, newest, config.keep, config.keep_daily) {
+        place.child(&old.name())?.remove().await?;
+    }
     Ok(())
 }
 

@@ -15,11 +15,12 @@ use object_store::aws::AmazonS3Builder;
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::PathPart;
-use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt as _};
+use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{Progress, s3};
+use super::Progress;
+use super::connection::Connection;
 
 /// The part size of a multipart upload. S3 takes 10,000 parts of at least 5 MB, and a snapshot has up to 64 GiB.
 const PART_BYTES: usize = 8 << 20;
@@ -30,7 +31,7 @@ const PARTS_AT_ONCE: usize = 4;
 /// One backup, or a directory of backups (see [`Target::child`]).
 #[derive(Clone, Debug)]
 pub struct Target {
-    store: Arc<dyn ObjectStore>,
+    connection: Arc<Connection>,
     path: object_store::path::Path,
     local: Option<PathBuf>,
     shown: String,
@@ -73,7 +74,7 @@ impl Target {
         let path = path.canonicalize().with_context(missing)?;
         let store = LocalFileSystem::new_with_prefix(&path).with_context(|| format!("cannot use {shown}"))?;
         Ok(Self {
-            store: Arc::new(store.with_fsync(true)),
+            connection: Arc::new(Connection::local(store.with_fsync(true))),
             path: object_store::path::Path::default(),
             shown: path.display().to_string(),
             local: Some(path),
@@ -87,8 +88,14 @@ impl Target {
         };
         let path =
             object_store::path::Path::parse(key.trim_end_matches('/')).ok().with_context(|| unknown(text))?;
-        let store = s3::open(settings.with_url(text)).with_context(|| format!("cannot use {text}"))?;
-        Ok(Self { store: Arc::new(store), path, local: None, shown: text.trim_end_matches('/').to_owned() })
+        let connection =
+            Connection::s3(settings.with_url(text)).with_context(|| format!("cannot use {text}"))?;
+        Ok(Self {
+            connection: Arc::new(connection),
+            path,
+            local: None,
+            shown: text.trim_end_matches('/').to_owned(),
+        })
     }
 
     /// The file with this name in the directory. Fails if the store would alter the name.
@@ -99,7 +106,7 @@ impl Target {
             format!("no backup can be kept under the name {name:?}: choose one of letters, digits, dots, dashes and underscores")
         })?;
         Ok(Self {
-            store: self.store.clone(),
+            connection: self.connection.clone(),
             path: self.path.clone().join(part),
             local: self.local.as_ref().map(|local| local.join(name)),
             shown: format!("{}/{name}", self.shown),
@@ -116,19 +123,20 @@ impl Target {
         {
             bail!("{self} is not a regular file: name a file, or write to stdout with `meridian backup -`");
         }
-        match self.store.head(&self.path).await {
+        match self.connection.request(|store| async move { store.head(&self.path).await }).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             Err(error) => Err(error).with_context(|| format!("cannot look at {self}")),
         }
     }
 
-    /// Uploads a file atomically, and returns the SHA-256 of the bytes sent.
+    /// Uploads a file atomically, and returns the SHA-256 of the bytes sent. An upload follows no redirect, so
+    /// [`Self::exists`] or [`Self::names`] must have found the bucket's region.
     pub(super) async fn put(&self, from: &Path, progress: &Progress) -> anyhow::Result<[u8; 32]> {
         let file = tokio::fs::File::open(from).await;
         let mut file = file.with_context(|| format!("cannot open {}", from.display()))?;
         progress.begin("storing the backup", file.metadata().await.ok().map(|found| found.len()));
-        let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PART_BYTES)
+        let mut writer = BufWriter::with_capacity(self.connection.store(), self.path.clone(), PART_BYTES)
             .with_max_concurrency(PARTS_AT_ONCE);
         let mut hash = Sha256::new();
         loop {
@@ -178,7 +186,8 @@ impl Target {
         progress: &'a Progress,
     ) -> anyhow::Result<BoxStream<'a, anyhow::Result<Bytes>>> {
         progress.begin(step, None);
-        let found = self.store.get(&self.path).await.with_context(|| format!("cannot read {self}"))?;
+        let found = self.connection.request(|store| async move { store.get(&self.path).await }).await;
+        let found = found.with_context(|| format!("cannot read {self}"))?;
         progress.begin(step, Some(found.meta.size));
         let download =
             Download { tag: found.meta.e_tag.clone(), pieces: found.into_stream(), resumed_at: 0, offset: 0 };
@@ -199,7 +208,7 @@ impl Target {
                 Err(_) => {}
             }
             let rest = GetOptions { range: Some(GetRange::Offset(download.offset)), ..GetOptions::default() };
-            let found = self.store.get_opts(&self.path, rest).await?;
+            let found = self.connection.store().get_opts(&self.path, rest).await?;
             ensure!(
                 found.meta.e_tag == download.tag,
                 "it was replaced while it was read: repeat the command"
@@ -211,12 +220,8 @@ impl Target {
 
     /// Lists the files directly in this directory.
     pub(super) async fn names(&self) -> anyhow::Result<Vec<String>> {
-        let found: Vec<_> = self
-            .store
-            .list(Some(&self.path))
-            .try_collect()
-            .await
-            .with_context(|| format!("cannot list {self}"))?;
+        let found = self.connection.request(|store| store.list(Some(&self.path)).try_collect()).await;
+        let found: Vec<_> = found.with_context(|| format!("cannot list {self}"))?;
         let directly_here = |location: object_store::path::Path| {
             let mut parts = location.prefix_match(&self.path)?;
             let name = parts.next()?;
@@ -226,7 +231,7 @@ impl Target {
     }
 
     pub(super) async fn remove(&self) -> anyhow::Result<()> {
-        self.store.delete(&self.path).await.with_context(|| format!("cannot remove {self}"))
+        self.connection.store().delete(&self.path).await.with_context(|| format!("cannot remove {self}"))
     }
 }
 

@@ -94,6 +94,33 @@ fn file_of(bytes: usize) -> tempfile::NamedTempFile {
     file
 }
 
+/// A bucket in `eu-west-1` with one byte in each object. Like S3, it redirects a request for another region.
+async fn bucket_in_europe(mut exchange: Exchange) {
+    if !exchange.head.contains("/eu-west-1/s3/") {
+        let head = "HTTP/1.1 301 Moved Permanently\r\nx-amz-bucket-region: eu-west-1\r\ncontent-length: 0";
+        exchange.send(format!("{head}\r\nconnection: close\r\n\r\n")).await;
+    } else if exchange.head.starts_with("PUT") {
+        exchange.accept_upload(Duration::ZERO).await;
+    } else if exchange.head.contains("list-type") {
+        exchange.send("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n<ListBucketResult/>").await;
+    } else {
+        exchange.begin_download(1, 1).await;
+        exchange.send("x").await;
+    }
+}
+
+#[tokio::test]
+async fn first_request_finds_the_region_of_the_bucket() {
+    let progress = &Progress::default();
+    assert!(stand_in(bucket_in_europe).0.exists().await.unwrap());
+    assert_eq!(stand_in(bucket_in_europe).0.digest(progress).await.unwrap(), *Sha256::digest("x"));
+
+    let (place, requests) = stand_in(bucket_in_europe);
+    assert!(place.names().await.unwrap().is_empty());
+    place.child("new").unwrap().put(file_of(1).path(), progress).await.unwrap();
+    assert_eq!(requests.load(Ordering::Relaxed), 3);
+}
+
 #[tokio::test]
 async fn upload_that_moves_outlasts_every_timeout() {
     let (target, requests) =

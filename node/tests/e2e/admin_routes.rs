@@ -81,6 +81,8 @@ fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
     for port in &ports {
         port.post(OBJECTS, r#"{"enabled": {"checkout": true}, "again": true}"#, 200);
         assert_eq!(port.post(&webhook, &alert("resolved"), 200)["ignored"], "the alert is resolved");
+        let no_data = alert("firing").replace("Cart", "DatasourceNoData");
+        assert!(port.post(&webhook, &no_data, 200)["ignored"].as_str().unwrap().contains("no data"));
         let pause = r#"{"action": "pause", "reason": "look"}"#;
         assert_eq!(port.post(ROLLOUT, pause, 200)["rollout"]["state"], "paused");
         let refused = port.post(OBJECTS, r#"{"merge": {"gate/checkout": {"salt": "other"}}}"#, 409);

@@ -90,3 +90,20 @@ fn events_export_as_otlp_logs() {
     let Some(Value::KvlistValue(event)) = record.body.clone().unwrap().value else { panic!("{record:?}") };
     assert_eq!(event.values.len(), 3);
 }
+
+#[test]
+fn events_that_the_sink_rejects_count_as_dropped() {
+    let collector = Collector::start(Behavior::RejectsLogs(3));
+    let url = format!("http://{}/v1/logs", collector.address);
+    let cluster = node(&[("MERIDIAN_EVENTS__SINK_URL", &url), ("MERIDIAN_EVENTS__SINK_FORMAT", "otlp")]);
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok();
+    let sent = format!(r#"{{"events":[{}]}}"#, [r#"{"eventName":"bought"}"#; 5].join(","));
+    let headers = [&*format!("statsig-api-key: {}", key.trim()), "Content-Type: application/json"];
+    let node = &cluster.nodes[0];
+    http_post_with(&node.listen.http.to_string(), "/v1/log_event", &headers, &sent).unwrap();
+    let forwarded = eventually("the sink has answered", SOON, || {
+        node.metric("meridian_events_forwarded_total").filter(|events| *events > 0.0)
+    });
+    let dropped = node.metric(r#"meridian_events_dropped_total{reason="Refused"}"#);
+    assert_eq!((Some(forwarded), dropped, collector.logs().len()), (Some(2.0), Some(3.0), 5));
+}

@@ -10,7 +10,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use flate2::read::GzDecoder;
-use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsServiceRequest, ExportLogsServiceResponse};
+use opentelemetry_proto::tonic::collector::logs::v1::{
+    ExportLogsPartialSuccess, ExportLogsServiceRequest, ExportLogsServiceResponse,
+};
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_server::{
     MetricsService, MetricsServiceServer,
 };
@@ -36,6 +38,8 @@ use tonic::{Request, Response, Status};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behavior {
     Accepts,
+    /// Reports this many log records of each request as rejected.
+    RejectsLogs(i64),
     Fails,
     Hangs,
 }
@@ -110,7 +114,7 @@ impl Collector {
 impl Service {
     async fn behave(&self) -> Result<(), Status> {
         match self.manner {
-            Behavior::Accepts => Ok(()),
+            Behavior::Accepts | Behavior::RejectsLogs(_) => Ok(()),
             Behavior::Fails => Err(Status::internal("the disk of the collector is full")),
             Behavior::Hangs => std::future::pending().await,
         }
@@ -213,7 +217,13 @@ async fn logs_over_http(State(service): State<Service>, packed: Bytes) -> (Statu
     let mut body = Vec::new();
     GzDecoder::new(&*packed).read_to_end(&mut body).unwrap();
     let taken = service.take_logs(ExportLogsServiceRequest::decode(&*body).unwrap()).await;
-    answer(taken, &ExportLogsServiceResponse::default())
+    let partial_success = match service.manner {
+        Behavior::RejectsLogs(rejected_log_records) => {
+            Some(ExportLogsPartialSuccess { rejected_log_records, error_message: "over quota".to_owned() })
+        }
+        _ => None,
+    };
+    answer(taken, &ExportLogsServiceResponse { partial_success })
 }
 
 fn answer(taken: Result<(), Status>, answer: &impl prost::Message) -> (StatusCode, Vec<u8>) {

@@ -46,13 +46,13 @@ async fn change(call: Call) -> Result<Response, Status> {
     let Step { action, reason, version, stage, request_id } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,
         Some(Webhook { brake, reason }) => match (brake, Alert::read(body, reason).await) {
-            (_, None) => return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await,
-            (Brake::Stop { id }, Some(alert)) => {
+            (_, Err(why)) => return gateway::respond(move || json!({ "ignored": why })).await,
+            (Brake::Stop { id }, Ok(alert)) => {
                 let answer =
                     Box::pin(stop::stop(&session, stop::Flag { project, environment, id }, alert)).await?;
                 return gateway::respond(move || answer).await;
             }
-            (Brake::Rollout { action, version }, Some(Alert { reason, .. })) => {
+            (Brake::Rollout { action, version }, Ok(Alert { reason, .. })) => {
                 Step { action, reason, version, stage: 0, request_id: uuid::Uuid::new_v4().to_string() }
             }
         },

@@ -62,6 +62,11 @@ pub(super) trait Destination: Send + Sync + 'static {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
     Accepted,
+    /// The destination has dropped some events without saying which, so nothing can be sent again.
+    AcceptedInPart {
+        rejected: u64,
+        why: String,
+    },
     /// For its content, so the same request would fail again.
     Refused(String),
     /// Temporary: the events are sent again.
@@ -146,9 +151,12 @@ impl Outbox {
     }
 }
 
-pub(super) async fn post(request: RequestBuilder, judge: fn(&reqwest::Response) -> Delivery) -> Delivery {
+pub(super) async fn post(
+    request: RequestBuilder,
+    judge: impl AsyncFnOnce(reqwest::Response) -> Delivery,
+) -> Delivery {
     match request.header(reqwest::header::CONTENT_ENCODING, "gzip").send().await {
-        Ok(response) => judge(&response),
+        Ok(response) => judge(response).await,
         Err(error) => Delivery::Failed(with_causes(&error.without_url())),
     }
 }

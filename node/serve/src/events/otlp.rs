@@ -4,7 +4,8 @@
 
 use std::io::{self, BufRead as _};
 
-use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use http_body_util::{BodyExt as _, Limited};
+use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsServiceRequest, ExportLogsServiceResponse};
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{
     AnyValue, ArrayValue, InstrumentationScope, KeyValue, KeyValueList,
@@ -13,8 +14,12 @@ use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs, S
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message as _;
 
+use super::forward::Delivery;
 use super::gzip;
 use super::sink::Line;
+
+/// A response holds only a count and a message.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 /// Builds a gzipped request body from JSON lines. `resource` describes this node.
 pub(super) fn request(lines: &[u8], resource: &Resource) -> io::Result<Vec<u8>> {
@@ -28,6 +33,18 @@ pub(super) fn request(lines: &[u8], resource: &Resource) -> io::Result<Vec<u8>> 
     let resource = Some(resource.clone());
     let resource_logs = vec![ResourceLogs { resource, scope_logs, schema_url: String::new() }];
     Ok(gzip([&*ExportLogsServiceRequest { resource_logs }.encode_to_vec()]))
+}
+
+/// Reads a successful response, whose body says whether the sink has rejected some records. Without a readable body
+/// the status decides, because a repeated request would duplicate the accepted events.
+pub(super) async fn delivery(response: reqwest::Response) -> Delivery {
+    let body = Limited::new(reqwest::Body::from(response), MAX_RESPONSE_BYTES).collect().await.ok();
+    let response = body.and_then(|body| ExportLogsServiceResponse::decode(body.to_bytes()).ok());
+    let partial = response.and_then(|response| response.partial_success).unwrap_or_default();
+    match u64::try_from(partial.rejected_log_records) {
+        Ok(rejected @ 1..) => Delivery::AcceptedInPart { rejected, why: partial.error_message },
+        Ok(0) | Err(_) => Delivery::Accepted,
+    }
 }
 
 fn record(line: Line<'_>) -> LogRecord {

@@ -126,7 +126,11 @@ impl Destination for Sink {
             Some(token) => request.bearer_auth(token.expose()),
             None => request,
         };
-        forward::post(request, |response| forward::classify(response.status())).await
+        forward::post(request, async |response| match self.settings.format {
+            SinkFormat::Otlp if response.status().is_success() => otlp::delivery(response).await,
+            SinkFormat::Otlp | SinkFormat::Lines => forward::classify(response.status()),
+        })
+        .await
     }
 }
 

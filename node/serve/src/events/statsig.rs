@@ -64,7 +64,7 @@ impl Destination for Statsig {
             .header("statsig-api-key", key)
             .header("statsig-event-count", chunk.events)
             .body(chunk.content);
-        forward::post(request, |response| match is_web_page(response) {
+        forward::post(request, async |response| match is_web_page(&response) {
             true => Delivery::Failed(A_WEB_PAGE.to_owned()),
             false => forward::classify(response.status()),
         })

@@ -27,20 +27,39 @@ pub(super) struct Alert {
 }
 
 impl Alert {
-    /// `reason` is the one in the address. Returns `None` for an alert that is resolved.
-    pub(super) async fn read(body: Body, reason: Option<String>) -> Option<Self> {
+    /// `reason` is the one in the address. The error says why the webhook must not act.
+    pub(super) async fn read(body: Body, reason: Option<String>) -> Result<Self, &'static str> {
         let bytes =
             tokio::time::timeout(BODY_TIMEOUT, collect(body)).await.ok().flatten().unwrap_or_default();
         let read = offload(move || {
             let text = String::from_utf8_lossy(without_byte_order_mark(&bytes));
-            let sent: Value = serde_json::from_str(&text).unwrap_or_default();
-            (sent["status"] != "resolved")
-                .then(|| Self { reason: reason_of(&sent), began_ms: began_ms(&sent) })
+            Self::of(serde_json::from_str(&text).unwrap_or_default())
         });
-        let sent = read.await.unwrap_or(Some(Self::default()))?;
+        let sent = read.await.unwrap_or(Ok(Self::default()))?;
         let reason = reason.into_iter().chain([sent.reason]).find_map(|text| writable(&text));
-        Some(Self { reason: reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()), began_ms: sent.began_ms })
+        Ok(Self { reason: reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()), began_ms: sent.began_ms })
     }
+
+    fn of(mut sent: Value) -> Result<Self, &'static str> {
+        if sent["status"] == "resolved" {
+            return Err("the alert is resolved");
+        }
+        if let Some(alerts) = sent.get_mut("alerts").and_then(Value::as_array_mut) {
+            alerts.retain(|alert| alert["status"] != "resolved");
+            if !alerts.is_empty() && alerts.iter().all(is_about_its_query) {
+                return Err("the alert only reports that its query failed or returned no data");
+            }
+            alerts.retain(|alert| !is_about_its_query(alert));
+        }
+        Ok(Self { reason: reason_of(&sent), began_ms: began_ms(&sent) })
+    }
+}
+
+/// Grafana fires such an alert with the rule's own labels and summary, although it says nothing about the flag. By
+/// default it has one of these names. A rule that is set to alert in these cases keeps its name, and gets the annotation.
+fn is_about_its_query(alert: &Value) -> bool {
+    matches!(alert["labels"]["alertname"].as_str(), Some("DatasourceNoData" | "DatasourceError"))
+        || matches!(alert["annotations"]["grafana_state_reason"].as_str(), Some("NoData" | "Error"))
 }
 
 /// `None` for a body that is broken or too large. That is read to its end too, so that the sender gets the answer.
@@ -77,8 +96,7 @@ fn reason_of(sent: &Value) -> String {
 
 fn began_ms(sent: &Value) -> Option<u64> {
     let is_whole = sent["truncatedAlerts"].as_u64().unwrap_or(0) == 0;
-    let firing =
-        sent["alerts"].as_array().filter(|_| is_whole)?.iter().filter(|it| it["status"] != "resolved");
+    let firing = sent["alerts"].as_array().filter(|_| is_whole)?.iter();
     let starts: Option<Vec<u64>> = firing.map(|alert| unix_ms(alert["startsAt"].as_str()?)).collect();
     starts?.into_iter().max()
 }
@@ -99,6 +117,32 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn alert_about_its_own_query_does_not_count() {
+        let alert = |status, name, state, second| {
+            json!({
+                "status": status,
+                "labels": { "alertname": name },
+                "annotations": { "grafana_state_reason": state },
+                "startsAt": format!("1970-01-01T00:00:0{second}Z"),
+            })
+        };
+        let read = |alerts: &[&Value]| {
+            let alert = Alert::of(json!({ "status": "firing", "alerts": alerts }));
+            alert.ok().map(|alert| (alert.reason, alert.began_ms))
+        };
+        let (real, resolved) = (alert("firing", "Errors", "", 1), alert("resolved", "Errors", "", 3));
+        for (name, state) in
+            [("DatasourceNoData", ""), ("DatasourceError", ""), ("Slow", "NoData"), ("Slow", "Error")]
+        {
+            let query = alert("firing", name, state, 2);
+            assert_eq!(read(&[&query]), None, "{query}");
+            assert_eq!(read(&[&query, &resolved]), None, "{query}");
+            let expected = Some(("alert Errors: firing".to_owned(), Some(1_000)));
+            assert_eq!(read(&[&query, &real, &resolved]), expected, "{query}");
+        }
+    }
 
     #[test]
     fn alert_begins_with_its_newest_start_if_all_are_known() {

@@ -202,13 +202,13 @@ impl<D: Destination> Forwarder<D> {
         let mut turn = Turn::Failed;
         for (spans, delivery) in join_all(requests.into_iter().map(|request| self.deliver(request))).await {
             match delivery {
-                Delivery::Accepted => {
+                Delivery::Accepted | Delivery::AcceptedInPart { .. } => {
                     search.has_accepted = true;
                     self.fruitless.lock().forget(*party);
                 }
                 Delivery::Refused(why) => {
                     if !search.split(&spans, *party, &mut self.fruitless.lock()) {
-                        self.give_up(&spans, &why);
+                        self.report_loss(self.settle(&spans), &why);
                     }
                 }
                 Delivery::Failed(why) => {
@@ -233,17 +233,23 @@ impl<D: Destination> Forwarder<D> {
     async fn deliver(&self, request: Vec<Opened>) -> (Vec<Span>, Delivery) {
         let content = Vec::from_iter(request.iter().map(|opened| &*opened.content)).concat().into();
         let spans = Vec::from_iter(request.into_iter().map(|opened| opened.span));
-        let events = spans.iter().map(Span::count).sum();
+        let events: u64 = spans.iter().map(Span::count).sum();
         let delivery = self.destination.deliver(Chunk { events, content }).await;
-        if delivery == Delivery::Accepted {
-            self.settle(&spans);
-            self.metrics.delivered(D::RECIPIENT, events);
-        }
+        let rejected = match &delivery {
+            Delivery::Accepted => 0,
+            Delivery::AcceptedInPart { rejected, why } => {
+                let rejected = events.min(*rejected);
+                self.report_loss(rejected, why);
+                rejected
+            }
+            Delivery::Refused(_) | Delivery::Failed(_) => return (spans, delivery),
+        };
+        self.settle(&spans);
+        self.metrics.delivered(D::RECIPIENT, events - rejected);
         (spans, delivery)
     }
 
-    fn give_up(&self, spans: &[Span], why: &str) {
-        let events = self.settle(spans);
+    fn report_loss(&self, events: u64, why: &str) {
         self.metrics.dropped(DropReason::Refused, events);
         if self.loss_warning.is_due() {
             let to = self.destination.name();

@@ -35,6 +35,30 @@ fn visitor_gets(secret: &str) -> String {
 }
 
 #[test]
+fn repeated_import_succeeds_only_for_an_identical_key() {
+    let (own, other) = (mirrored("import-repeated"), mirrored("import-elsewhere"));
+    let import = |environment: &str, options: &str| {
+        let line =
+            format!("key create {environment} --import secret-that-is-imported-twice -o json {options}");
+        shared().meridian(&Vec::from_iter(line.split(' ')))
+    };
+    let options = "--label web --target web --expires 90d --job";
+    assert_eq!(import(&own, options).json(), import(&own, options).json());
+
+    import(&other, options).fails(1, &["already in use"]);
+    for (given, instead) in [
+        ("--label web", "--label ios"),
+        ("--target web", "--target finance"),
+        ("--target web ", ""),
+        ("--expires 90d ", ""),
+        ("--job", "--public"),
+        ("--job", "--job --no-history"),
+    ] {
+        import(&own, &options.replace(given, instead)).fails(1, &["already in use"]);
+    }
+}
+
+#[test]
 fn token_of_one_project_is_bound_by_the_commands_of_its_warning() {
     let environment = mirrored("import-bound");
     let secret = "web:production.0123456789abcdef-bound";

@@ -198,8 +198,9 @@ async fn keys_are_made_listed_and_revoked() {
     let made = node.add_key(create("secret-of-the-checkout")).await;
     assert_eq!((made.prefix.as_str(), made.label.as_str(), made.id.len()), ("secre", "checkout", 16));
     assert!(made.created_at_ms > 0);
+    assert_eq!(node.add_key(create("secret-of-the-checkout")).await, made);
     for (secret, code) in [("short", InvalidArgument), ("secret-of-the-checkout", AlreadyExists)] {
-        assert_eq!(admin.create_key(operator(create(secret))).await.unwrap_err().code(), code);
+        assert_eq!(admin.create_key(operator(new_key(secret, None))).await.unwrap_err().code(), code);
     }
     for (project, environment, expected) in
         [("", "", Ok(2)), ("shop", "live", Ok(2)), ("shop", "test", Err(NotFound))]

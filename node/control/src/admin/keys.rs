@@ -1,7 +1,7 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
 use meridian_model::credential::parse_key;
-use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, SdkKey, Targets};
+use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, Outcome, Refusal, SdkKey, Targets};
 use meridian_proto::admin::{
     self, CreateBoundKeyRequest, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse,
     ListKeysRequest, ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest,
@@ -38,18 +38,28 @@ pub(super) async fn create_key(
     let label = text("label", request.label)?;
     let valid_for_ms = validity(request.valid_for_ms)?;
     let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind))?;
-    change
-        .commit(Mutation::CreateKey {
-            environment,
-            hash,
-            prefix,
-            label,
-            valid_for_ms,
-            targets,
-            kind,
-            no_history,
-        })
-        .await?;
+    let is_identical = |key: &SdkKey| {
+        (&key.environment, &key.label, &key.targets) == (&environment, &label, &targets)
+            && (key.kind, key.no_history) == (kind, no_history)
+            && key.expires_at_ms == valid_for_ms.map(|time| key.created_at_ms.saturating_add(time))
+    };
+    let creation = Mutation::CreateKey {
+        environment: environment.clone(),
+        hash,
+        prefix,
+        label: label.clone(),
+        valid_for_ms,
+        targets: targets.clone(),
+        kind,
+        no_history,
+    };
+    if let Outcome::Refused(refusal) = &change.decide(creation).await?.outcome {
+        // Provisioning tools repeat an import, which succeeds if it asks for exactly the key that exists.
+        let view = caller.handle().catalog().view();
+        if !(matches!(refusal, Refusal::Exists(_)) && view.directory.key(&hash).is_some_and(is_identical)) {
+            return Err(status::refusal(refusal));
+        }
+    }
     // The key is missing only for a retry after its revocation.
     let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
     Ok(CreateKeyResponse { key: Some(key) })

@@ -129,7 +129,7 @@ impl Import {
         let hint = match &error {
             _ if self.import.is_none() => return CommandError::hint_if_unknown(error, hint),
             Error::Refused { reason, .. } if reason == reason::EXISTS => {
-                "a key keeps its environment, targets and kind: to change them, run `meridian key revoke ID`, and import it again"
+                "this secret is already in use, and a key's environment and options cannot change: compare them with `meridian key list`, or run `meridian key revoke ID` and import it again"
             }
             Error::Invalid { .. } => {
                 "`--import - < FILE` reads a file that has only the secret, without `Bearer` or a second line"

@@ -1,5 +1,6 @@
 # syntax=docker/dockerfile:1
 # From the top of the repository: docker build --file node/packaging/Dockerfile --tag meridian .
+# The build stays on Debian 12, so that the program also runs with the older glibc of Amazon Linux 2023.
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
@@ -9,7 +10,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && install --directory --owner=65532 --group=65532 --mode=700 /image/var/lib/meridian /image/etc/meridian
 
 # glibc, certificates of public authorities, and a user that is not root; no shell.
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /image /
 COPY README.md /usr/share/doc/meridian/
 COPY docs /usr/share/doc/meridian/docs

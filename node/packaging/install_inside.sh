@@ -32,6 +32,27 @@ install -D --mode 600 /dev/stdin /etc/credstore/meridian.toml <<<'log.format = "
 install -D /dev/stdin /etc/systemd/system/meridian.service.d/short.conf <<<$'[Service]\nWatchdogSec=5\nTimeoutAbortSec=1'
 systemctl daemon-reload
 
+echo "under each unit, a node sees as much memory as it does without a sandbox"
+meridian init /srv/alone --cluster-id alone --no-tls --data-dir /tmp/alone --node 1=a/a@127.0.0.1:7500 >/dev/null
+chmod -R a+rX /srv/alone
+echo '[Service]' >/run/systemd/system/plain.service
+# cache_in UNIT MEMORY_MAX: prints the size of the cache in MB, which is a third of the memory that the node sees.
+cache_in() {
+    local drop_in=/run/systemd/system/$1.service.d/alone.conf
+    printf '%s\n' '[Service]' Type=notify PrivateTmp=yes EnvironmentFile= "MemoryMax=$2" \
+        ExecStart= 'ExecStart=meridian serve --config /srv/alone/node-1/node.toml' | install -D --mode 644 /dev/stdin "$drop_in"
+    systemctl daemon-reload && systemctl start "$1" || return
+    { printf 'GET /metrics HTTP/1.0\r\n\r\n' >&0 && awk '/^meridian_cache_bytes/ { sum += $2 } END { if (sum) print int(sum / 1e6) }'; } <>/dev/tcp/127.0.0.1/7503 | grep . &&
+        systemctl stop "$1" && rm "$drop_in"
+}
+unlimited=$(cache_in plain infinity)
+limited=$(cache_in plain 600M)
+[ "$limited" != "$unlimited" ] || echo "SKIPPED the units' MemoryMax: systemd cannot limit memory in this container"
+for unit in meridian meridian-{agent,mirror}@alone; do
+    [ "$(cache_in "$unit" infinity) $(cache_in "$unit" 600M)" = "$unlimited $limited" ]
+done
+systemctl daemon-reload
+
 echo "it has started while it waits for others"
 systemctl start meridian
 [ "$(shows ActiveState)" = active ]

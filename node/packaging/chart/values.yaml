@@ -66,6 +66,8 @@ antiAffinity: required
 # Edges read token, ca.pem, public.pem and public-key.pem from the Secret RELEASE-edge.
 edges:
   clusterId: ""
+  # Leaves the number of edges to your autoscaler. A region then gets edges if its `edges` is above 0.
+  autoscaled: false
   # Such as us-east=https://10.1.0.5:7400. Defaults to the nodes of this release and `members`.
   upstreams: []
   environment: {}
@@ -112,6 +114,7 @@ offline:
 
 storage:
   # Holds the log and the snapshots; see docs/operations/doctor.md#disk.
+  # To change it later, follow docs/operations/kubernetes.md#enlarge-the-volumes.
   size: 10Gi
   # Defaults to the cluster's storage class. It must honour fsync.
   className: ""

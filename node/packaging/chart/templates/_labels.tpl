@@ -5,9 +5,14 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "meridian.labels" -}}
 {{ include "meridian.selector" . }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ include "meridian.labelValue" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "meridian.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version) }}
+{{- end }}
+
+{{/* A version may have build metadata, such as the +COMMIT that Flux appends, and a label must not contain a plus sign. */}}
+{{- define "meridian.labelValue" -}}
+{{ . | replace "+" "_" | trunc 63 | trimAll "-_." | quote }}
 {{- end }}
 
 {{/* Edges have another name, because the Services and the disruption budget of the members must not select them. */}}

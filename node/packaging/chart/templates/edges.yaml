@@ -25,7 +25,9 @@ metadata:
   labels:
     {{- include "meridian.labels" $ | nindent 4 }}
 spec:
+  {{- if not $.Values.edges.autoscaled }}
   replicas: {{ $region.edges }}
+  {{- end }}
   # A new edge cannot start while the members are down, so an old one stays until its successor is ready.
   strategy:
     rollingUpdate: { maxUnavailable: 0 }

@@ -21,7 +21,7 @@ if [[ $part = @(all|clients) ]]; then
 fi
 if [[ $part = @(all|deployment) ]]; then
     # terraform/check.sh finds the provider in target/conda/plugins.
-    from_conda+=(terraform-provider-aws=5.100)
+    from_conda+=(terraform-provider-aws=6.46)
     from_debian+=(debootstrap libnginx-mod-stream man-db nginx openssh-client prometheus prometheus-alertmanager systemd-container)
 fi
 [[ $part != @(all|deployment|outages) ]] || from_debian+=(haproxy)

@@ -5,9 +5,11 @@
 #   form       formatting, generated files, the scripts for the CDN and for replacing a voter
 #   modules    the modules' own tests, with a mocked provider
 #   refusals   the messages of refused plans
+#   provider5  validates the AWS examples with provider 5, while the other parts use provider 6
 #   policy     checkov
 #   plans      the three-region example with the real provider against moto: a rehearsal with all options, destroyed or kept
 #   local      the local example with real nodes, through changes, faults and destroy
+#   application  the manual's page on the module hosts, from one apply to a real SDK's value, on machines with sshd and systemd
 #   days       machines that boot from the rendered files, and live through the days of a region
 #
 # These take minutes more, and run only when named:
@@ -26,7 +28,7 @@
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
 shift
-[ $# -gt 0 ] || set -- form modules refusals policy plans local days
+[ $# -gt 0 ] || set -- form modules refusals provider5 policy plans local application days
 reader=$(realpath -m "${KEEP_READING:-$(dirname "$binary")/examples/keep_reading}")
 for path in PACKAGE MERIDIAN_EARLIER; do [ -z "${!path:-}" ] || export "$path=$(realpath "${!path}")"; done
 cd "$here"
@@ -45,6 +47,9 @@ find_provider() {
     terraform -chdir="$work" init -input=false ${mirror:+"-plugin-dir=$mirror"} >"$work/init.log" 2>&1 || return 0
     realpath "$work"/.terraform/providers/*/hashicorp/aws/*/*/
 }
+
+# With an override, Terraform does not hash the provider's 700 MB for every command.
+use_provider() { printf 'provider_installation {\n  dev_overrides { "hashicorp/aws" = "%s" }\n}\n' "$1" >"$TF_CLI_CONFIG_FILE"; }
 
 # Runs a command in namespaces of its own, whose processes all end with the part.
 isolated=(setpriv --pdeathsig KILL unshare --net --pid --mount-proc --kill-child)
@@ -107,6 +112,17 @@ check_refusals() {
     tests/refusals.sh
 }
 
+check_provider5() {
+    local example
+    reason=$(install_packages micromamba "$target/aws-provider-5" terraform-provider-aws=5.100) || skip "provider5: $reason"
+    export TF_CLI_CONFIG_FILE=$work/provider5.terraformrc
+    use_provider "$target"/aws-provider-5/plugins/registry.terraform.io/hashicorp/aws/*/*
+    for example in examples/aws-*; do
+        terraform -chdir="$example" get >/dev/null
+        terraform -chdir="$example" validate -no-tests
+    done
+}
+
 check_policy() {
     local venv=${CHECKOV_VENV:-$target/checkov-venv}
     [ -x "$venv/bin/checkov" ] || reason=$(install_packages pip "$venv" 'checkov>=3,<4') || skip "policy: $reason"
@@ -139,17 +155,31 @@ check_local() {
     "${isolated[@]}" tests/local.sh "$work/local" "$binary" "$reader"
 }
 
-check_hosts() {
-    local image=$work/$part.image venv=$target/chaos-venv sdks previous
+# Builds the machines' image, and installs the SDK.
+prepare_machines() {
+    local sdks
+    image=$work/$part.image venv=$target/chaos-venv
     require curl dpkg-deb ip nft openssl ssh ssh-agent systemd-nspawn
     "${isolated[@]}" ip link set lo up || skip "$part: namespaces need root"
     wait_for_turn
     mapfile -t sdks <../chaos/scenarios/sdks/requirements.txt
     reason=$(install_packages pip "$venv" "${sdks[@]}") || skip "$part: $reason"
-    reason=$(install_packages pip "$target/moto-venv" 'moto[server,s3]>=5,<6') || skip "$part: $reason"
     reason=$(CARGO_TARGET_DIR=$target ../node/packaging/bootstrap.sh "$image") || skip "$part: $reason"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$image/usr/sbin/policy-rc.d"
     or_skip chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends ca-certificates openssh-server'
+}
+
+check_application() {
+    reason=$(install_packages micromamba "$target/random-provider" terraform-provider-random=3.9) || skip "$part: $reason"
+    prepare_machines
+    "${isolated[@]}" tests/hosts/application.sh "$work/$part" "$(command -v terraform)" "$image" "$binary" "$venv/bin/python" \
+        "$target/random-provider/plugins"
+}
+
+check_hosts() {
+    local previous
+    reason=$(install_packages pip "$target/moto-venv" 'moto[server,s3]>=5,<6') || skip "$part: $reason"
+    prepare_machines
     previous=${MERIDIAN_EARLIER:-$(../chaos/previous.sh)}
     "${isolated[@]}" tests/hosts/run.sh "$work/$part" "${1:-$(command -v terraform)}" "$image" "$binary" "$previous" \
         "$venv/bin/python" "$target/moto-venv/bin/moto_server"
@@ -203,17 +233,16 @@ check_mutants() {
 for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done
 provider=${AWS_PROVIDER_DIR:-}
 # Finding the provider can download it, so parts that do not need it do not look for it.
-for part; do [[ $part = @(form|policy|local|seeds|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
-# With an override, Terraform does not hash the provider's 700 MB for every command.
+for part; do [[ $part = @(form|provider5|policy|local|application|seeds|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
 export TF_CLI_CONFIG_FILE=$work/terraformrc
-printf 'provider_installation {\n  dev_overrides { "hashicorp/aws" = "%s" }\n}\n' "${provider:-$work}" >"$TF_CLI_CONFIG_FILE"
+use_provider "${provider:-$work}"
 
 declare -A running
 for part; do
     (
         export TF_DATA_DIR=$work/$part.data
         # These only compute, so they take the time in which the provider sleeps and the clusters wait.
-        [[ $part != @(modules|refusals|policy) ]] || renice 19 "$BASHPID" >/dev/null
+        [[ $part != @(modules|refusals|provider5|policy) ]] || renice 19 "$BASHPID" >/dev/null
         "check_$part"
         echo "passed after $SECONDS s"
     ) >"$work/$part.out" 2>&1 &

@@ -169,6 +169,8 @@ def prepare() -> tuple[dict[str, Any], dict[str, Any]]:
     """Starts moto. Returns the example's variables with every option off, and with every option on."""
     EXAMPLE.mkdir(parents=True)
     run("ip link set lo up")
+    (WORK / "hosts").write_text("127.0.0.1 localhost 123456789012.localhost\n")
+    run(f"mount --bind {WORK}/hosts /etc/hosts")
     for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
         del os.environ[name]
     plain: dict[str, Any] = stand_in.start() | {
@@ -185,6 +187,7 @@ def prepare() -> tuple[dict[str, Any], dict[str, Any]]:
         "tags": {"Team": "platform"},
         "operator_networks": ["10.200.0.0/16"],
         "oncall_endpoints": ["https://pager.example.com/acme"],
+        "backup_bucket": {"name": "acme-vault", "region": "eu-west-1"},
         "permissions_boundary_arn": "arn:aws:iam::123456789012:policy/boundary",
         "regions": plain["regions"] | {"us-east-1": east | {"edges": {"token_secret_arn": east["join_token_secret_arn"]}}},
     }

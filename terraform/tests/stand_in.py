@@ -22,10 +22,12 @@ from moto.ec2.models.launch_templates import LaunchTemplate
 from moto.ec2.models.security_groups import SecurityGroupRule
 from moto.ec2.models.vpcs import VPCBackend
 from moto.ec2.responses.security_groups import SecurityGroups
+from moto.ec2.responses.vpcs import VPCs
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication
 from moto.route53 import models as route53
 from moto.route53.responses import Route53
 from moto.s3.models import s3_backends
+from moto.s3.responses import S3Response
 from moto.server import ThreadedMotoServer
 
 REGIONS = ["us-east-1", "us-west-2", "eu-west-1"]
@@ -54,7 +56,10 @@ def start() -> dict[str, Any]:
 def serve():
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
-    os.environ["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{server.get_host_and_port()[1]}"
+    port = server.get_host_and_port()[1]
+    os.environ["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{port}"
+    # The provider puts the account's id before this host, so it must be a name. plans.py makes it resolve.
+    os.environ["AWS_ENDPOINT_URL_S3_CONTROL"] = f"http://localhost:{port}"
 
 
 @contextlib.contextmanager
@@ -195,6 +200,18 @@ def fill_gaps():
     def _(request, answer):
         changed = {name: request._get_param(name) for name in ["Disabled", "FullyQualifiedDomainName"]}
         answer.result["HealthCheck"].given |= {name: value for name, value in changed.items() if value is not None}
+
+    @after(S3Response, "_bucket_response_put")
+    def _(request, _):
+        body = str(request.body)
+        if "<CreateBucketConfiguration" in body:
+            tags = re.findall("<Tag><Key>([^<]*)</Key><Value>([^<]*)</Value></Tag>", body)
+            request.backend.put_bucket_tagging(request.bucket_name, dict(tags))
+
+    @after(VPCs, "create_vpc_endpoint")
+    def _(request, answer):
+        endpoint = answer.result["VpcEndpoint"]
+        endpoint.service_region, endpoint.dns_options = request._get_param("ServiceRegion"), request._get_param("DnsOptions")
 
     @after(LifecycleHook, "__init__")
     def _(hook, _):

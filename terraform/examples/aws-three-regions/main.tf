@@ -9,7 +9,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 5.62.0, < 7.0.0"
+      version = ">= 5.100.0, < 7.0.0"
     }
   }
 }
@@ -59,8 +59,11 @@ locals {
   learner_authority_certificates = [
     module.learner_authority_us_east_1.certificate, module.learner_authority_us_west_2.certificate, module.learner_authority_eu_west_1.certificate,
   ]
-  # Up to 190 ms between voters. Oregon and Ireland are about 130 ms apart.
-  settings = { raft = { profile = "wan" } }
+  settings = merge(
+    # Up to 190 ms between voters. Oregon and Ireland are about 130 ms apart.
+    { raft = { profile = "wan" } },
+    var.backup_bucket == null ? {} : { backup = { url = "s3://${var.backup_bucket.name}/${var.cluster_id}" } },
+  )
 }
 
 module "authority_us_east_1" {
@@ -135,6 +138,7 @@ module "us_east_1" {
   operator_networks        = var.operator_networks
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
+  backup_region            = try(var.backup_bucket.region, null)
   may_be_destroyed         = var.may_be_destroyed
   permissions_boundary_arn = var.permissions_boundary_arn
   tags                     = var.tags
@@ -164,6 +168,7 @@ module "us_west_2" {
   operator_networks        = var.operator_networks
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
+  backup_region            = try(var.backup_bucket.region, null)
   may_be_destroyed         = var.may_be_destroyed
   permissions_boundary_arn = var.permissions_boundary_arn
   tags                     = var.tags
@@ -193,6 +198,7 @@ module "eu_west_1" {
   operator_networks        = var.operator_networks
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
+  backup_region            = try(var.backup_bucket.region, null)
   may_be_destroyed         = var.may_be_destroyed
   permissions_boundary_arn = var.permissions_boundary_arn
   tags                     = var.tags

@@ -82,6 +82,12 @@ variable "internal_balancers" {
   nullable    = false
 }
 
+variable "backup_bucket" {
+  description = "The `name` and `region` of one existing bucket for all backups. By default, each region uses a bucket of its own."
+  type        = object({ name = string, region = string })
+  default     = null
+}
+
 variable "learners" {
   description = "The smallest and the largest number of learners, by region."
   type        = map(object({ min = optional(number), max = optional(number) }))

@@ -11,6 +11,8 @@ module "cluster" {
   known_hosts = file("known_hosts")
   ssh         = { user = "admin" }
 
+  # If Terraform manages the machines behind fixed addresses such as these, give them `prevent_destroy`.
+  # The module cannot move the data to a new machine that takes over the same address.
   regions = {
     us-east  = { voters = ["10.1.0.5"] }
     eu-west  = { voters = ["10.2.0.5"] }

@@ -4,14 +4,27 @@ output "endpoints" {
   depends_on  = [terraform_data.cluster]
 }
 
+output "ca_pem" {
+  description = "The CA's certificate as text, for other resources such as a ConfigMap or cloud-init."
+  # If the file is missing, the precondition of terraform_data.secrets explains what to do.
+  value      = try(file("${local.secrets_directory}/ca.pem"), null)
+  depends_on = [terraform_data.cluster]
+}
+
 output "ca_file" {
-  description = "The authority's certificate, which clients need as `MERIDIAN_CA`."
+  description = "Path of the CA's certificate, for `MERIDIAN_CA` in a provisioner. Use `ca_pem` instead of reading it with `file()`."
   value       = "${var.directory}/ca.pem"
   depends_on  = [terraform_data.cluster]
 }
 
+output "token_file" {
+  description = "Path of the operator's token, for `--token-file` in a provisioner. The token is not an output, because it must stay out of the state."
+  value       = "${var.directory}/operator-token"
+  depends_on  = [terraform_data.cluster]
+}
+
 output "command" {
-  description = "Runs the operator's commands against this cluster: put `status` or any other behind it."
+  description = "Path of a wrapper that runs `meridian` against this cluster. It exists only where an apply has run the module's script."
   value       = "${var.directory}/meridian"
   depends_on  = [terraform_data.cluster]
 }

@@ -36,6 +36,14 @@ locals {
       { Sid = "Authorities", Effect = "Allow", Action = ["ssm:GetParameter"], Resource = ["arn:aws:ssm:${var.region}:${var.account_id}:parameter${local.prefix}/*"] },
       { Sid = "Logs", Effect = "Allow", Action = ["logs:CreateLogStream", "logs:PutLogEvents"], Resource = ["${local.log_group_arn}:*"] },
       {
+        # CloudWatch Logs requires this of every caller that writes to an encrypted log group.
+        Sid       = "EncryptLogs"
+        Effect    = "Allow"
+        Action    = ["kms:Encrypt", "kms:Decrypt", "kms:GenerateDataKey", "kms:DescribeKey"]
+        Resource  = [aws_kms_key.this.arn]
+        Condition = { StringEquals = { "kms:ViaService" = "logs.${var.region}.amazonaws.com" } }
+      },
+      {
         Sid       = "Report"
         Effect    = "Allow"
         Action    = ["cloudwatch:PutMetricData"]

@@ -11,6 +11,10 @@ resource "aws_sns_topic_subscription" "oncall" {
   topic_arn = aws_sns_topic.oncall.arn
   protocol  = "https"
   endpoint  = each.value
+
+  # Makes the apply wait for the confirmation, because an unconfirmed subscription gets no alarm.
+  endpoint_auto_confirms          = true
+  confirmation_timeout_in_minutes = 5
 }
 
 check "alarms_reach_an_engineer" {

@@ -73,6 +73,34 @@ locals {
   named_backups = [for url in regexall("^s3://(([^/]+).*?)/?$", local.backup_url) :
     { bucket = "arn:aws:s3:::${url[1]}", objects = "arn:aws:s3:::${url[0]}/*" }
   ]
+  # The bucket's region, if it needs an endpoint here.
+  backup_regions = local.own_endpoints ? setsubtract(compact([var.backup_region]), [var.region]) : []
+}
+
+# The gateway endpoint leads only to this region's buckets, and nodes have no route to the internet.
+resource "aws_vpc_endpoint" "backups" {
+  count               = length(local.backup_regions)
+  vpc_id              = local.vpc_id
+  service_name        = "com.amazonaws.${var.backup_region}.s3"
+  service_region      = var.backup_region
+  vpc_endpoint_type   = "Interface"
+  private_dns_enabled = true
+  subnet_ids          = local.node_subnet_ids
+  security_group_ids  = [aws_security_group.endpoints.id]
+  tags                = local.tags
+  dns_options {
+    # By default, S3's private names would resolve only for queries from outside the VPC.
+    private_dns_only_for_inbound_resolver_endpoint = false
+  }
+  # Endpoints take addresses at random.
+  depends_on = [aws_ec2_subnet_cidr_reservation.voters]
+}
+
+check "backup_bucket_can_be_reached" {
+  assert {
+    condition     = length(local.named_backups) == 0 || !local.own_endpoints || var.backup_region != null
+    error_message = "Backups to ${local.backup_url} fail while the leader is in ${var.region}, unless the bucket is there too: set backup_region to the bucket's region."
+  }
 }
 
 check "backups_can_be_written" {

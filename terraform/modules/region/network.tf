@@ -11,7 +11,7 @@ locals {
 
   services = concat(["acm-pca", "autoscaling", "ec2", "logs", "monitoring", "secretsmanager", "ssm"], var.shell ? ["ssmmessages"] : [])
   # In each subnet AWS keeps 5 addresses, voters have 16, and each endpoint takes one.
-  free_addresses = sum([for subnet in local.here.subnets : pow(2, 32 - split("/", subnet)[1]) - 5 - 16 - length(local.services)])
+  free_addresses = sum([for subnet in local.here.subnets : pow(2, 32 - split("/", subnet)[1]) - 5 - 16 - length(local.services) - length(local.backup_regions)])
   most_readers   = var.learners.max + try(var.edges.max, 0)
 }
 

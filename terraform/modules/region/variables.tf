@@ -150,6 +150,12 @@ variable "settings" {
   default     = {}
 }
 
+variable "backup_region" {
+  description = "Region of the bucket that `settings.backup.url` names. If it is another region than this one, the module adds an endpoint that leads there."
+  type        = string
+  default     = null
+}
+
 variable "voter" {
   description = "Machines of voters: `instance_type`, and `volume_gib` for their data."
   type = object({
@@ -274,7 +280,7 @@ variable "operator_networks" {
 }
 
 variable "oncall_endpoints" {
-  description = "HTTPS addresses that are told of alarms, such as a pager's."
+  description = "HTTPS addresses that receive the alarms, such as a pager's. Each must confirm its subscription within five minutes, or the apply fails."
   type        = list(string)
   default     = []
 }

@@ -4,68 +4,22 @@
 # check.sh starts it in namespaces that end with it.
 set -euo pipefail
 
-[ $$ = 1 ] || { echo "this script mounts over /run: start it with \`terraform/check.sh MERIDIAN hosts\`" >&2; exit 2; }
 # shellcheck disable=SC2034 # machines.sh takes the image
 work=$1 terraform=$2 image=$3 binary=$4 previous=$5 python=$6 moto=$7
 here=$(cd "$(dirname "$0")" && pwd)
-page=$here/../../../docs/operations/hosts.md sdks=$here/../../../chaos/scenarios/sdks
-# shellcheck source=terraform/tests/hosts/machines.sh
-source "$here/machines.sh"
-trap discard_all EXIT
-unset TF_DATA_DIR
+sdks=$here/../../../chaos/scenarios/sdks
+# shellcheck source=terraform/tests/hosts/steps.sh
+source "$here/steps.sh"
 
-# Says how long a step took; if it failed, all that it said. The step has no `set -e`, so it chains its checks with &&.
-step() {
-    local what=$1 began=$SECONDS
-    shift
-    "$@" >"$work/log" 2>&1 || { echo "FAILED: $what" >&2; tail -n 60 "$work/log" >&2; exit 1; }
-    printf '%4d s  %s\n' $((SECONDS - began)) "$what"
-}
+# --- The manual's example ---
 
-# Fails, and says something that matches this. Terraform wraps its errors, so line ends count as spaces.
-fails() {
-    local says=$1
-    shift
-    ! "$@" >"$work/said" 2>&1 && tr -s '\n ' ' ' <"$work/said" | grep -E "$says" >/dev/null && return
-    cat "$work/said"
-    return 1
-}
-
-eventually() { for _ in $(seq 300); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
-is() { [ "$("${@:2}")" = "$1" ] || { echo "expected $1, got $("${@:2}")"; return 1; }; }
-block() { awk -v fence="\`\`\`$1" '$0 == "```" && inside { exit } inside; $0 == fence { inside = 1 }' "$page"; }
-unchanged() { terraform plan -input=false -detailed-exitcode; }
-
-mount -t tmpfs tmpfs /run
-mkdir -p "$work"/{bin,examples,tests/hosts}
-ln -s "$terraform" "$work/bin/terraform"
-export PATH=$work/bin:${python%/*}:$PATH
-cp --recursive "$here/../../modules" "$work"
-cp --recursive "$here/../../examples/hosts" "$work/examples"
-cp "$here/main.tf" "$work/tests/hosts"
-ssh-keygen -q -N '' -t ed25519 -f "$work/key"
-start_network
-terraform version | sed -n 1p
-
-# --- The first page of the manual ---
-
-cd "$work/examples/hosts"
-if [ -n "${PACKAGE:-}" ]; then cp "$PACKAGE" meridian.deb; else package meridian.deb "$binary"; fi
+enter_example
 new=$PWD/meridian.deb
-for machine in 1 2 3; do step "boot machine $machine" boot "$machine"; done
-known_hosts >known_hosts
-block python >app.py
-block console | sed -n 's/^\$ //p' >commands
-five_commands() {
-    local began=$SECONDS
-    [ "$(wc -l <commands)" -le 5 ] &&
-        ssh-agent bash -c 'ssh-add -q "$0" && bash -e commands <<<yes' "$work/key" | tee said &&
-        is True tail -n 1 said && [ $((SECONDS - began)) -le 300 ]
-}
-step "five commands lead from bare machines to a flag in the SDK" five_commands
+terraform init >/dev/null
+step "one apply makes a cluster of bare machines" logged_in terraform apply -auto-approve
+step "it takes a flag" cluster/meridian apply configs
 step "a second plan changes nothing" unchanged
 sed 's/eu-west /eu-west-1 /' "$here/../../examples/hosts/main.tf" >main.tf
-logged_in() { ssh-agent bash -c 'ssh-add -q "$0" && "$@"' "$work/key" "$@"; }
 step "a region keeps its name" fails "a voter in eu-west at 10.2.0.5.*declare it as before" logged_in terraform apply -auto-approve
 cp "$here/../../examples/hosts/main.tf" .
 with() { echo "module \"cluster\" {" "${@/#/$'\n'}" $'\n}' >override.tf && logged_in terraform apply -auto-approve; }
@@ -102,6 +56,7 @@ discard_all
 
 # --- The life of a cluster ---
 
+install -D --mode 644 {"$here","$work/tests/hosts"}/main.tf
 cd "$work/tests/hosts"
 cp "$work/key" "the operator's %h \$key"
 directory="$PWD/it's a \$(cluster) %d:1"

@@ -137,12 +137,37 @@ run "no_pager_and_a_shared_authority_give_warnings" {
 run "voters_may_write_to_a_named_bucket" {
   command = plan
   variables {
-    settings = { backup = { url = "s3://vault/flags/acme/" } }
+    settings      = { backup = { url = "s3://vault/flags/acme/" } }
+    backup_region = "us-east-1"
+  }
+  assert {
+    condition     = length(aws_vpc_endpoint.backups) == 0
+    error_message = "the gateway endpoint reaches a bucket of this region"
   }
   assert {
     condition     = local.named_backups == [{ bucket = "arn:aws:s3:::vault", objects = "arn:aws:s3:::vault/flags/acme/*" }]
     error_message = "the right covers the named prefix, and no more"
   }
+}
+
+run "a_bucket_in_another_region_gets_an_endpoint" {
+  command = plan
+  variables {
+    settings      = { backup = { url = "s3://vault/acme" } }
+    backup_region = "eu-west-1"
+  }
+  assert {
+    condition     = aws_vpc_endpoint.backups[0].service_name == "com.amazonaws.eu-west-1.s3" && aws_vpc_endpoint.backups[0].service_region == "eu-west-1"
+    error_message = "the endpoint leads to S3 in the bucket's region"
+  }
+}
+
+run "a_bucket_without_its_region_gives_a_warning" {
+  command = plan
+  variables {
+    settings = { backup = { url = "s3://vault/acme" } }
+  }
+  expect_failures = [check.backup_bucket_can_be_reached]
 }
 
 run "a_directory_for_backups_gives_a_warning" {

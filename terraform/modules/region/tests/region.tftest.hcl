@@ -78,8 +78,14 @@ run "a_region" {
     error_message = "learners, which clients reach, touch neither backups nor volumes"
   }
   assert {
-    condition     = toset(flatten([for statement in jsondecode(aws_iam_role_policy.node["edge"].policy).Statement : statement.Action if statement.Sid != "Shell"])) == toset(["secretsmanager:GetSecretValue", "ssm:GetParameter", "logs:CreateLogStream", "logs:PutLogEvents", "autoscaling:SetInstanceHealth", "cloudwatch:PutMetricData", "autoscaling:CompleteLifecycleAction"])
+    condition     = toset(flatten([for statement in jsondecode(aws_iam_role_policy.node["edge"].policy).Statement : statement.Action if !contains(["Shell", "EncryptLogs"], statement.Sid)])) == toset(["secretsmanager:GetSecretValue", "ssm:GetParameter", "logs:CreateLogStream", "logs:PutLogEvents", "autoscaling:SetInstanceHealth", "cloudwatch:PutMetricData", "autoscaling:CompleteLifecycleAction"])
     error_message = "an edge may get its token and the authorities, report, and say that it is ready or done"
+  }
+  assert {
+    condition = alltrue([for kind in ["learner", "edge"] :
+      [for statement in jsondecode(aws_iam_role_policy.node[kind].policy).Statement : statement.Condition.StringEquals["kms:ViaService"] if contains(statement.Resource, aws_kms_key.this.arn)] == ["logs.us-east-1.amazonaws.com"]
+    ])
+    error_message = "learners and edges may use the key for their logs, and for nothing else"
   }
   assert {
     condition     = !strcontains(aws_iam_role_policy.node["edge"].policy, var.join_token_secret_arn) && !strcontains(aws_iam_role_policy.node["edge"].policy, "acme-learner") && !strcontains(aws_iam_role_policy.node["learner"].policy, "acme-edge")

@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Follows docs/operations/hosts.md on machines with sshd and systemd: from one apply to a real SDK's value, and through an outage.
+# Usage: application.sh DIRECTORY TERRAFORM IMAGE MERIDIAN PYTHON PROVIDER_MIRROR. check.sh starts it in namespaces that end with it.
+set -euo pipefail
+
+# shellcheck disable=SC2034 # steps.sh and machines.sh take them
+work=$1 terraform=$2 image=$3 binary=$4 python=$5 mirror=$6
+here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=terraform/tests/hosts/steps.sh
+source "$here/steps.sh"
+
+# type_section HEADING: runs the commands of a section of the page, and answers Terraform's question.
+type_section() {
+    sed -n "/^#* $1\$/,/^##/ s/^ *\\$ //p" "$page" | grep . >"$work/commands" && logged_in bash -e "$work/commands" <<<yes
+}
+sdk_reads() { type_section "Read the flag" >"$work/said" && is "$1" tail -n 1 "$work/said"; }
+keep_only_secrets() { mv cluster "$work/former" && mkdir cluster && cp "$work"/former/{ca.pem,ca-key.pem,operator-token} cluster; }
+
+enter_example
+ln -s "$binary" "$work/bin/meridian"
+export TF_CLI_ARGS_init=-plugin-dir=$mirror
+cp "$here/../../examples/hosts/application.tf" .
+block python >app.py
+step "the page shows the example's block" diff <(tail -n +3 application.tf) <(sed -n '/^resource "random_password"/,/^```/p' "$page" | sed '$d')
+
+step "one apply creates the cluster, an environment and a key" type_section "Apply"
+step "a real SDK reads the flag with only the outputs" sdk_reads True
+step "a second plan changes nothing" unchanged
+
+keep_only_secrets
+step "nor does a plan on a new runner" unchanged
+sed -i 's/"on": true, "off": false/&, "spare": false/' configs/shop/production.flagd.json
+step "that runner publishes a changed file, and imports the same key again" terraform apply -auto-approve
+
+discard 1
+on_call() { mkdir "$work/on-call" && cp cluster/{ca.pem,operator-token} "$work/on-call" && (cd "$work/on-call" && type_section "Run commands"); }
+step "while a machine is down, the person on call stops the flag with two files" on_call
+step "the SDK has the stop" sdk_reads False
+
+boot 1
+known_hosts >known_hosts
+step "a new machine at the same address gets a new node" logged_in terraform apply -auto-approve -replace=module.cluster.terraform_data.cluster
+step "the cluster is healthy, and has kept its data" eval 'cluster/meridian status --check && sdk_reads False'

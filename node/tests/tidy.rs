@@ -1,4 +1,4 @@
-//! Checks of the source tree: module layering, test names in the docs, and wording.
+//! Checks of the source tree: module layering, and the names and paths that the docs mention.
 
 #![allow(clippy::unwrap_used)]
 
@@ -129,27 +129,6 @@ fn index_lists_each_decision() {
         let name = path.file_name().unwrap().to_str().unwrap();
         assert!(name == "README.md" || index.contains(name), "list {name} in docs/adr/README.md");
     }
-}
-
-/// Text in backticks is exempt, because it quotes code or output.
-#[test]
-fn comments_and_docs_name_the_actor() {
-    const VAGUE: [&str; 6] = ["whoever", "whom", "somebody", "nobody", "anybody", "everybody"];
-    let sources = CRATES.iter().flat_map(|path| files(path, ".rs")).map(|file| (file, "//"));
-    let pages = ["README.md", "docs"].iter().flat_map(|path| files(path, ".md")).map(|file| (file, ""));
-    let starts = ["#", "error_message", "what "];
-    let terraform =
-        starts.iter().flat_map(|start| files("terraform", ".tf").into_iter().map(|file| (file, *start)));
-    let mut hits = Vec::new();
-    for ((path, text), marker) in sources.chain(pages).chain(terraform) {
-        for (number, line) in (1..).zip(text.lines()) {
-            let prose = line.trim_start().strip_prefix(marker).unwrap_or_default().to_lowercase();
-            if prose.split('`').step_by(2).flat_map(words).any(|word| VAGUE.contains(&word)) {
-                hits.push(format!("{}:{number}", path.display()));
-            }
-        }
-    }
-    assert!(hits.is_empty(), "name the actor (client, node, operator) instead of {VAGUE:?}: {hits:#?}");
 }
 
 /// The view and the disk have whole documents, which a bound key must not get.

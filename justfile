@@ -147,7 +147,7 @@ fuzz SECONDS="10" *TARGETS:
 laws:
     .ci/laws.sh
 
-# The whole matrix with 10,000 evaluations on three new seeds. Writes docs/guide/tested-clients.md.
+# The whole matrix with 10,000 evaluations on three new seeds. Writes docs/reference/tested-clients.md.
 [group("test"), private]
 clients: build-dist
     cargo build --workspace --example trials

@@ -72,4 +72,4 @@ EXCUSED_SKIPS = {
 # A part that takes longer has failed. The longest ones run for an hour.
 LIMIT_S = 70 * 60
 # The parts write these, so a change in them leaves the checkout the same candidate.
-OUTPUTS = ["docs/proof", "docs/benchmarks", "docs/guide/tested-clients.md"]
+OUTPUTS = ["docs/proof", "docs/benchmarks", "docs/reference/tested-clients.md"]

@@ -10,7 +10,16 @@ use meridian::http::runbooks::{self, PAGES, Page};
 use crate::cli::{Cli, hide_unused_options};
 
 /// In the order in which a new user reads them.
-const TUTORIALS: [&str; 4] = ["first-flag.md", "quick-start.md", "agent.md", "any-language.md"];
+const TUTORIALS: [&str; 8] = [
+    "first-flag.md",
+    "concepts.md",
+    "connect.md",
+    "manage-flags.md",
+    "stop.md",
+    "rollouts.md",
+    "ship-from-git.md",
+    "first-cluster.md",
+];
 
 /// The parts of `meridian help topics`, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +38,7 @@ impl Part {
         match (page.directory, page.name) {
             (_, name) if TUTORIALS.contains(&name) => Some(Self::Tutorials),
             ("tasks", _) | (_, "from-unleash-edge.md" | "upgrading.md") => Some(Self::Tasks),
-            ("guide", _) => Some(Self::Guides),
+            ("guide", _) | (_, "faq.md") => Some(Self::Guides),
             ("operations", _) | (_, "chaos.md" | "releases.md") => Some(Self::Operations),
             ("reference", _) | (_, "limitations.md" | "performance.md") => Some(Self::Reference),
             ("operations/alerts", _) => Some(Self::Alerts),

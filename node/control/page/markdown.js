@@ -11,7 +11,7 @@ const INLINE =
 /** The pages that a node embeds, by their file names alone. */
 const EMBEDDED = /^\/docs\/(?!proof\/)(?:.*\/)?(?!README)([^/]+\.md)$/;
 /** The pages that are in `docs` itself. */
-const TOP_LEVEL = /^(?:[A-Z]+|chaos|limitations|performance|releases|releasing|simulation|testing)\.md$/;
+const TOP_LEVEL = /^(?:[A-Z]+|chaos|faq|internals|limitations|performance|releases|releasing|simulation|testing)\.md$/;
 
 /**
  * @param {string} text

@@ -22,16 +22,18 @@ pub struct Page {
 pub static PAGES: &[Page] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// The names of pages in earlier releases, and the pages that have their text now.
-const MERGED: [(&str, &str); 10] = [
+const MERGED: [(&str, &str); 12] = [
     ("draining-and-rolling-restarts.md", "upgrading.md"),
     ("large-documents.md", "publishing.md"),
     // Without a directory, this name means the reference.
     ("operations/metrics.md", "monitoring.md"),
     ("publish-checks.md", "publishing.md"),
+    ("quick-start.md", "first-flag.md"),
     ("slo.md", "monitoring.md"),
     ("statsig-forward-proxy.md", "statsig.md"),
     ("statsig-legacy.md", "statsig.md"),
     ("statsig-on-device.md", "statsig.md"),
+    ("stop-arrival.md", "stop.md"),
     ("telemetry.md", "monitoring.md"),
     ("upgrade-a-cluster.md", "upgrading.md"),
 ];

@@ -191,6 +191,8 @@ fn help_prints_pages_sections_and_commands() {
     }
     for (former, present) in [
         ("statsig-legacy", "guide/statsig.md"),
+        ("quick-start", "guide/first-flag.md"),
+        ("stop-arrival", "guide/stop.md"),
         ("publish-checks", "guide/publishing.md"),
         ("upgrade-a-cluster", "operations/upgrading.md"),
         ("docs/operations/metrics.md", "operations/monitoring.md"),

@@ -2,7 +2,7 @@
 
 from harness import ROOT
 
-PAGE = ROOT / "docs/guide/tested-clients.md"
+PAGE = ROOT / "docs/reference/tested-clients.md"
 BEGIN = "<!-- node/tests/sdk/table.py writes from here -->\n"
 END = "<!-- to here -->\n"
 STEPS = ["start", "change", "stop", "outage", "counted", "gzip"]

@@ -62,7 +62,7 @@ In another terminal:
 An SDK reads these flags with the key {sdk_key}. `{program} help first-flag` leads to your own.
 Ctrl-C stops everything. Logs and data: {data_dir}
 ",
-        // The last region's node is seldom the first leader, which the quick start kills.
+        // The last region's node is seldom the first leader, which the tutorial freezes.
         flags_page = dir.sites.last().map(flags_url).unwrap_or_default(),
         endpoints = endpoints.join(","),
         token = dir.record.operator_token,

@@ -8,7 +8,7 @@ import compare
 from site_of_page import Site
 
 SAMPLE = Path(__file__).parents[3] / "src/commands/dev/sample.statsig.json"
-STATSIG = "statsig-python-core==0.24.2"
+FLAGD = ["openfeature-provider-flagd==0.6.1", "openfeature-sdk==0.11.0"]
 
 # Commands need the shipped timeouts to leave a frozen node.
 AROUND_A_HALT = {

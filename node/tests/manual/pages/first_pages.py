@@ -1,9 +1,8 @@
-"""All first pages on one `meridian dev`, forwards and then backwards."""
+"""All first pages on one `meridian dev`, forwards and then backwards, except for those that create a project or an environment."""
 
-from pages._dev import AROUND_A_HALT, check_nothing_is_left
+from pages._dev import check_nothing_is_left
 
 PAGE = "README.md"
-AFTER_COMMAND = AROUND_A_HALT
-THEN = ["first_flag", "quick_start", "agent", "any_language", "any_language", "agent", "quick_start", "readme"]
+THEN = ["first_flag", "connect", "agent", "any_language", "any_language", "agent", "readme"]
 
 check = check_nothing_is_left
